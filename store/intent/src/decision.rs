@@ -1,5 +1,7 @@
 //! Decides what a member does, from the intent and the data that the member already has.
 
+use std::cmp::Ordering::{Equal, Greater, Less};
+
 use crate::{Intent, Mode, reason};
 
 /// What the process must do.
@@ -43,31 +45,26 @@ impl Intent {
     }
 
     fn decide_with_data(&self, saved: SavedData) -> Decision {
-        let (wanted_incarnation, incarnation) = (self.incarnation, saved.incarnation);
-        if wanted_incarnation < incarnation {
-            return Decision::Wait(format!(
-                "the intent has incarnation {wanted_incarnation}, but the data has incarnation {incarnation}"
-            ));
-        }
-        if wanted_incarnation > incarnation && self.mode == Mode::Join {
-            return Decision::StartOver;
-        }
-        if let Some(reason) = self.cluster_mismatch(saved.cluster_id) {
-            return Decision::Wait(reason);
-        }
-        if saved.removed {
-            return Decision::Wait(format!(
+        let (wanted, incarnation) = (self.incarnation, saved.incarnation);
+        let mismatch = self.cluster_mismatch(saved.cluster_id);
+        // The first row that matches decides.
+        let reason = match (wanted.cmp(&incarnation), self.mode, mismatch) {
+            (Less, _, _) => format!(
+                "the intent has incarnation {wanted}, but the data has incarnation {incarnation}"
+            ),
+            (Greater, Mode::Join, _) => return Decision::StartOver,
+            (_, _, Some(mismatch)) => mismatch,
+            _ if saved.removed => format!(
                 "this member was removed from its cluster; to start over, write an intent with mode join and \
                  an incarnation above {incarnation}"
-            ));
-        }
-        match (wanted_incarnation > incarnation, self.mode) {
-            (true, Mode::ForceNew) => Decision::ForceNew,
-            (true, _) => Decision::Wait(format!(
+            ),
+            (Equal, _, _) => return Decision::Start,
+            (Greater, Mode::ForceNew, _) => return Decision::ForceNew,
+            (Greater, _, _) => format!(
                 "the intent is to form a new cluster, but there is data of incarnation {incarnation}"
-            )),
-            (false, _) => Decision::Start,
-        }
+            ),
+        };
+        Decision::Wait(reason)
     }
 
     /// Returns an error message if the intent names another cluster than `id`.

@@ -54,20 +54,18 @@ impl Intent {
     /// Parses the content of the file. The error is the reason why the member is not ready.
     pub fn parse(text: &str) -> Result<Intent, String> {
         let intent: Intent = serde_json::from_str(text).map_err(|error| error.to_string())?;
-        let restores = intent.mode == Mode::Restore;
-        let refused = |reason: &str| Err(reason.to_owned());
-        if !restores && (intent.snapshot.is_some() || intent.bump_revision.is_some()) {
-            return refused("snapshot and bumpRevision need the mode restore");
-        }
-        let snapshot = intent.snapshot.as_deref();
-        if restores && !snapshot.is_some_and(Path::is_absolute) {
-            return refused("with the mode restore, snapshot must be an absolute path");
-        }
-        // A revision is an i64.
-        if intent.bump_revision > Some(i64::MAX as u64) {
-            return refused("bumpRevision is too large");
-        }
-        Ok(intent)
+        let is_absolute = intent.snapshot.as_deref().map(Path::is_absolute);
+        let reason = match (intent.mode, is_absolute, intent.bump_revision) {
+            // A revision is an i64.
+            (Mode::Restore, Some(true), Some(bump)) if bump > i64::MAX as u64 => {
+                "bumpRevision is too large"
+            }
+            (Mode::Restore, Some(true), _) => return Ok(intent),
+            (Mode::Restore, _, _) => "with the mode restore, snapshot must be an absolute path",
+            (_, None, None) => return Ok(intent),
+            _ => "snapshot and bumpRevision need the mode restore",
+        };
+        Err(reason.to_owned())
     }
 }
 
@@ -113,28 +111,20 @@ mod tests {
 
     #[test]
     fn the_error_says_what_is_wrong() {
-        for (fields, reason) in [
-            (r#""mode":"go""#, "expected one of `bootstrap`"),
-            (r#""mode":"join""#, "missing field `incarnation`"),
-            (r#""mode":"join","incarnation":-1"#, "integer `-1`"),
-            (r#""mode":"join","x":1"#, "unknown field `x`"),
-            (r#""clusterID":7"#, "integer `7`"),
-            (r#""clusterID":"x""#, "clusterID must be"),
-        ] {
-            let error = Intent::parse(&format!("{{{fields}}}")).unwrap_err();
-            assert!(error.contains(reason), "{fields}: {error}");
-        }
-    }
-
-    #[test]
-    fn only_a_restore_has_a_snapshot() {
+        let error = Intent::parse(r#"{"mode":"join"}"#).unwrap_err();
+        assert!(error.contains("missing field `incarnation`"), "{error}");
         for (mode, fields, reason) in [
+            ("go", "", "expected one of `bootstrap`"),
+            ("join", r#""incarnation":-1,"#, "integer `-1`"),
+            ("join", r#""x":1,"#, "unknown field `x`"),
+            ("join", r#""clusterID":7,"#, "integer `7`"),
+            ("join", r#""clusterID":"x","#, "clusterID must be"),
             ("restore", "", "an absolute path"),
-            ("restore", r#","snapshot":"a""#, "an absolute path"),
-            ("join", r#","snapshot":"/a""#, "need the mode restore"),
-            ("hold", r#","bumpRevision":1"#, "need the mode restore"),
+            ("restore", r#""snapshot":"a","#, "an absolute path"),
+            ("join", r#""snapshot":"/a","#, "need the mode restore"),
+            ("hold", r#""bumpRevision":1,"#, "need the mode restore"),
         ] {
-            let text = format!(r#"{{"mode":"{mode}","incarnation":1{fields}}}"#);
+            let text = format!(r#"{{"mode":"{mode}",{fields}"incarnation":1}}"#);
             let error = Intent::parse(&text).unwrap_err();
             assert!(error.contains(reason), "{text}: {error}");
         }

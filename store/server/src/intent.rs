@@ -31,20 +31,16 @@ pub fn read(path: &Path) -> Result<Intent, String> {
 
 /// The members in the intent, which replace those of `--initial-cluster`.
 pub fn members(intent: &Intent) -> Result<Option<Members>, String> {
-    let members = intent.initial_cluster.as_deref().map(cluster::parse);
-    members
-        .transpose()
-        .map_err(|reason| format!("initialCluster: {reason}"))
+    let parse = |text| cluster::parse(text).map_err(|reason| format!("initialCluster: {reason}"));
+    intent.initial_cluster.as_deref().map(parse).transpose()
 }
 
 /// The incarnation of the data in a member's directory; 0 if none was saved.
 pub fn incarnation(member_dir: &Path) -> Result<u64, String> {
     let path = member_dir.join(INCARNATION);
-    match fs::read_to_string(&path) {
-        Ok(text) => text
-            .trim()
-            .parse()
-            .map_err(|_| format!("{} does not contain a number", path.display())),
+    match fs::read_to_string(&path).map(|text| text.trim().parse()) {
+        Ok(Ok(incarnation)) => Ok(incarnation),
+        Ok(Err(_)) => Err(format!("{} does not contain a number", path.display())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
         Err(error) => Err(format!("{}: {error}", path.display())),
     }
@@ -62,9 +58,7 @@ pub fn save_incarnation(member_dir: &Path, incarnation: u64) -> std::io::Result<
 
 /// Renames a directory with old data: appends the incarnation of the data, as in `member.3`. Returns the new path.
 pub fn rename_old_data(dir: &Path, incarnation: u64) -> std::io::Result<PathBuf> {
-    let mut renamed = dir.as_os_str().to_owned();
-    renamed.push(format!(".{incarnation}"));
-    let renamed = PathBuf::from(renamed);
+    let renamed = dir.with_added_extension(incarnation.to_string());
     fs::rename(dir, &renamed)?;
     Ok(renamed)
 }
