@@ -104,7 +104,7 @@ pub async fn run(
         )
         .for_each(|ended| {
             if let Err(controller::Error::ObjectNotFound(deleted)) = ended {
-                context.metrics.backups.remove(&ObjectName {
+                context.metrics.remove_backups(&ObjectName {
                     namespace: deleted.namespace.unwrap_or_default(),
                     name: deleted.name,
                 });

@@ -2,7 +2,8 @@
 
 mod backups;
 
-use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::hash::Hash;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use prometheus_client::encoding::EncodeLabelSet;
@@ -13,7 +14,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 
-pub use backups::{BackupHealth, BackupMetrics};
+pub use backups::BackupHealth;
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct KindLabel {
@@ -34,141 +35,94 @@ pub struct ObjectName {
     pub name: String,
 }
 
-/// All metrics of the process.
-pub struct Metrics {
-    registry: Registry,
-    pub reconciles: Family<KindLabel, Counter>,
-    pub failures: Family<KindLabel, Counter>,
-    pub duration: Family<KindLabel, Histogram>,
-    /// Running reconciles.
-    pub running: Family<KindLabel, Gauge>,
-    pub leader: Gauge,
-    pub steps: Family<StepLabel, Counter>,
-    pub members: Family<ObjectName, Gauge>,
-    pub ready: Family<ObjectName, Gauge>,
-    /// 0 while the cluster needs a quorum and the operator finds none.
-    pub quorum: Family<ObjectName, Gauge>,
-    /// 1 while `spec.paused` is set.
-    pub paused: Family<ObjectName, Gauge>,
-    /// 1 while the condition `Degraded` is true.
-    pub degraded: Family<ObjectName, Gauge>,
-    pub success: Family<ObjectName, Gauge<f64, AtomicU64>>,
-    pub expiry: Family<ObjectName, Gauge<i64, AtomicI64>>,
-    /// Corrected drifts, by the kind of the resource that declares the correct state.
-    pub drifts: Family<KindLabel, Counter>,
-    /// 1 while the declared state is in the store.
-    pub declared: Family<DeclaredLabels, Gauge>,
-    pub keyset_keys: Family<ObjectName, Gauge>,
-    pub keyset_in_sync: Family<ObjectName, Gauge>,
-    pub keyset_conflicts: Family<ObjectName, Gauge>,
-    pub keyset_refused: Family<ObjectName, Gauge>,
-    /// The time from detecting a drift to correcting it.
-    pub keyset_correction: Histogram,
-    pub backups: BackupMetrics,
-}
-
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct StepLabel {
     pub step: &'static str,
 }
 
-impl Default for Metrics {
-    fn default() -> Metrics {
-        let duration = Family::new_with_constructor(durations as fn() -> Histogram);
-        let mut metrics = Metrics {
-            registry: Registry::with_prefix("mainstay_operator"),
-            reconciles: Family::default(),
-            failures: Family::default(),
-            duration,
-            running: Family::default(),
-            leader: Gauge::default(),
-            steps: Family::default(),
-            members: Family::default(),
-            ready: Family::default(),
-            quorum: Family::default(),
-            paused: Family::default(),
-            degraded: Family::default(),
-            success: Family::default(),
-            expiry: Family::default(),
-            drifts: Family::default(),
-            declared: Family::default(),
-            keyset_keys: Family::default(),
-            keyset_in_sync: Family::default(),
-            keyset_conflicts: Family::default(),
-            keyset_refused: Family::default(),
-            keyset_correction: corrections(),
-            backups: BackupMetrics::default(),
-        };
-        metrics.register();
-        metrics
+/// One series for each resource.
+type ObjectGauges = Family<ObjectName, Gauge>;
+
+/// Declares [`Metrics`]. Each row has a field with its type, the name of the metric, and its help text.
+macro_rules! metrics {
+    ($($field:ident: $kind:ty, $name:literal, $help:literal;)*) => {
+        /// All metrics of the process.
+        pub struct Metrics {
+            registry: Registry,
+            duration: Family<KindLabel, Histogram>,
+            pub keyset_correction: Histogram,
+            $(#[doc = $help] pub $field: $kind,)*
+        }
+
+        impl Default for Metrics {
+            fn default() -> Metrics {
+                let mut registry = Registry::with_prefix("mainstay_operator");
+                $(let $field = <$kind>::default();)*
+                $(registry.register($name, $help, $field.clone());)*
+                let (duration, keyset_correction) = register_histograms(&mut registry);
+                Metrics { registry, duration, keyset_correction, $($field,)* }
+            }
+        }
+    };
+}
+
+metrics! {
+    reconciles: Family<KindLabel, Counter>, "reconciles", "Finished reconciles.";
+    failures: Family<KindLabel, Counter>, "reconcile_failures", "Failed reconciles.";
+    running: Family<KindLabel, Gauge>, "reconciles_running", "Running reconciles.";
+    leader: Gauge, "leader", "1 while this process holds the Lease.";
+    steps: Family<StepLabel, Counter>, "steps", "Steps carried out, by kind.";
+    members: ObjectGauges, "cluster_members", "Members in the member list of a cluster.";
+    ready: ObjectGauges, "cluster_ready_members", "Members of a cluster that are ready.";
+    quorum: ObjectGauges, "cluster_quorum",
+        "0 while the cluster needs a quorum and the operator finds none.";
+    paused: ObjectGauges, "cluster_paused", "1 while the cluster is paused.";
+    degraded: ObjectGauges, "cluster_degraded", "1 while something about the cluster needs attention.";
+    success: Family<ObjectName, Gauge<f64, AtomicU64>>, "cluster_last_success_timestamp_seconds",
+        "Time of the last successful reconcile of the cluster, since unix epoch.";
+    expiry: ObjectGauges, "cluster_certificate_expiry_timestamp_seconds",
+        "Time when the first certificate of the cluster expires, since unix epoch.";
+    drifts: Family<KindLabel, Counter>, "drifts_corrected",
+        "Changes by others in a store that were corrected, by kind of resource.";
+    declared: Family<DeclaredLabels, Gauge>, "declared_ready",
+        "1 while a key set, a user or a role matches its declaration, by kind of resource.";
+    keyset_keys: ObjectGauges, "keyset_keys", "Keys that a key set declares.";
+    keyset_in_sync: ObjectGauges, "keyset_in_sync",
+        "Declared keys of a key set that have the declared value.";
+    keyset_conflicts: ObjectGauges, "keyset_conflicts",
+        "Declared keys of a key set that belong to another one.";
+    keyset_refused: ObjectGauges, "keyset_refused", "Changes of a key set that the cluster refuses.";
+    backup_success: ObjectGauges, "backup_last_success_timestamp_seconds",
+        "When the last verified backup of a schedule finished, since unix epoch.";
+    backup_due: ObjectGauges, "backup_due_timestamp_seconds",
+        "When the next verified backup of a schedule is due, since unix epoch.";
+    backup_failed: ObjectGauges, "backup_last_failed", "1 if the last backup of a schedule failed.";
+    drill_failed: ObjectGauges, "restore_drill_last_failed",
+        "1 if the last restore drill of a schedule failed.";
+}
+
+/// Returns the durations of reconciles (from 5 ms to 10 s) and of corrections (from 1 ms to 16 s).
+fn register_histograms(registry: &mut Registry) -> (Family<KindLabel, Histogram>, Histogram) {
+    let histogram: fn() -> Histogram = || Histogram::new(exponential_buckets(0.005, 2.0, 12));
+    let duration = Family::new_with_constructor(histogram);
+    let help = "Duration of a reconcile.";
+    registry.register_with_unit("reconcile_duration", help, Unit::Seconds, duration.clone());
+    let correction = Histogram::new(exponential_buckets(0.001, 2.0, 15));
+    let help = "Time from detecting a changed key to correcting it.";
+    registry.register_with_unit("keyset_correction", help, Unit::Seconds, correction.clone());
+    (duration, correction)
+}
+
+/// Sets one series. `None` removes it.
+fn set<L: Clone + Hash + Eq>(gauges: &Family<L, Gauge>, labels: &L, value: Option<impl Into<i64>>) {
+    if let Some(value) = value {
+        gauges.get_or_create(labels).set(value.into());
+    } else {
+        gauges.remove(labels);
     }
-}
-
-/// With buckets from 5 ms to 10 s.
-fn durations() -> Histogram {
-    Histogram::new(exponential_buckets(0.005, 2.0, 12))
-}
-
-/// With buckets from 1 ms to 16 s.
-fn corrections() -> Histogram {
-    Histogram::new(exponential_buckets(0.001, 2.0, 15))
 }
 
 impl Metrics {
-    fn register(&mut self) {
-        let registry = &mut self.registry;
-        macro_rules! register {
-            ($($($field:ident).+, $name:literal, $help:literal;)*) => {
-                $(registry.register($name, $help, self.$($field).+.clone());)*
-            };
-        }
-        register! {
-            reconciles, "reconciles", "Finished reconciles.";
-            failures, "reconcile_failures", "Failed reconciles.";
-            running, "reconciles_running", "Running reconciles.";
-            leader, "leader", "1 while this process holds the Lease.";
-            steps, "steps", "Steps carried out, by kind.";
-            members, "cluster_members", "Members in the member list of a cluster.";
-            ready, "cluster_ready_members", "Members of a cluster that are ready.";
-            quorum, "cluster_quorum", "0 while the cluster needs a quorum and the operator finds none.";
-            paused, "cluster_paused", "1 while the cluster is paused.";
-            degraded, "cluster_degraded", "1 while something about the cluster needs attention.";
-            success, "cluster_last_success_timestamp_seconds",
-                "Time of the last successful reconcile of the cluster, since unix epoch.";
-            expiry, "cluster_certificate_expiry_timestamp_seconds",
-                "Time when the first certificate of the cluster expires, since unix epoch.";
-            drifts, "drifts_corrected",
-                "Changes by others in a store that were corrected, by kind of resource.";
-            declared, "declared_ready",
-                "1 while a key set, a user or a role matches its declaration, by kind of resource.";
-            keyset_keys, "keyset_keys", "Keys that a key set declares.";
-            keyset_in_sync, "keyset_in_sync", "Declared keys of a key set that have the declared value.";
-            keyset_conflicts, "keyset_conflicts", "Declared keys of a key set that belong to another one.";
-            keyset_refused, "keyset_refused", "Changes of a key set that the cluster refuses.";
-            backups.last_success, "backup_last_success_timestamp_seconds",
-                "When the last verified backup of a schedule finished, since unix epoch.";
-            backups.due, "backup_due_timestamp_seconds",
-                "When the next verified backup of a schedule is due, since unix epoch.";
-            backups.failed, "backup_last_failed", "1 if the last backup of a schedule failed.";
-            backups.drill_failed, "restore_drill_last_failed",
-                "1 if the last restore drill of a schedule failed.";
-        }
-        let duration = self.duration.clone();
-        self.registry.register_with_unit(
-            "reconcile_duration",
-            "Duration of a reconcile.",
-            Unit::Seconds,
-            duration,
-        );
-        let correction = self.keyset_correction.clone();
-        self.registry.register_with_unit(
-            "keyset_correction",
-            "Time from detecting a changed key to correcting it.",
-            Unit::Seconds,
-            correction,
-        );
-    }
-
     /// Counts a finished reconcile.
     pub fn record_reconcile(&self, kind: &str, took: Duration, failed: bool) {
         let kind = KindLabel {
@@ -209,14 +163,7 @@ impl Metrics {
             namespace: object.namespace.clone(),
             name: object.name.clone(),
         };
-        match ready {
-            Some(ready) => {
-                self.declared.get_or_create(&row).set(ready.into());
-            }
-            None => {
-                self.declared.remove(&row);
-            }
-        }
+        set(&self.declared, &row, ready);
     }
 
     /// Removes the metrics of a deleted key set.
@@ -240,14 +187,27 @@ impl Metrics {
 mod tests {
     use super::*;
 
+    pub fn object() -> ObjectName {
+        ObjectName {
+            namespace: "n".into(),
+            name: "a".into(),
+        }
+    }
+
+    /// The series of [`object`], sorted and without the prefix of their names.
+    pub fn rows(metrics: &Metrics) -> Vec<String> {
+        let text = metrics.text().replace("mainstay_operator_", "");
+        let rows = text.lines().filter(|row| row.contains("name=\"a\""));
+        let mut rows: Vec<_> = rows.map(str::to_owned).collect();
+        rows.sort();
+        rows
+    }
+
     #[test]
     fn metrics_of_clusters_are_exported_and_removed() {
         let metrics = Metrics::default();
         metrics.record_reconcile("MainstayCluster", Duration::from_millis(20), true);
-        let object = ObjectName {
-            namespace: "n".into(),
-            name: "a".into(),
-        };
+        let object = object();
         metrics.members.get_or_create(&object).set(3);
         let text = metrics.text();
         for row in [
@@ -259,16 +219,12 @@ mod tests {
             assert!(text.contains(row), "{row}\n{text}");
         }
         metrics.remove(&object);
-        assert!(!metrics.text().contains("name=\"a\""));
+        assert!(rows(&metrics).is_empty());
     }
 
     #[test]
     fn a_cluster_without_any_successful_reconcile_can_become_stale() {
-        let metrics = Metrics::default();
-        let cluster = ObjectName {
-            namespace: "n".into(),
-            name: "a".into(),
-        };
+        let (metrics, cluster) = (Metrics::default(), object());
         let last = || metrics.success.get_or_create(&cluster).get();
         metrics.expect_success(&cluster);
         assert!(last() > 0.0);
@@ -278,68 +234,17 @@ mod tests {
     }
 
     #[test]
-    fn metrics_of_schedules_end_when_they_are_suspended_or_deleted() {
-        let metrics = Metrics::default();
-        let schedule = ObjectName {
-            namespace: "n".into(),
-            name: "nightly".into(),
-        };
-        let last_success = Some("2026-01-01T00:00:00Z".parse().unwrap());
-        let health = BackupHealth {
-            last_success,
-            due: Some("2026-01-02T00:00:00Z".parse().unwrap()),
-            failed: Some(true),
-            drill_failed: Some(false),
-        };
-        metrics.backups.set(&schedule, health);
-        let rows = || {
-            let text = metrics.text();
-            let rows = text.lines().filter(|row| row.contains("nightly"));
-            rows.map(str::to_owned).collect::<Vec<_>>()
-        };
-        let row = |name: &str, value: i64| {
-            format!("mainstay_operator_{name}{{namespace=\"n\",name=\"nightly\"}} {value}")
-        };
-        let success = row("backup_last_success_timestamp_seconds", 1_767_225_600);
-        let due = row("backup_due_timestamp_seconds", 1_767_312_000);
-        let failed = row("backup_last_failed", 1);
-        let drill = row("restore_drill_last_failed", 0);
-        assert_eq!(rows(), [success.clone(), due, failed, drill]);
-        let suspended = BackupHealth {
-            last_success,
-            ..BackupHealth::default()
-        };
-        metrics.backups.set(&schedule, suspended);
-        assert_eq!(rows(), [success]);
-        metrics.backups.remove(&schedule);
-        assert!(rows().is_empty());
-    }
-
-    #[test]
     fn declared_resources_have_a_metric_by_kind() {
-        let metrics = Metrics::default();
-        let object = ObjectName {
-            namespace: "n".into(),
-            name: "a".into(),
-        };
+        let (metrics, object) = (Metrics::default(), object());
         metrics.set_ready("MainstayUser", &object, Some(false));
         metrics.set_ready("MainstayKeySet", &object, Some(true));
-        let rows = |text: &str| {
-            let rows = text.lines().filter(|row| row.contains("name=\"a\""));
-            rows.map(str::to_owned).collect::<Vec<_>>()
-        };
-        let name = "mainstay_operator_declared_ready";
-        let mut found = rows(&metrics.text());
-        found.sort();
-        assert_eq!(
-            found,
-            [
-                format!("{name}{{kind=\"MainstayKeySet\",namespace=\"n\",name=\"a\"}} 1"),
-                format!("{name}{{kind=\"MainstayUser\",namespace=\"n\",name=\"a\"}} 0"),
-            ]
-        );
+        let expected = [
+            r#"declared_ready{kind="MainstayKeySet",namespace="n",name="a"} 1"#,
+            r#"declared_ready{kind="MainstayUser",namespace="n",name="a"} 0"#,
+        ];
+        assert_eq!(rows(&metrics), expected);
         metrics.set_ready("MainstayUser", &object, None);
         metrics.set_ready("MainstayKeySet", &object, None);
-        assert!(rows(&metrics.text()).is_empty());
+        assert!(rows(&metrics).is_empty());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 
 use mainstay_apply::{AppliedState, Outcome, PermissionCheck};
 use mainstay_auth::{Auth, Caller, Error as AuthError};
@@ -242,8 +242,7 @@ impl Context {
     pub async fn read_barrier(&self) -> Result<(), Status> {
         let reached = self.node.read_barrier(self.deadline()).await;
         Ok(reached.map_err(|error| {
-            let failed = &self.metrics.read_indexes_failed;
-            failed.fetch_add(1, Ordering::Relaxed);
+            self.metrics.read_indexes_failed.inc();
             Error::from(error)
         })?)
     }

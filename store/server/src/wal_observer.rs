@@ -1,7 +1,6 @@
 //! Passes the measurements of the raft log to the metrics, and ends the process when the log fails.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mainstay_wal::Observer;
@@ -18,15 +17,13 @@ impl Observer for WalObserver {
 
     fn written(&self, records: usize, bytes: usize, took: Duration) {
         self.0.wal_write.observe(took);
-        self.0.wal_batches.fetch_add(1, Ordering::Relaxed);
-        self.0
-            .wal_records
-            .fetch_add(records as u64, Ordering::Relaxed);
-        self.0.wal_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.0.wal_batches.inc();
+        self.0.wal_records.inc_by(records as u64);
+        self.0.wal_bytes.add(bytes as i64);
     }
 
     fn rolled(&self) {
-        self.0.wal_segments.fetch_add(1, Ordering::Relaxed);
+        self.0.wal_segments.inc();
     }
 
     /// After a failed write or sync the kernel may have dropped the pages, so the process no longer knows what

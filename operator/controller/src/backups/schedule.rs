@@ -50,7 +50,7 @@ pub async fn reconcile(
     let api = context.api::<MainstayBackupSchedule>(Some(&object_name.namespace));
     let found = api.get_opt(&object_name.name).await;
     let Some(schedule) = found.map_err(Error::api("the schedule cannot be read"))? else {
-        context.metrics.backups.remove(object_name);
+        context.metrics.remove_backups(object_name);
         return Ok(None);
     };
     if schedule.metadata.deletion_timestamp.is_some() {
@@ -99,7 +99,7 @@ pub async fn reconcile(
     let is_hibernated = suspension == Some(Suspension::Hibernated);
     let calendar = calendar.as_ref().ok();
     let health = health(&schedule, &status, calendar, failed, is_hibernated);
-    context.metrics.backups.set(object_name, health);
+    context.metrics.set_backups(object_name, health);
     write_status(&api, &schedule, status).await?;
     if let Some(job) = &drill.finished_job {
         drills.delete_job(job).await?;

@@ -1,19 +1,8 @@
 //! Metrics about the backups of each `MainstayBackupSchedule`.
 
 use jiff::Timestamp;
-use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
 
-use super::ObjectName;
-
-/// One series for each schedule. The names are in `metrics.rs`.
-#[derive(Default)]
-pub struct BackupMetrics {
-    pub last_success: Family<ObjectName, Gauge>,
-    pub due: Family<ObjectName, Gauge>,
-    pub failed: Family<ObjectName, Gauge>,
-    pub drill_failed: Family<ObjectName, Gauge>,
-}
+use super::{Metrics, ObjectName, set};
 
 /// The values for one schedule. A field without a value has no series, so its alert does not fire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,32 +17,50 @@ pub struct BackupHealth {
     pub drill_failed: Option<bool>,
 }
 
-impl BackupMetrics {
-    pub fn set(&self, schedule: &ObjectName, health: BackupHealth) {
+impl Metrics {
+    pub fn set_backups(&self, schedule: &ObjectName, health: BackupHealth) {
         let seconds = |time: Option<Timestamp>| time.map(Timestamp::as_second);
-        set(&self.last_success, schedule, seconds(health.last_success));
-        set(&self.due, schedule, seconds(health.due));
-        set(&self.failed, schedule, health.failed.map(i64::from));
-        set(
-            &self.drill_failed,
-            schedule,
-            health.drill_failed.map(i64::from),
-        );
+        set(&self.backup_success, schedule, seconds(health.last_success));
+        set(&self.backup_due, schedule, seconds(health.due));
+        set(&self.backup_failed, schedule, health.failed);
+        set(&self.drill_failed, schedule, health.drill_failed);
     }
 
     /// Removes the metrics of a deleted schedule.
-    pub fn remove(&self, schedule: &ObjectName) {
-        self.set(schedule, BackupHealth::default());
+    pub fn remove_backups(&self, schedule: &ObjectName) {
+        self.set_backups(schedule, BackupHealth::default());
     }
 }
 
-fn set(rows: &Family<ObjectName, Gauge>, schedule: &ObjectName, value: Option<i64>) {
-    match value {
-        Some(value) => {
-            rows.get_or_create(schedule).set(value);
-        }
-        None => {
-            rows.remove(schedule);
-        }
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metrics::tests::{object, rows};
+
+    #[test]
+    fn metrics_of_schedules_end_when_they_are_suspended_or_deleted() {
+        let (metrics, schedule) = (Metrics::default(), object());
+        let last_success = Some("2026-01-01T00:00:00Z".parse().unwrap());
+        let health = BackupHealth {
+            last_success,
+            due: Some("2026-01-02T00:00:00Z".parse().unwrap()),
+            failed: Some(true),
+            drill_failed: Some(false),
+        };
+        metrics.set_backups(&schedule, health);
+        let row = |name: &str, value: i64| format!("{name}{{namespace=\"n\",name=\"a\"}} {value}");
+        let success = row("backup_last_success_timestamp_seconds", 1_767_225_600);
+        let due = row("backup_due_timestamp_seconds", 1_767_312_000);
+        let failed = row("backup_last_failed", 1);
+        let drill = row("restore_drill_last_failed", 0);
+        assert_eq!(rows(&metrics), [due, failed, success.clone(), drill]);
+        let suspended = BackupHealth {
+            last_success,
+            ..BackupHealth::default()
+        };
+        metrics.set_backups(&schedule, suspended);
+        assert_eq!(rows(&metrics), [success]);
+        metrics.remove_backups(&schedule);
+        assert!(rows(&metrics).is_empty());
     }
 }

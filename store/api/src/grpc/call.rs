@@ -201,7 +201,7 @@ mod tests {
         assert_eq!(counters.handled[Code::NotFound as usize].load(Relaxed), 1);
         assert_eq!(counters.handled[Code::Cancelled as usize].load(Relaxed), 1);
         assert_eq!(counters.handled[Code::Ok as usize].load(Relaxed), 0);
-        assert_eq!(counters.seconds.as_ref().unwrap().snapshot().count, 2);
+        assert_eq!(counters.seconds.as_ref().unwrap().count(), 2);
         assert_eq!(calls.sent_bytes.load(Relaxed), 20);
     }
 }

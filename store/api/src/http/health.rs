@@ -1,7 +1,5 @@
 //! `/health`: true or false with a reason, for load balancers and old probes.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use http::{Method, Response, StatusCode};
 use mainstay_proto::etcdserverpb::{AlarmMember, AlarmType};
 
@@ -33,7 +31,7 @@ pub async fn respond(context: &Context, method: &Method, query: &str) -> Respons
         None => &context.metrics.health_success,
         Some(_) => &context.metrics.health_failures,
     };
-    counter.fetch_add(1, Relaxed);
+    counter.inc();
     match reason {
         None => text(StatusCode::OK, body(true, "")),
         Some(reason) => {

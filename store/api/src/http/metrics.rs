@@ -1,14 +1,13 @@
 //! `/metrics`: the metrics of etcd with the same meaning, and our own.
 //!
-//! Each file writes one group. Every metric of etcd is present, because tests and dashboards query
-//! it. Metrics of things that do not exist in this server are zero; see `always_zero.rs` and
+//! The page starts with the metrics that `crate::metrics` counts. Each file here adds one group of
+//! values that other components have. Every metric of etcd is present, because tests and dashboards
+//! query it. Metrics of things that do not exist in this server are zero; see `always_zero.rs` and
 //! `runtime.rs`.
 
 mod always_zero;
-mod applied;
 mod calls;
 mod leases;
-mod maintenance;
 mod network;
 pub mod process;
 mod raft;
@@ -17,7 +16,7 @@ mod store;
 mod tls;
 
 use std::io::{self, Read};
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use flate2::{Compression, bufread::GzEncoder};
@@ -40,7 +39,7 @@ pub async fn respond(context: &Context, headers: &HeaderMap) -> Response<Body> {
         false => None,
     };
     drop(active_scrape);
-    scrapes.completed.fetch_add(1, Relaxed);
+    scrapes.completed.inc();
     let is_compressed = compressed.is_some();
     let mut response = Response::new(Body::full(compressed.unwrap_or(page.uncompressed)));
     let headers = response.headers_mut();
@@ -78,13 +77,12 @@ fn wants_gzip(headers: &HeaderMap) -> bool {
 }
 
 fn page(context: &Context) -> String {
-    let mut text = MetricsText::default();
+    let registries = [&context.metrics.registry, &context.storage_metrics.registry];
+    let mut text = MetricsText::of(&registries);
     raft::write(context, &mut text);
     network::write(context, &mut text);
     store::write(context, &mut text);
-    applied::write(context, &mut text);
     leases::write(context, &mut text);
-    maintenance::write(context, &mut text);
     always_zero::write(&mut text);
     calls::write(context, &mut text);
     process::write(&mut text);
@@ -94,7 +92,7 @@ fn page(context: &Context) -> String {
         "mainstay_build_info",
         "Version of Mainstay itself, by label.",
     )
-    .labelled(concat!("version=\"", env!("CARGO_PKG_VERSION"), "\""), 1);
+    .labelled(&[("version", env!("CARGO_PKG_VERSION"))], 1);
     text.counter(
         "mainstay_log_dropped_lines_total",
         "Log lines that were dropped because the queue was full.",
@@ -105,9 +103,20 @@ fn page(context: &Context) -> String {
         "Connections, requests and streams that were refused or ended, by limit.",
     );
     for (limit, count) in context.refusals.all() {
-        refused.labelled(&format!("limit=\"{limit}\""), count);
+        refused.labelled(&[("limit", limit)], count);
     }
     text.finish()
+}
+
+/// Adds up the counts of buckets whose bounds start at `first_bound` and double.
+fn cumulative_buckets(first_bound: f64, counts: &[AtomicU64]) -> Vec<(f64, u64)> {
+    let (mut buckets, mut bound, mut total) = (Vec::new(), first_bound, 0);
+    for count in counts {
+        total += count.load(Relaxed);
+        buckets.push((bound, total));
+        bound *= 2.0;
+    }
+    buckets
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
 //! Durations of apply, snapshots from the leader, and compactions.
 
-use std::array;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::sync::OnceLock;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use mainstay_apply::{Operation, RequestCount, RequestCounts};
+use mainstay_apply::{Operation, RequestCounts};
 use parking_lot::Mutex;
+use prometheus::{HistogramVec, IntCounter, IntGauge};
 
-use super::Histogram;
+use super::{Buckets, Histogram, Registry};
 
 /// Requests above this duration count as slow: `--warning-apply-duration` of etcd.
 const SLOW_APPLY: Duration = Duration::from_millis(100);
@@ -15,65 +15,74 @@ const SLOW_APPLY: Duration = Duration::from_millis(100);
 /// Durations by operation. The requests of a batch are applied together, so each counts with the
 /// duration of the batch.
 pub struct ApplyMetrics {
-    /// By operation, in the order of [`Operation`], then failed and succeeded.
-    seconds: [[Histogram; 2]; Operation::ALL.len()],
-    slow_requests: AtomicU64,
-}
-
-impl Default for ApplyMetrics {
-    /// The buckets of `etcd_server_apply_duration_seconds` in etcd.
-    fn default() -> Self {
-        let buckets = || Histogram::exponential(0.0001, 20);
-        ApplyMetrics {
-            seconds: array::from_fn(|_| [buckets(), buckets()]),
-            slow_requests: AtomicU64::new(0),
-        }
-    }
+    seconds: HistogramVec,
+    /// By operation, in the order of [`Operation`], then failed and succeeded. A series is on the
+    /// page after its first request.
+    series: [[OnceLock<Histogram>; 2]; Operation::ALL.len()],
+    slow_requests: IntCounter,
 }
 
 impl ApplyMetrics {
+    pub fn new(registry: &Registry) -> Self {
+        ApplyMetrics {
+            seconds: registry.histograms(
+                "etcd_server_apply_duration_seconds",
+                "The latency distributions of the batches that requests were applied in.",
+                &["op", "success", "version"],
+                Buckets(0.0001, 20),
+            ),
+            series: Default::default(),
+            slow_requests: registry.counter(
+                "etcd_server_slow_apply_total",
+                "The total number of slow apply requests (likely overloaded from slow disk).",
+            ),
+        }
+    }
+
     pub fn observe(&self, requests: &RequestCounts, took: Duration) {
-        for RequestCount {
-            operation,
-            succeeded,
-            count,
-        } in requests.iter()
-        {
-            let seconds = self.seconds(*operation, *succeeded);
-            seconds.observe_many(took, *count);
+        for request in requests.iter() {
+            let seconds = self.seconds(request.operation, request.succeeded);
+            (0..request.count).for_each(|_| seconds.observe(took));
             if took > SLOW_APPLY {
-                self.slow_requests.fetch_add(*count, Relaxed);
+                self.slow_requests.inc_by(request.count);
             }
         }
     }
 
-    pub fn slow_requests(&self) -> u64 {
-        self.slow_requests.load(Relaxed)
-    }
-
-    /// The histogram of an operation and its result.
-    pub fn seconds(&self, operation: Operation, succeeded: bool) -> &Histogram {
-        &self.seconds[operation as usize][usize::from(succeeded)]
+    fn seconds(&self, operation: Operation, succeeded: bool) -> &Histogram {
+        self.series[operation as usize][usize::from(succeeded)].get_or_init(|| {
+            let labels = [&format!("{operation:?}"), &succeeded.to_string(), "v3"];
+            Histogram(self.seconds.with_label_values(&labels))
+        })
     }
 }
 
 /// Snapshots that this member receives from its leader.
 pub struct InstallMetrics {
-    pub in_progress: AtomicBool,
+    pub in_progress: IntGauge,
     /// From the first file to the opened store.
     pub receive_durations: Histogram,
     /// Checking, syncing and opening the files. This is a part of `receive_durations`.
     pub sync_durations: Histogram,
 }
 
-impl Default for InstallMetrics {
-    /// The buckets of `etcd_snap_db_save_total_duration_seconds` and
-    /// `etcd_snap_db_fsync_duration_seconds` in etcd.
-    fn default() -> Self {
+impl InstallMetrics {
+    pub fn new(registry: &Registry) -> Self {
         InstallMetrics {
-            in_progress: AtomicBool::new(false),
-            receive_durations: Histogram::exponential(0.1, 10),
-            sync_durations: Histogram::exponential(0.001, 14),
+            in_progress: registry.gauge(
+                "etcd_server_snapshot_apply_in_progress_total",
+                "1 if the server is applying the incoming snapshot. 0 if none.",
+            ),
+            receive_durations: registry.histogram(
+                "etcd_snap_db_save_total_duration_seconds",
+                "The total latency distributions of v3 snapshot save",
+                Buckets(0.1, 10),
+            ),
+            sync_durations: registry.histogram(
+                "etcd_snap_db_fsync_duration_seconds",
+                "The latency distributions of checking and syncing the files of a snapshot from the leader.",
+                Buckets::LATENCY,
+            ),
         }
     }
 }
@@ -81,33 +90,37 @@ impl Default for InstallMetrics {
 /// Removal of old revisions after compactions.
 pub struct CompactionMetrics {
     started_at: Mutex<Option<Instant>>,
-    pub durations: Histogram,
-    /// The end of the last compaction in seconds since the epoch, or 0.
-    pub last_end: AtomicU64,
-}
-
-impl Default for CompactionMetrics {
-    /// The buckets of `etcd_debugging_mvcc_db_compaction_total_duration_milliseconds` in etcd.
-    fn default() -> Self {
-        CompactionMetrics {
-            started_at: Mutex::new(None),
-            durations: Histogram::exponential(0.1, 14),
-            last_end: AtomicU64::new(0),
-        }
-    }
+    milliseconds: prometheus::Histogram,
+    last_end: IntGauge,
 }
 
 impl CompactionMetrics {
+    pub fn new(registry: &Registry) -> Self {
+        let Histogram(milliseconds) = registry.histogram(
+            "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
+            "Bucketed histogram of db compaction total duration.",
+            Buckets(100.0, 14),
+        );
+        CompactionMetrics {
+            started_at: Mutex::new(None),
+            milliseconds,
+            last_end: registry.gauge(
+                "etcd_debugging_mvcc_db_compaction_last",
+                "The unix time of the last db compaction. Resets to 0 on start.",
+            ),
+        }
+    }
+
     /// The store calls this when it starts and when it stops removing revisions.
     pub fn observe(&self, is_running: bool) {
         let mut started_at = self.started_at.lock();
         if is_running {
             *started_at = Some(Instant::now());
         } else if let Some(started_at) = started_at.take() {
-            self.durations.observe(started_at.elapsed());
-            let end = SystemTime::now().duration_since(UNIX_EPOCH);
-            self.last_end
-                .store(end.unwrap_or_default().as_secs(), Relaxed);
+            let took = started_at.elapsed();
+            self.milliseconds.observe(took.as_secs_f64() * 1e3);
+            let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+            self.last_end.set(now.as_secs() as i64);
         }
     }
 }

@@ -1,76 +1,57 @@
 //! Counts requests by the API version of the client.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-
 use parking_lot::RwLock;
+use prometheus::{IntCounter, IntCounterVec};
 
+use super::Registry;
 use crate::limits::{CLIENT_VERSION_BYTES, CLIENT_VERSIONS};
 
 /// The number of versions is limited, because clients can send any text.
-#[derive(Default)]
-pub struct ClientVersions(RwLock<Vec<Version>>);
-
-struct Version {
-    name: String,
-    unary: AtomicU64,
-    stream: AtomicU64,
+pub struct ClientVersions {
+    requests: IntCounterVec,
+    /// Each version with its counters: unary, then stream.
+    known: RwLock<Vec<(String, [IntCounter; 2])>>,
 }
 
 /// All versions above the limit are counted under this name.
 const OTHER: &str = "other";
 
 impl ClientVersions {
+    pub fn new(registry: &Registry) -> Self {
+        ClientVersions {
+            requests: registry.counters(
+                "etcd_server_client_requests_total",
+                "The total number of client requests per client version.",
+                &["client_api_version", "type"],
+            ),
+            known: RwLock::default(),
+        }
+    }
+
     pub fn count(&self, is_stream: bool, name: &str) {
-        let name = if name.len() > CLIENT_VERSION_BYTES {
-            OTHER
-        } else {
-            name
-        };
+        let is_short = name.len() <= CLIENT_VERSION_BYTES;
+        let name = if is_short { name } else { OTHER };
         if self.count_known(is_stream, name) {
             return;
         }
-        let mut versions = self.0.write();
+        let mut versions = self.known.write();
         let has_space = versions.len() < CLIENT_VERSIONS;
         let name = if has_space { name } else { OTHER };
-        if versions.iter().all(|version| version.name != name) {
-            let (unary, stream) = (AtomicU64::new(0), AtomicU64::new(0));
-            versions.push(Version {
-                name: name.to_owned(),
-                unary,
-                stream,
-            });
+        if versions.iter().all(|(known, _)| known != name) {
+            let counter = |kind| self.requests.with_label_values(&[name, kind]);
+            versions.push((name.to_owned(), ["unary", "stream"].map(counter)));
         }
         drop(versions);
         self.count_known(is_stream, name);
     }
 
-    /// All versions with their numbers of unary and stream requests.
-    pub fn all(&self) -> Vec<(String, u64, u64)> {
-        let versions = self.0.read();
-        versions
-            .iter()
-            .map(|v| {
-                (
-                    v.name.clone(),
-                    v.unary.load(Relaxed),
-                    v.stream.load(Relaxed),
-                )
-            })
-            .collect()
-    }
-
     /// Returns false if the version has no counters yet.
     fn count_known(&self, is_stream: bool, name: &str) -> bool {
-        let versions = self.0.read();
-        let Some(version) = versions.iter().find(|version| version.name == name) else {
+        let versions = self.known.read();
+        let Some((_, counters)) = versions.iter().find(|(known, _)| known == name) else {
             return false;
         };
-        let counter = if is_stream {
-            &version.stream
-        } else {
-            &version.unary
-        };
-        counter.fetch_add(1, Relaxed);
+        counters[usize::from(is_stream)].inc();
         true
     }
 }
@@ -79,23 +60,26 @@ impl ClientVersions {
 mod tests {
     use super::*;
 
+    fn count(versions: &ClientVersions, name: &str) -> [u64; 2] {
+        ["unary", "stream"].map(|kind| versions.requests.with_label_values(&[name, kind]).get())
+    }
+
     #[test]
     fn versions_above_the_limit_share_one_series() {
-        let versions = ClientVersions::default();
+        let versions = ClientVersions::new(&Registry::default());
         for n in 0..CLIENT_VERSIONS + 5 {
             versions.count(false, &format!("v{n}"));
         }
         versions.count(true, "v0");
-        let all = versions.all();
-        assert_eq!(all.len(), CLIENT_VERSIONS + 1);
-        assert_eq!(all[0], ("v0".to_owned(), 1, 1));
-        assert_eq!(all[CLIENT_VERSIONS], (OTHER.to_owned(), 5, 0));
+        assert_eq!(versions.known.read().len(), CLIENT_VERSIONS + 1);
+        assert_eq!(count(&versions, "v0"), [1, 1]);
+        assert_eq!(count(&versions, OTHER), [5, 0]);
     }
 
     #[test]
     fn long_versions_get_no_series() {
-        let versions = ClientVersions::default();
+        let versions = ClientVersions::new(&Registry::default());
         versions.count(false, &"3".repeat(60_000));
-        assert_eq!(versions.all(), [(OTHER.to_owned(), 1, 0)]);
+        assert_eq!(count(&versions, OTHER), [1, 0]);
     }
 }

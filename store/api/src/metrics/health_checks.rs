@@ -1,6 +1,10 @@
 //! The health checks of `/livez` and `/readyz`, and how often each has passed and failed.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::OnceLock;
+
+use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
+
+use super::Registry;
 
 /// A check of `/livez` or `/readyz`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,90 +22,75 @@ pub enum CheckTest {
     NotLearner,
 }
 
-/// All checks. The counters have the same order.
 pub const CHECKS: [Check; 5] = [
-    Check {
-        kind: "livez",
-        name: "serializable_read",
-        test: CheckTest::LocalRead,
-    },
-    Check {
-        kind: "readyz",
-        name: "data_corruption",
-        test: CheckTest::NotCorrupt,
-    },
-    Check {
-        kind: "readyz",
-        name: "serializable_read",
-        test: CheckTest::LocalRead,
-    },
-    Check {
-        kind: "readyz",
-        name: "linearizable_read",
-        test: CheckTest::ClusterRead,
-    },
-    Check {
-        kind: "readyz",
-        name: "non_learner",
-        test: CheckTest::NotLearner,
-    },
+    check("livez", "serializable_read", CheckTest::LocalRead),
+    check("readyz", "data_corruption", CheckTest::NotCorrupt),
+    check("readyz", "serializable_read", CheckTest::LocalRead),
+    check("readyz", "linearizable_read", CheckTest::ClusterRead),
+    check("readyz", "non_learner", CheckTest::NotLearner),
 ];
 
-/// How often each check passed and failed, and its last result.
-#[derive(Default)]
-pub struct CheckCounters([CheckCounter; CHECKS.len()]);
-
-#[derive(Default)]
-struct CheckCounter {
-    passed: AtomicU64,
-    failed: AtomicU64,
-    /// 1 if the last check passed, otherwise 0.
-    last: AtomicU64,
+const fn check(kind: &'static str, name: &'static str, test: CheckTest) -> Check {
+    Check { kind, name, test }
 }
 
-impl CheckCounter {
-    fn count(&self, passed: bool) {
-        let counter = if passed { &self.passed } else { &self.failed };
-        counter.fetch_add(1, Relaxed);
-        self.last.store(passed.into(), Relaxed);
-    }
+pub struct CheckCounters {
+    last: IntGaugeVec,
+    totals: IntCounterVec,
+    /// For each check that has run: its last result, and how often it failed and passed.
+    series: [OnceLock<(IntGauge, [IntCounter; 2])>; CHECKS.len()],
 }
 
 impl CheckCounters {
-    /// Counts a result. `check` is the index in [`CHECKS`].
-    pub fn count(&self, check: usize, passed: bool) {
-        if let Some(counter) = self.0.get(check) {
-            counter.count(passed);
+    pub fn new(registry: &Registry) -> Self {
+        CheckCounters {
+            last: registry.gauges(
+                "etcd_server_healthcheck",
+                "The result of each kind of healthcheck.",
+                &["name", "type"],
+            ),
+            totals: registry.counters(
+                "etcd_server_healthchecks_total",
+                "The total number of each kind of healthcheck.",
+                &["name", "status", "type"],
+            ),
+            series: Default::default(),
         }
     }
 
-    /// For each check that has run: how often it passed, how often it failed, and its last result.
-    pub fn results(&self) -> Vec<(Check, u64, u64, u64)> {
-        let all = CHECKS.iter().zip(&self.0);
-        all.map(|(check, counted)| {
-            let load = |counter: &AtomicU64| counter.load(Relaxed);
-            (
-                *check,
-                load(&counted.passed),
-                load(&counted.failed),
-                load(&counted.last),
-            )
-        })
-        .filter(|(_, passed, failed, _)| passed + failed > 0)
-        .collect()
+    /// Counts a result. `check` is the index in [`CHECKS`].
+    pub fn count(&self, check: usize, passed: bool) {
+        let (last, totals) = self.series[check].get_or_init(|| {
+            let Check { kind, name, .. } = CHECKS[check];
+            let total = |status| self.totals.with_label_values(&[name, status, kind]);
+            let last = self.last.with_label_values(&[name, kind]);
+            (last, ["error", "success"].map(total))
+        });
+        last.set(passed.into());
+        totals[usize::from(passed)].inc();
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metrics::MetricsText;
 
     #[test]
     fn counters_are_absent_until_first_use() {
-        let counters = CheckCounters::default();
-        assert!(counters.results().is_empty());
-        counters.0[1].count(true);
-        counters.0[1].count(false);
-        assert_eq!(counters.results(), [(CHECKS[1], 1, 1, 0)]);
+        let registry = Registry::default();
+        let counters = CheckCounters::new(&registry);
+        let page = || MetricsText::of(&[&registry]).finish();
+        assert_eq!(page(), "");
+        for passed in [true, true, false] {
+            counters.count(1, passed);
+        }
+        for sample in [
+            r#"healthcheck{name="data_corruption",type="readyz"} 0"#,
+            r#"total{name="data_corruption",status="success",type="readyz"} 2"#,
+            r#"total{name="data_corruption",status="error",type="readyz"} 1"#,
+        ] {
+            assert!(page().contains(sample), "{}", page());
+        }
     }
 }

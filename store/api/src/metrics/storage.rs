@@ -1,30 +1,26 @@
 //! Measurements of the log, the store and apply.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use mainstay_apply::RequestCounts;
 use mainstay_raft::Observer;
+use prometheus::{IntCounter, IntGauge};
 
-use super::{ApplyMetrics, CompactionMetrics, Histogram, InstallMetrics};
+use super::{ApplyMetrics, Buckets, CompactionMetrics, Histogram, InstallMetrics, Registry};
 
 pub struct StorageMetrics {
-    /// Durations of fdatasync calls of the log.
+    pub(crate) registry: Registry,
     pub wal_fsync: Histogram,
-    /// Durations of writes to the log. Each writes one batch.
+    /// Each write is one batch.
     pub wal_write: Histogram,
-    /// Durations of commits to the store.
     pub backend_commit: Histogram,
-    /// Bytes written to the log, including padding.
-    pub wal_bytes: AtomicU64,
-    /// Records written to the log.
-    pub wal_records: AtomicU64,
-    /// Batches in which the records were written.
-    pub wal_batches: AtomicU64,
-    /// Files of the log that were created.
-    pub wal_segments: AtomicU64,
-    pub applied: ApplyMetrics,
-    pub installs: InstallMetrics,
+    /// Includes padding. This is a gauge in etcd too, although its name ends with `_total`.
+    pub wal_bytes: IntGauge,
+    pub wal_records: IntCounter,
+    pub wal_batches: IntCounter,
+    pub wal_segments: IntCounter,
+    applied: ApplyMetrics,
+    installs: InstallMetrics,
     pub compactions: CompactionMetrics,
 }
 
@@ -35,7 +31,7 @@ impl Observer for StorageMetrics {
     }
 
     fn installing(&self, in_progress: bool) {
-        self.installs.in_progress.store(in_progress, Relaxed);
+        self.installs.in_progress.set(in_progress.into());
     }
 
     fn received(&self, took: Duration, synced: Duration) {
@@ -45,20 +41,40 @@ impl Observer for StorageMetrics {
 }
 
 impl Default for StorageMetrics {
-    /// The buckets of `etcd_disk_wal_fsync_duration_seconds` and
-    /// `etcd_disk_backend_commit_duration_seconds` in etcd.
     fn default() -> Self {
+        let registry = Registry::default();
+        let latency = |name, help| registry.histogram(name, help, Buckets::LATENCY);
         StorageMetrics {
-            wal_fsync: Histogram::exponential(0.001, 14),
-            wal_write: Histogram::exponential(0.001, 14),
-            backend_commit: Histogram::exponential(0.001, 14),
-            wal_bytes: AtomicU64::new(0),
-            wal_records: AtomicU64::new(0),
-            wal_batches: AtomicU64::new(0),
-            wal_segments: AtomicU64::new(0),
-            applied: ApplyMetrics::default(),
-            installs: InstallMetrics::default(),
-            compactions: CompactionMetrics::default(),
+            wal_fsync: latency(
+                "etcd_disk_wal_fsync_duration_seconds",
+                "The latency distributions of fsync called by WAL.",
+            ),
+            wal_write: latency(
+                "etcd_disk_wal_write_duration_seconds",
+                "The latency distributions of write called by WAL.",
+            ),
+            backend_commit: latency(
+                "etcd_disk_backend_commit_duration_seconds",
+                "The latency distributions of commit called by backend.",
+            ),
+            wal_bytes: registry.gauge(
+                "etcd_disk_wal_write_bytes_total",
+                "Total number of bytes written in WAL.",
+            ),
+            wal_records: registry
+                .counter("mainstay_wal_records_total", "Records written to the log."),
+            wal_batches: registry.counter(
+                "mainstay_wal_batches_total",
+                "Batches in which records were written to the log.",
+            ),
+            wal_segments: registry.counter(
+                "mainstay_wal_segments_total",
+                "Segments of the log that were created.",
+            ),
+            applied: ApplyMetrics::new(&registry),
+            installs: InstallMetrics::new(&registry),
+            compactions: CompactionMetrics::new(&registry),
+            registry,
         }
     }
 }

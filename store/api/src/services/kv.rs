@@ -89,8 +89,7 @@ async fn range_keys(
         .await?;
     let started = Instant::now();
     let result = range::read_and_encode(context, request, encoding).await;
-    let reads = &context.metrics.reads.0;
-    reads.observe(started, result.is_ok());
+    context.metrics.reads.observe(started, result.is_ok());
     let result = result?;
     context.ensure_auth_unchanged(permit)?;
     Ok(result)

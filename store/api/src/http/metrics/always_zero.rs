@@ -1,7 +1,7 @@
 //! Metrics of etcd for things that do not exist here. Dashboards and tests query these names, and
 //! zero is the correct value.
 
-use crate::metrics::{Histogram, MetricsText};
+use crate::metrics::{Buckets, MetricsText};
 
 /// The store of the v2 API and the cache of `etcd grpc-proxy`. Neither is part of this server.
 const COUNTERS: [(&str, &str); 3] = [
@@ -107,8 +107,8 @@ pub fn write(text: &mut MetricsText) {
     for (name, help) in GAUGES {
         text.gauge(name, help).value(0);
     }
-    let empty = Histogram::exponential(0.001, 14);
+    let empty: Vec<_> = Buckets::LATENCY.bounds().map(|bound| (bound, 0)).collect();
     for (name, help) in HISTOGRAMS {
-        text.histogram(name, help).buckets("", &empty);
+        text.histogram(name, help).snapshot(&[], &empty, 0, 0.0);
     }
 }

@@ -36,7 +36,7 @@ pub fn write(text: &mut MetricsText) {
         "Maximum amount of virtual memory available in bytes.",
     )
     // Without a limit, the value is the largest number, as in the client libraries.
-    .value(getrlimit(Resource::As).current.unwrap_or(u64::MAX) as f64);
+    .value(getrlimit(Resource::As).current.unwrap_or(u64::MAX));
     if let Some(limit) = fd_limit_of_process() {
         text.gauge(
             "process_max_fds",
@@ -70,8 +70,7 @@ fn network(netstat: &str, text: &mut MetricsText) {
     let (Some(names), Some(counts)) = (lines.next(), lines.next()) else {
         return;
     };
-    let counts = names.split(' ').zip(counts.split(' '));
-    for (name, count) in counts {
+    for (name, count) in names.split(' ').zip(counts.split(' ')) {
         match name {
             "InOctets" => text.counter(
                 "process_network_receive_bytes_total",
@@ -83,7 +82,7 @@ fn network(netstat: &str, text: &mut MetricsText) {
             ),
             _ => continue,
         }
-        .value(count);
+        .value(count.parse::<u64>().unwrap_or_default());
     }
 }
 

@@ -1,18 +1,14 @@
-//! Leadership, proposals, delays, versions, alarms and health checks.
+//! Leadership, proposals, delays, versions and alarms.
 
-use std::sync::atomic::Ordering::Relaxed;
-
-use crate::context::{Context, Feature, SERVER_VERSION};
-use crate::metrics::{HistogramValues, MetricsText};
+use crate::context::{Context, SERVER_VERSION};
+use crate::metrics::MetricsText;
 use crate::services::maintenance::alarm_name;
 
 pub fn write(context: &Context, text: &mut MetricsText) {
     leadership(context, text);
     proposals(context, text);
     pauses(context, text);
-    promotions(context, text);
     identity(context, text);
-    health(context, text);
 }
 
 fn leadership(context: &Context, text: &mut MetricsText) {
@@ -88,14 +84,7 @@ fn pauses(context: &Context, text: &mut MetricsText) {
         "mainstay_raft_heartbeat_gap_seconds",
         "Time between two appends or heartbeats that this follower received from its leader.",
     )
-    .snapshot(
-        "",
-        &HistogramValues {
-            cumulative: gaps.cumulative,
-            count: gaps.count,
-            seconds: gaps.seconds,
-        },
-    );
+    .snapshot(&[], &gaps.cumulative, gaps.count, gaps.seconds);
     let longest = context.node.take_longest_pauses();
     text.gauge(
         "mainstay_raft_heartbeat_gap_max_seconds",
@@ -114,63 +103,39 @@ fn pauses(context: &Context, text: &mut MetricsText) {
     .value(longest.core.as_secs_f64());
 }
 
-fn promotions(context: &Context, text: &mut MetricsText) {
-    let promotions = &context.metrics.promotions;
-    text.counter(
-        "etcd_server_learner_promote_successes",
-        "The total number of successful learner promotions that this member was asked for.",
-    )
-    .value(promotions.succeeded());
-    let failed = promotions.failed();
-    if failed.is_empty() {
-        return;
-    }
-    let mut family = text.counter(
-        "etcd_server_learner_promote_failures",
-        "The total number of failed learner promotions that this member was asked for, by reason.",
-    );
-    for (reason, count) in failed {
-        family.labelled(&format!("Reason=\"{reason}\""), count);
-    }
-}
-
 fn identity(context: &Context, text: &mut MetricsText) {
     text.gauge(
         "etcd_server_version",
         "Which version is running. 1 for 'server_version' label with current version.",
     )
-    .labelled(&format!("server_version=\"{SERVER_VERSION}\""), 1);
+    .labelled(&[("server_version", SERVER_VERSION)], 1);
     // Tests and dashboards of etcd query this. This server is not written in Go.
     text.gauge(
         "etcd_server_go_version",
         "Which Go version server is running with.",
     )
-    .labelled("server_go_version=\"none\"", 1);
+    .labelled(&[("server_go_version", "none")], 1);
     let mut features = text.gauge(
         "etcd_server_feature_enabled",
         "Whether or not a feature is enabled. 1 is enabled, 0 is not.",
     );
-    for Feature {
-        name,
-        stage,
-        enabled,
-    } in &context.features
-    {
-        let labels = format!("name=\"{name}\",stage=\"{stage}\"");
-        features.labelled(&labels, u8::from(*enabled));
+    for feature in &context.features {
+        let labels = [("name", feature.name), ("stage", feature.stage)];
+        features.labelled(&labels, u8::from(feature.enabled));
     }
     if let Some(version) = context.applied_state.cluster_version() {
         text.gauge(
             "etcd_cluster_version",
             "Which version is running. 1 for 'cluster_version' label with current cluster version",
         )
-        .labelled(&format!("cluster_version=\"{}\"", major_minor(&version)), 1);
+        .labelled(&[("cluster_version", major_minor(&version))], 1);
     }
+    let id = format!("{:x}", context.node.member_id());
     text.gauge(
         "etcd_server_id",
         "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
     )
-    .labelled(&format!("server_id=\"{:x}\"", context.node.member_id()), 1);
+    .labelled(&[("server_id", &id)], 1);
     text.gauge(
         "etcd_server_quota_backend_bytes",
         "Current backend storage quota size in bytes.",
@@ -181,57 +146,14 @@ fn identity(context: &Context, text: &mut MetricsText) {
         "The current revision of auth store.",
     )
     .value(context.logins.registry().revision());
-    let alarms = context.applied_state.alarms();
-    if !alarms.is_empty() {
-        let mut family = text.gauge("etcd_debugging_server_alarms", "Alarms for every member in cluster. 1 for 'server_id' label with current ID. 2 for 'alarm_type' label with type of this alarm");
-        for alarm in alarms {
-            let kind = alarm_name(alarm.alarm);
-            family.labelled(
-                &format!("alarm_type=\"{kind}\",server_id=\"{:x}\"", alarm.member_id),
-                1,
-            );
-        }
-    }
-}
-
-fn health(context: &Context, text: &mut MetricsText) {
-    let metrics = &context.metrics;
-    text.counter(
-        "etcd_server_health_success",
-        "The total number of successful health checks",
-    )
-    .value(metrics.health_success.load(Relaxed));
-    text.counter(
-        "etcd_server_health_failures",
-        "The total number of failed health checks",
-    )
-    .value(metrics.health_failures.load(Relaxed));
-    let results = metrics.checks.results();
-    if results.is_empty() {
-        return;
-    }
-    let mut last = text.gauge(
-        "etcd_server_healthcheck",
-        "The result of each kind of healthcheck.",
-    );
-    for (check, _, _, result) in &results {
-        last.labelled(
-            &format!("name=\"{}\",type=\"{}\"", check.name, check.kind),
-            result,
-        );
-    }
-    let mut total = text.counter(
-        "etcd_server_healthchecks_total",
-        "The total number of each kind of healthcheck.",
-    );
-    for (check, passed, failed, _) in &results {
-        for (status, count) in [("success", passed), ("error", failed)] {
-            let labels = format!(
-                "name=\"{}\",status=\"{status}\",type=\"{}\"",
-                check.name, check.kind
-            );
-            total.labelled(&labels, count);
-        }
+    for alarm in context.applied_state.alarms() {
+        let (kind, id) = (alarm_name(alarm.alarm), format!("{:x}", alarm.member_id));
+        text.gauge(
+            "etcd_debugging_server_alarms",
+            "Alarms for every member in cluster. 1 for 'server_id' label with current ID. 2 for \
+             'alarm_type' label with type of this alarm",
+        )
+        .labelled(&[("alarm_type", &kind), ("server_id", &id)], 1);
     }
 }
 

@@ -47,9 +47,9 @@ pub fn write(text: &mut MetricsText) {
     for name in COUNTERS {
         text.counter(name, NONE).value(0);
     }
-    text.summary("go_gc_duration_seconds", NONE).total(0, 0.0);
+    text.empty_summary("go_gc_duration_seconds", NONE);
     text.gauge("go_info", "Information about the Go environment.")
-        .labelled("version=\"none\"", 1);
+        .labelled(&[("version", "none")], 1);
     let memory = process::resident_bytes_of_process().unwrap_or_default();
     for name in MEMORY {
         text.gauge(name, "Resident memory of the process in bytes.")

@@ -1,6 +1,4 @@
-//! The log, the disk, the keys and the watches.
-
-use std::sync::atomic::Ordering::Relaxed;
+//! The disk, the keys and the watches.
 
 use crate::context::Context;
 use crate::file_system::FileSystem;
@@ -13,45 +11,12 @@ pub fn write(context: &Context, text: &mut MetricsText) {
 }
 
 fn disk(context: &Context, text: &mut MetricsText) {
-    let disk = &context.storage_metrics;
-    text.histogram(
-        "etcd_disk_wal_fsync_duration_seconds",
-        "The latency distributions of fsync called by WAL.",
-    )
-    .buckets("", &disk.wal_fsync);
-    text.histogram(
-        "etcd_disk_backend_commit_duration_seconds",
-        "The latency distributions of commit called by backend.",
-    )
-    .buckets("", &disk.backend_commit);
     // A commit consists of one write only.
     text.histogram(
         "etcd_debugging_disk_backend_commit_write_duration_seconds",
         "The latency distributions of commit.write called by bboltdb backend.",
     )
-    .buckets("", &disk.backend_commit);
-    text.histogram(
-        "etcd_disk_wal_write_duration_seconds",
-        "The latency distributions of write called by WAL.",
-    )
-    .buckets("", &disk.wal_write);
-    text.gauge(
-        "etcd_disk_wal_write_bytes_total",
-        "Total number of bytes written in WAL.",
-    )
-    .value(disk.wal_bytes.load(Relaxed));
-    text.counter("mainstay_wal_records_total", "Records written to the log.")
-        .value(disk.wal_records.load(Relaxed));
-    text.counter(
-        "mainstay_wal_batches_total",
-        "Batches in which records were written to the log.",
-    )
-    .value(disk.wal_batches.load(Relaxed));
-    text.counter(
-        "mainstay_wal_segments_total",
-        "Segments of the log that were created.",
-    )
-    .value(disk.wal_segments.load(Relaxed));
+    .buckets(&[], &context.storage_metrics.backend_commit);
     file_system(context, text);
     let size = context.store().size();
     text.gauge(
@@ -110,6 +75,11 @@ fn keys(context: &Context, text: &mut MetricsText) {
         "Total number of txns seen by this member.",
     )
     .value(stats.txns_total);
+    text.gauge(
+        "etcd_mvcc_db_open_read_transactions",
+        "The number of currently open read transactions",
+    )
+    .value(context.active_scans());
     text.gauge("etcd_debugging_mvcc_keys_total", "Total number of keys.")
         .value(stats.keys);
     text.gauge(
