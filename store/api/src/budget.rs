@@ -78,7 +78,7 @@ pub struct Budget {
     /// The number of large responses that clients have not read yet.
     large_responses: AtomicUsize,
     refusals: RefusalCounters,
-    /// Limits how many messages are decompressed at the same time, outside the raft thread.
+    /// Limits how many messages are decompressed at the same time, outside the client thread.
     pub decompressions: Semaphore,
 }
 

@@ -1,19 +1,22 @@
 //! What all services share: this member's node, store, watch hub, limits and metrics.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
 use mainstay_apply::{AppliedState, Outcome, PermissionCheck};
-use mainstay_auth::{Auth, Caller, Error as AuthError};
+use mainstay_auth::{Auth, Caller, Error as AuthError, Registry};
 use mainstay_lease::Leases;
 use mainstay_mvcc::Store;
 use mainstay_proto::{entry::command::Body, etcdserverpb::ResponseHeader};
 use mainstay_raft::{Node, ProposeError};
+use mainstay_threads::{ConnectionSpawner, Pool, cores, names, run_in_own_task};
 use mainstay_transport::Tls;
 use mainstay_watch::Hub;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use crate::budget::Budget;
@@ -22,7 +25,7 @@ use crate::grpc::CallMetrics;
 use crate::http::member::feed::MemberFeed;
 use crate::http::page_cache::PageCache;
 use crate::http_access::HttpAccess;
-use crate::limits::{CONCURRENT_BACKUPS, CONCURRENT_SCANS, Limits};
+use crate::limits::{CONCURRENT_BACKUPS, Limits, SCAN_THREADS_MIN};
 use crate::logins::{LoginSettings, Logins};
 use crate::metadata::RequestMetadata;
 use crate::metrics::{RefusalCounters, ServiceMetrics, StorageMetrics};
@@ -40,6 +43,9 @@ pub const STORAGE_VERSION: &str = "3.7.0";
 /// The default quota, as in etcd.
 const QUOTA_BYTES: i64 = 2 << 30;
 
+/// How often a stopping member checks whether its large reads have ended.
+const SCAN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
 /// A feature gate of etcd, and whether it is enabled here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Feature {
@@ -56,6 +62,7 @@ pub struct ContextParts {
     pub leases: Leases,
     pub applied_state: AppliedState,
     pub limits: Limits,
+    pub client_threads: ConnectionSpawner,
     /// Writes are refused above this many bytes of logical data. 0 means the default, a negative
     /// value no quota.
     pub quota_bytes: i64,
@@ -88,6 +95,7 @@ pub struct Context {
     pub leases: Leases,
     pub applied_state: AppliedState,
     pub limits: Limits,
+    pub client_threads: ConnectionSpawner,
     pub quota_bytes: i64,
     pub scratch_dir: PathBuf,
     pub storage_metrics: Arc<StorageMetrics>,
@@ -112,26 +120,39 @@ pub struct Context {
     pub variables_page: PageCache,
     /// Limits the memory of requests and responses.
     pub budget: Arc<Budget>,
+    scan_pool: Arc<Pool>,
+    scan_threads: usize,
+    /// Has one permit for each thread of `scan_pool`.
     scans: Arc<Semaphore>,
 }
 
 /// Shows that a read was permitted. Contains the auth revision at which the permission was checked,
 /// or `None` while authentication is off.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Permit(Option<u64>);
 
+impl Permit {
+    fn of(registry: &Registry) -> Permit {
+        Permit(registry.is_enabled().then(|| registry.revision()))
+    }
+}
+
 impl Context {
-    pub fn new(parts: ContextParts) -> Arc<Context> {
+    /// # Errors
+    /// If the threads for large reads cannot be created.
+    pub fn new(parts: ContextParts) -> io::Result<Arc<Context>> {
+        let scan_threads = cores().max(SCAN_THREADS_MIN);
         let budget = Budget::new(parts.refusals.clone());
         let logins = Logins::new(parts.auth, parts.applied_state.clone(), parts.logins);
-        Arc::new(Context {
+        Ok(Arc::new(Context {
             logins,
             node: parts.node,
             hub: parts.hub,
             leases: parts.leases,
             applied_state: parts.applied_state,
             limits: parts.limits,
+            client_threads: parts.client_threads,
             quota_bytes: if parts.quota_bytes == 0 {
                 QUOTA_BYTES
             } else {
@@ -154,8 +175,10 @@ impl Context {
             metrics_page: PageCache::default(),
             variables_page: PageCache::default(),
             budget,
-            scans: Arc::new(Semaphore::new(CONCURRENT_SCANS)),
-        })
+            scan_pool: Arc::new(Pool::new(names::SCAN, scan_threads)?),
+            scan_threads,
+            scans: Arc::new(Semaphore::new(scan_threads)),
+        }))
     }
 
     /// The time limit of a request that starts now.
@@ -195,25 +218,27 @@ impl Context {
         if !self.logins.registry().is_enabled() {
             return Ok(Permit(None));
         }
-        let caller = self.identify(metadata).await?;
-        let registry = self.logins.registry();
+        let credentials = &metadata.credentials;
+        let identified = self
+            .logins
+            .identify_with_registry(credentials, self.deadline());
+        let (caller, registry) = identified.await?;
         let check = PermissionCheck {
             registry: &registry,
             caller: &caller,
             leases: &self.leases,
         };
         require(&check).map_err(Error::from)?;
-        Ok(Permit(Some(registry.revision())))
+        Ok(Permit::of(&registry))
     }
 
-    /// Fails if users or roles have changed since the permission was checked. Otherwise a user could
-    /// read data that was written after the user had lost the permission.
+    /// Fails if users or roles have changed since the permission was checked, or if authentication was
+    /// enabled or disabled. Otherwise a user could read data that was written after the user had lost the
+    /// permission.
     pub fn ensure_auth_unchanged(&self, permit: Permit) -> Result<(), Error> {
-        match permit.0 {
-            Some(revision) if self.logins.registry().revision() != revision => {
-                Err(Error::AuthOldRevision)
-            }
-            _ => Ok(()),
+        match Permit::of(&self.logins.registry()) == permit {
+            true => Ok(()),
+            false => Err(Error::AuthOldRevision),
         }
     }
 
@@ -249,25 +274,40 @@ impl Context {
 
     /// Large reads that are running now.
     pub fn active_scans(&self) -> usize {
-        CONCURRENT_SCANS.saturating_sub(self.scans.available_permits())
+        let idle = self.scans.available_permits();
+        self.scan_threads.saturating_sub(idle)
     }
 
-    /// Runs a large read outside the raft thread. The number of concurrent reads is limited.
+    /// Refuses further large reads, and waits for those that are running. The process must not exit
+    /// while a thread is inside RocksDB.
+    pub async fn stop_scans(&self) {
+        self.scans.close();
+        while self.active_scans() > 0 {
+            sleep(SCAN_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Runs a large read on a scan thread. Waits if all of them are busy.
     pub async fn scan<T, F>(&self, read: F) -> Result<T, Status>
     where
         T: Send + 'static,
         F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
     {
-        let Ok(permit) = self.scans.clone().acquire_owned().await else {
-            return Err(Error::Stopped.into());
-        };
-        self.budget.wait_for_unread_responses().await;
-        let store = self.store();
-        let scan = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            read(&store)
+        let (scans, budget) = (self.scans.clone(), self.budget.clone());
+        let (pool, applied_state) = (self.scan_pool.clone(), self.applied_state.clone());
+        let scan = run_in_own_task(async move {
+            let Ok(permit) = scans.acquire_owned().await else {
+                return Ok(Err(Error::Stopped.into()));
+            };
+            budget.wait_for_unread_responses().await;
+            let store = applied_state.store();
+            let read = move || {
+                let _permit = permit;
+                read(&store)
+            };
+            pool.run(read).await
         });
-        match scan.await {
+        match scan.await.flatten() {
             Ok(result) => result,
             Err(error) => {
                 tracing::error!(%error, "a read of the store panicked");

@@ -11,17 +11,17 @@ pub const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 /// the largest accepted value is the same as in etcd: 1 572 839 bytes for a key of one byte.
 pub const PROPOSAL_OVERHEAD_BYTES: usize = 14;
 
-/// Large reads that run at the same time, outside the raft thread. Others wait.
-pub const CONCURRENT_SCANS: usize = 4;
+/// Large reads run on scan threads: one for each core, but at least this many. Further reads wait.
+pub const SCAN_THREADS_MIN: usize = 4;
 
-/// Lists of at most this many keys are read on the raft thread. Using another thread would cost
+/// Lists of at most this many keys are read on the client thread. Using another thread would cost
 /// more.
 pub const INLINE_LIST_KEYS: i64 = 8;
 
-/// Responses up to this size are encoded on the raft thread, in about 50 us.
+/// Responses up to this size are encoded on the client thread, in about 50 us.
 pub const INLINE_RESPONSE_BYTES: usize = 256 * 1024;
 
-/// Responses up to this size are compressed on the raft thread, in about 1 ms.
+/// Responses up to this size are compressed on the client thread, in about 1 ms.
 pub const INLINE_COMPRESSED_BYTES: usize = 64 * 1024;
 
 /// Backups that run at the same time, each with a file on the disk. Others wait.
@@ -116,7 +116,7 @@ pub const HTTP1_BUFFER_BYTES: usize = 64 * 1024;
 /// and white space add more. The converted message has the limit of gRPC.
 pub const JSON_GROWTH: usize = 4;
 
-/// JSON and messages up to this size are converted on the raft thread.
+/// JSON and messages up to this size are converted on the client thread.
 pub const INLINE_JSON_BYTES: usize = 16 * 1024;
 
 /// The read buffer of a websocket.
@@ -157,13 +157,13 @@ pub const UNAUTHENTICATED_BYTES: usize = 32 * MIB;
 /// the state of the stream.
 pub const UNREAD_CALL_BYTES: usize = 2 * 1024;
 
-/// Unauthenticated connections get 1/`UNAUTHENTICATED_CPU_DIVISOR` of the time of the raft thread.
+/// Unauthenticated connections get 1/`UNAUTHENTICATED_CPU_DIVISOR` of the time of one client thread.
 /// They can use `UNAUTHENTICATED_CPU_BURST` before they have to wait.
 pub const UNAUTHENTICATED_CPU_DIVISOR: u32 = 4;
 pub const UNAUTHENTICATED_CPU_BURST: Duration = Duration::from_millis(8);
 
-/// An unauthenticated connection reads at most this many bytes before other work can run on the raft
-/// thread. A request can be as short as 12 bytes, so this is up to 341 requests.
+/// An unauthenticated connection reads at most this many bytes before other work can run on its
+/// client thread. A request can be as short as 12 bytes, so this is up to 341 requests.
 pub const UNAUTHENTICATED_READ_BYTES: usize = 4 * 1024;
 
 /// The maximum number of header fields in one request. HPACK can encode a field of 100 bytes in one

@@ -111,17 +111,43 @@ impl Logins {
         credentials: &Credentials,
         deadline: Instant,
     ) -> Result<Caller, Error> {
-        let registry = self.auth.registry();
-        if !registry.is_enabled() {
-            return Ok(Caller::Unauthenticated);
+        let identified = self.identify_with_registry(credentials, deadline).await;
+        identified.map(|(caller, _)| caller)
+    }
+
+    /// Like [`Logins::identify`], and also returns the users and roles at that moment. Check
+    /// permissions with these: a later registry can refuse the caller because of its old revision.
+    pub async fn identify_with_registry(
+        &self,
+        credentials: &Credentials,
+        deadline: Instant,
+    ) -> Result<(Caller, Arc<Registry>), Error> {
+        let mut registry = self.auth.registry();
+        while registry.is_enabled() {
+            let caller = self.user_of(credentials, &registry, deadline).await;
+            // Apply may have changed users and tokens in the meantime. Then start again.
+            let current = self.auth.registry();
+            if Arc::ptr_eq(&registry, &current) {
+                return Ok((caller?, registry));
+            }
+            registry = current;
         }
+        Ok((Caller::Unauthenticated, registry))
+    }
+
+    async fn user_of(
+        &self,
+        credentials: &Credentials,
+        registry: &Registry,
+        deadline: Instant,
+    ) -> Result<Caller, Error> {
         let revision = registry.revision();
         if let Some(token) = credentials.token() {
             let token = token.ok_or(Error::InvalidAuthToken)?;
             let user = self.user_of_token(token, revision, deadline).await;
             let user = user.ok_or(Error::InvalidAuthToken)?;
             // Check this for every request: some requests need no other permission.
-            self.auth.registry().check_credentials(&user)?;
+            registry.check_credentials(&user)?;
             return Ok(user);
         }
         Ok(match credentials.certificate_name() {
@@ -146,10 +172,13 @@ impl Logins {
                 let hash = hash(secret);
                 let tokens = self.auth.tokens();
                 let mut user = tokens.user(&hash);
-                if user.is_none() && index > self.applied_state.applied_index() {
-                    timeout_at(deadline, self.applied_state.wait_applied(index))
-                        .await
-                        .ok()?;
+                if user.is_none() {
+                    if index > self.applied_state.applied_index() {
+                        timeout_at(deadline, self.applied_state.wait_applied(index))
+                            .await
+                            .ok()?;
+                    }
+                    // Also without a wait: apply may have added the token after the first lookup.
                     user = tokens.user(&hash);
                 }
                 let name = user?.as_ref().to_owned();

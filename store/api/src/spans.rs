@@ -159,8 +159,8 @@ impl ActiveSpan {
     }
 }
 
-/// Gives the propagator access to the headers. Long headers are ignored, because the queue of spans
-/// is limited by their number and not by their size.
+/// Gives the propagator access to the headers. Long headers are ignored, because the export queue
+/// limits only the number of spans, not their size.
 struct TraceHeaders<'a>(&'a HeaderMap);
 
 impl Extractor for TraceHeaders<'_> {

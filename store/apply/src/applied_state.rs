@@ -27,6 +27,7 @@ pub struct AppliedState(Arc<Shared>);
 struct Shared {
     tables: RwLock<Tables>,
     applied: watch::Sender<LogPosition>,
+    membership_changed: watch::Sender<()>,
 }
 
 struct Tables {
@@ -55,6 +56,7 @@ impl AppliedState {
         AppliedState(Arc::new(Shared {
             tables: RwLock::new(tables),
             applied,
+            membership_changed: watch::Sender::new(()),
         }))
     }
 
@@ -123,6 +125,13 @@ impl AppliedState {
         }
     }
 
+    /// Waits until the removal of a member is applied. Unlike [`AppliedState::wait_until`], it does not
+    /// wake the calling thread for every commit.
+    pub async fn wait_until_removed(&self, member: u64) {
+        let mut changes = self.0.membership_changed.subscribe();
+        while !self.is_removed(member) && changes.changed().await.is_ok() {}
+    }
+
     pub(crate) fn set_store(&self, store: Store) {
         self.0.tables.write().store = store;
     }
@@ -139,6 +148,8 @@ impl AppliedState {
         let mut tables = self.0.tables.write();
         tables.membership = membership;
         tables.removed_ids = removed_ids;
+        drop(tables);
+        self.0.membership_changed.send_replace(());
     }
 
     pub(crate) fn set_attributes(&self, attributes: HashMap<u64, Attributes>) {

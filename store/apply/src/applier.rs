@@ -7,6 +7,7 @@ use mainstay_auth::{Auth, AuthUpdate, Caller};
 use mainstay_lease::{LeaseUpdate, Leases};
 use mainstay_mvcc::{Batch, Change, Store, Writer};
 use mainstay_proto::entry::command::Body;
+use mainstay_threads::{assert_not_consensus_thread, wake_together};
 use mainstay_watch::Hub;
 
 use crate::{
@@ -26,6 +27,10 @@ use crate::{
     request_counts::RequestCounts,
     txn,
 };
+
+/// To find out whether the old values of a batch are in memory, only every this many are checked. A check
+/// costs as much as reading a value from memory.
+const CACHE_CHECK_STEP: usize = 8;
 
 /// Options of an [`Applier`].
 #[derive(Debug, Clone)]
@@ -84,33 +89,35 @@ impl Applier {
             members: Members::default(),
         };
         applier.load(&store)?;
+        applier.publish_position();
         Ok(applier)
     }
 
-    /// Applies entries in log order, in one commit except for long deletes. When it returns, the
-    /// effects can be read and the requests of this member have their replies.
+    /// Applies entries in log order. They share one commit, but a long delete has its own, and a change
+    /// of users or roles ends a commit. When it returns, the effects can be read and the requests of this
+    /// member have their replies.
     pub fn apply(&mut self, entries: &[AppliedEntry]) -> Result<RequestCounts, Error> {
         self.apply_decoded(DecodedEntries::of(entries)?)
     }
 
-    /// Whether applying these entries may wait for the disk or take a long time. If so, the caller must
-    /// not apply them on a thread that other tasks need. The check itself is cheap and may run there.
-    pub fn may_block(&mut self, decoded: &DecodedEntries) -> bool {
-        let want_prev = self.hub.wants_prev();
-        let reads_disk = |key: &[u8]| !self.writer.is_cached(key);
-        decoded.may_be_long()
-            || decoded.reads_value(want_prev, &reads_disk)
-            || self.writer.may_stall()
+    /// The keys whose old values these entries need, if some of these values are not in memory. Other
+    /// threads can read them at the same time ([`Store::read_ahead`]); apply alone would wait for the
+    /// disk once for each.
+    pub fn keys_to_read_ahead(&self, decoded: &DecodedEntries) -> Vec<Bytes> {
+        let keys = decoded.value_reads(self.hub.wants_prev());
+        let store = self.applied_state.store();
+        let mut sample = keys.iter().step_by(CACHE_CHECK_STEP);
+        match keys.len() > 1 && sample.any(|key| !store.is_cached(key)) {
+            true => keys.into_iter().cloned().collect(),
+            false => Vec::new(),
+        }
     }
 
-    /// Like [`Applier::apply`], for callers that decoded the entries to choose a thread.
+    /// Like [`Applier::apply`], for callers that decoded the entries to read values ahead.
     pub fn apply_decoded(&mut self, decoded: DecodedEntries) -> Result<RequestCounts, Error> {
+        assert_not_consensus_thread("apply");
         let mut requests = RequestCounts::default();
-        if !decoded.may_be_long() {
-            self.apply_batch(decoded.entries, &mut requests)?;
-            return Ok(requests);
-        }
-        let mut batch = Vec::new();
+        let mut batch = Vec::with_capacity(decoded.entries.len());
         for entry in decoded.entries {
             if self.may_be_long_delete(&entry) {
                 // The number of keys is only known after all earlier entries are applied.
@@ -119,7 +126,13 @@ impl Applier {
                     continue;
                 }
             }
+            // Readers see the keys of a commit a moment before its users and roles. In that moment, a
+            // user who has lost a permission must not see a later write.
+            let ends_commit = entry.changes_permissions();
             batch.push(entry);
+            if ends_commit {
+                self.apply_batch(std::mem::take(&mut batch), &mut requests)?;
+            }
         }
         self.apply_batch(batch, &mut requests)?;
         Ok(requests)
@@ -171,7 +184,7 @@ impl Applier {
         }
         let revision = batch.revision();
         let changes = batch.commit(applied.encode())?;
-        leases.after_commit();
+        drop(leases);
         auth.after_commit();
         self.applied = applied;
         self.publish(revision, changes, replies);
@@ -193,7 +206,10 @@ impl Applier {
     pub fn reset(&mut self, store: Store, writer: Writer) -> Result<(), Error> {
         self.writer = writer;
         self.load(&store)?;
-        self.hub.reset(store);
+        wake_together(|| {
+            self.hub.reset(store);
+            self.publish_position();
+        });
         Ok(())
     }
 
@@ -206,10 +222,13 @@ impl Applier {
         self.applied_state.set_store(store.clone());
         self.applied_state.set_alarms(self.alarms.list());
         self.members.publish_to(&self.applied_state);
+        Ok(())
+    }
+
+    fn publish_position(&self) {
         if let Some(position) = self.applied.log {
             self.applied_state.set_applied(position);
         }
-        Ok(())
     }
 
     /// Makes a commit visible to watchers, readers and waiters, in this order. Watchers come first: a
@@ -221,19 +240,19 @@ impl Applier {
         changes: Vec<Change>,
         replies: Vec<(u64, Reply)>,
     ) {
-        if !changes.is_empty() {
-            self.hub.publish(revision, changes);
-        }
-        if self.alarms.take_changed() {
-            self.applied_state.set_alarms(self.alarms.list());
-        }
-        if self.members.take_changed() {
-            self.members.publish_to(&self.applied_state);
-        }
-        if let Some(position) = self.applied.log {
-            self.applied_state.set_applied(position);
-        }
-        self.waiters.reply_all(replies);
+        wake_together(|| {
+            if !changes.is_empty() {
+                self.hub.publish(revision, changes);
+            }
+            if self.alarms.take_changed() {
+                self.applied_state.set_alarms(self.alarms.list());
+            }
+            if self.members.take_changed() {
+                self.members.publish_to(&self.applied_state);
+            }
+            self.publish_position();
+            self.waiters.reply_all(replies);
+        });
     }
 }
 

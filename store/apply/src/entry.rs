@@ -112,7 +112,6 @@ fn nests_within(txn: &TxnRequest, levels: usize) -> bool {
 /// Decoded entries, ready for [`crate::Applier::apply_decoded`]. Their indices are not checked yet.
 pub struct DecodedEntries {
     pub(crate) entries: Vec<DecodedEntry>,
-    may_be_long: bool,
 }
 
 pub(crate) struct DecodedEntry {
@@ -133,17 +132,12 @@ impl DecodedEntries {
     pub fn of(entries: &[AppliedEntry]) -> Result<DecodedEntries, Error> {
         let mut decoded = DecodedEntries {
             entries: Vec::with_capacity(entries.len()),
-            may_be_long: false,
         };
         for entry in entries {
             let payload = match &entry.payload {
                 EntryPayload::Blank => Payload::Blank,
                 EntryPayload::Membership(bytes) => Payload::Membership(bytes.clone()),
-                EntryPayload::Command(bytes) => {
-                    let command = decode(entry.index, bytes)?;
-                    decoded.may_be_long |= may_be_long(&command.body);
-                    Payload::Command(command)
-                }
+                EntryPayload::Command(bytes) => Payload::Command(decode(entry.index, bytes)?),
             };
             decoded.entries.push(DecodedEntry {
                 term: entry.term,
@@ -154,48 +148,53 @@ impl DecodedEntries {
         Ok(decoded)
     }
 
-    /// Whether applying these entries may read or write an unlimited number of keys, and so take a
-    /// long time.
-    pub fn may_be_long(&self) -> bool {
-        self.may_be_long
-    }
-
-    /// Whether applying these entries reads the value of a key for which `matches` returns true.
-    /// With `want_prev`, watchers need the previous value of each change.
-    pub(crate) fn reads_value(&self, want_prev: bool, matches: &dyn Fn(&[u8]) -> bool) -> bool {
-        let reads = ValueReads { want_prev, matches };
-        self.entries.iter().any(|entry| match &entry.payload {
-            Payload::Command(command) => reads.command(&command.body),
-            Payload::Blank | Payload::Membership(_) => false,
-        })
-    }
-}
-
-fn may_be_long(body: &Body) -> bool {
-    match body {
-        Body::DeleteRange(delete) => !delete.range_end.is_empty(),
-        Body::Txn(txn) => has_range(txn),
-        // Deletes all keys attached to the lease.
-        Body::LeaseRevoke(_) => true,
-        // Reads the last record of the compact revision, which is rarely in memory.
-        Body::Compact(_) => true,
-        _ => false,
+    /// The keys whose values these entries may read. With `want_prev`, watchers need the previous value
+    /// of each change.
+    pub(crate) fn value_reads(&self, want_prev: bool) -> Vec<&Bytes> {
+        let mut reads = ValueReads {
+            want_prev,
+            keys: Vec::new(),
+        };
+        for entry in &self.entries {
+            if let Payload::Command(command) = &entry.payload {
+                reads.add_command(&command.body);
+            }
+        }
+        reads.keys
     }
 }
 
-fn has_range(txn: &TxnRequest) -> bool {
-    let compares = txn
-        .compare
-        .iter()
-        .any(|compare| !compare.range_end.is_empty());
-    let mut ops = txn.success.iter().chain(&txn.failure);
-    compares
-        || ops.any(|op| match &op.request {
-            Some(Op::RequestRange(range)) => !range.range_end.is_empty(),
-            Some(Op::RequestDeleteRange(delete)) => !delete.range_end.is_empty(),
-            Some(Op::RequestTxn(inner)) => has_range(inner),
-            _ => false,
-        })
+impl DecodedEntry {
+    /// Whether the entry may change what a client is allowed to do.
+    pub fn changes_permissions(&self) -> bool {
+        let Payload::Command(command) = &self.payload else {
+            return false;
+        };
+        match command.body {
+            Body::AuthEnable(_)
+            | Body::AuthDisable(_)
+            | Body::UserAdd(_)
+            | Body::UserChangePassword(_)
+            | Body::UserDelete(_)
+            | Body::UserGrantRole(_)
+            | Body::UserRevokeRole(_)
+            | Body::RoleAdd(_)
+            | Body::RoleDelete(_)
+            | Body::RoleGrantPermission(_)
+            | Body::RoleRevokePermission(_) => true,
+            Body::Put(_)
+            | Body::DeleteRange(_)
+            | Body::Txn(_)
+            | Body::Compact(_)
+            | Body::LeaseGrant(_)
+            | Body::LeaseRevoke(_)
+            | Body::Alarm(_)
+            | Body::Publish(_)
+            | Body::ClusterVersion(_)
+            | Body::Downgrade(_)
+            | Body::Authenticate(_) => false,
+        }
+    }
 }
 
 /// A decoded command entry.
@@ -241,7 +240,7 @@ pub(crate) fn decode(index: u64, bytes: &Bytes) -> Result<DecodedCommand, Error>
 
 #[cfg(test)]
 mod tests {
-    use mainstay_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp};
+    use mainstay_proto::etcdserverpb::{PutRequest, RequestOp};
 
     use super::*;
 
@@ -276,39 +275,6 @@ mod tests {
         );
         assert_eq!(deeper, Err(ApplyError::TooDeep));
         assert!(can_decode(&deepest) && !can_decode(&Bytes::from_static(b"\xff")));
-    }
-
-    #[test]
-    fn commands_on_ranges_may_be_long() {
-        let may_be_long = |body| {
-            let bytes = encode(1, 2, Caller::Member, 0, body).expect("a command");
-            let entry = AppliedEntry {
-                term: 1,
-                index: 1,
-                payload: EntryPayload::Command(bytes),
-            };
-            DecodedEntries::of(&[entry])
-                .expect("valid bytes")
-                .may_be_long()
-        };
-        let delete = |range_end: &'static [u8]| DeleteRangeRequest {
-            key: "a".into(),
-            range_end: Bytes::from_static(range_end),
-            ..Default::default()
-        };
-        assert!(!may_be_long(Body::Put(PutRequest::default())));
-        assert!(!may_be_long(Body::DeleteRange(delete(b""))));
-        assert!(may_be_long(Body::DeleteRange(delete(b"b"))));
-        assert!(!may_be_long(Body::Txn(nested(3))));
-        let mut inner = nested(1);
-        inner.failure.push(RequestOp {
-            request: Some(Op::RequestDeleteRange(delete(b"\0"))),
-        });
-        let mut outer = TxnRequest::default();
-        outer.success.push(RequestOp {
-            request: Some(Op::RequestTxn(inner)),
-        });
-        assert!(may_be_long(Body::Txn(outer)));
     }
 
     #[test]

@@ -44,14 +44,18 @@ fn the_last_entry_wakes_all_waiters() {
             let decided = |applied_state: &AppliedState| applied_state.cluster_version().is_some();
             block_on(by_state.wait_until(decided));
         });
+        let by_id = applied_state.clone();
+        let third = thread::spawn(move || block_on(by_id.wait_until_removed(7)));
         for index in 1..=3 {
             if index == 3 {
+                applied_state.set_membership(Arc::default(), Arc::new([7].into()));
                 applied_state.set_versions(Some("3.7".to_owned()), None);
             }
             applied_state.set_applied(position(index));
         }
         first.join().expect("it was woken");
         second.join().expect("it was woken");
+        third.join().expect("it was woken");
     });
 }
 

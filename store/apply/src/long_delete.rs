@@ -6,6 +6,7 @@ use mainstay_proto::{
     entry::command::Body,
     etcdserverpb::{AlarmType, DeleteRangeRequest, DeleteRangeResponse},
 };
+use mainstay_threads::wake_together;
 
 use crate::{
     Applier, Error, LogPosition, Outcome, Reply,
@@ -61,7 +62,7 @@ impl Applier {
         self.applied = applied;
         self.detach(&deleted);
         let (key, range_end) = (&delete.key, &delete.range_end);
-        self.hub.publish_deleted(deleted.revision, key, range_end);
+        wake_together(|| self.hub.publish_deleted(deleted.revision, key, range_end));
         let reply = Ok(Outcome::DeleteRange(DeleteRangeResponse {
             header: header(deleted.revision),
             deleted: deleted.keys,
@@ -93,7 +94,6 @@ impl Applier {
         for (key, lease) in &deleted.leased {
             leases.attach(key, *lease, 0);
         }
-        leases.after_commit();
     }
 }
 

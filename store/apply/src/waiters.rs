@@ -1,58 +1,64 @@
 //! Requests that this member received and that wait until their entry is applied.
 
-use std::{collections::HashMap, fmt, sync::Arc};
+use std::{fmt, sync::Arc};
 
+use fnv::FnvHashMap;
 use tokio::sync::oneshot;
 
 use crate::{Reply, sync::Mutex};
 
+/// All client threads and the apply thread use the waiters. With this many locks, they rarely need the
+/// same one at the same time.
+const SHARDS: usize = 16;
+
+/// Clients cannot choose request numbers, so a simple hash is safe.
+type Shard = Mutex<FnvHashMap<u64, oneshot::Sender<Reply>>>;
+
 /// The waiting requests, by request number. Cheap to clone. The proposer limits how many requests wait.
 #[derive(Clone, Default)]
-pub struct Waiters(Arc<Mutex<HashMap<u64, oneshot::Sender<Reply>>>>);
+pub struct Waiters(Arc<[Shard; SHARDS]>);
 
 impl Waiters {
     /// Must be called before the proposal, because the entry may be applied immediately. The
     /// number must be unique, also across restarts of this member.
     pub fn register(&self, request_number: u64) -> oneshot::Receiver<Reply> {
         let (sender, receiver) = oneshot::channel();
-        self.0.lock().insert(request_number, sender);
+        let shard = self.shard(request_number);
+        shard.lock().insert(request_number, sender);
         receiver
     }
 
     /// Sends the reply if the request is still waiting.
     pub fn reply(&self, request_number: u64, reply: Reply) {
-        let waiter = self.0.lock().remove(&request_number);
+        let waiter = self.shard(request_number).lock().remove(&request_number);
         if let Some(waiter) = waiter {
             // The client may be gone. The entry is applied anyway.
             drop(waiter.send(reply));
         }
     }
 
-    /// Sends the replies of a batch and takes the lock only once.
     pub(crate) fn reply_all(&self, replies: Vec<(u64, Reply)>) {
-        if replies.is_empty() {
-            return;
-        }
-        let mut waiters = self.0.lock();
         for (request_number, reply) in replies {
-            if let Some(waiter) = waiters.remove(&request_number) {
-                drop(waiter.send(reply));
-            }
+            self.reply(request_number, reply);
         }
     }
 
     /// Stops waiting: the request timed out or was never proposed.
     pub fn forget(&self, request_number: u64) {
-        self.0.lock().remove(&request_number);
+        self.shard(request_number).lock().remove(&request_number);
     }
 
     /// Number of waiting requests.
     pub fn len(&self) -> usize {
-        self.0.lock().len()
+        self.0.iter().map(|shard| shard.lock().len()).sum()
     }
 
     pub fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    fn shard(&self, request_number: u64) -> &Shard {
+        &self.0[request_number as usize % SHARDS]
     }
 }
 

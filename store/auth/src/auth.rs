@@ -104,6 +104,16 @@ enum TokenChange {
     Cleared,
 }
 
+fn change_tokens(tokens: &Tokens, changes: Vec<TokenChange>) {
+    for change in changes {
+        match change {
+            TokenChange::Added(hash, user) => tokens.add(hash, &user),
+            TokenChange::RemovedOfUser(user) => tokens.remove_of_user(&user),
+            TokenChange::Cleared => tokens.clear(),
+        }
+    }
+}
+
 impl AuthUpdate<'_> {
     pub fn registry(&self) -> &Registry {
         &self.registry
@@ -207,16 +217,17 @@ impl AuthUpdate<'_> {
     /// tokens.
     pub fn after_commit(self) {
         let shared = &self.auth.0;
-        if self.registry_changed {
-            shared.registry.send_replace(self.registry);
+        if !self.registry_changed {
+            return change_tokens(&shared.tokens, self.token_changes);
         }
-        for change in self.token_changes {
-            match change {
-                TokenChange::Added(hash, user) => shared.tokens.add(hash, &user),
-                TokenChange::RemovedOfUser(user) => shared.tokens.remove_of_user(&user),
-                TokenChange::Cleared => shared.tokens.clear(),
-            }
-        }
+        // Change the tokens while readers of the registry wait. Otherwise a token from before a
+        // password change could get the new auth revision, and its watches would never end.
+        let mut registry = self.registry;
+        shared.registry.send_modify(|published| {
+            change_tokens(&shared.tokens, self.token_changes);
+            // The old registry is dropped outside the lock.
+            std::mem::swap(published, &mut registry);
+        });
     }
 
     fn change<T>(
@@ -226,5 +237,45 @@ impl AuthUpdate<'_> {
         let done = change(Arc::make_mut(&mut self.registry))?;
         self.registry_changed = true;
         Ok(done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::OnceLock;
+    use std::task::{Context, Wake, Waker};
+
+    use super::*;
+
+    /// Counts the tokens at the moment when it is woken.
+    struct TokenCounter(Auth, OnceLock<usize>);
+
+    impl Wake for TokenCounter {
+        fn wake(self: Arc<Self>) {
+            self.1.get_or_init(|| self.0.tokens().len());
+        }
+    }
+
+    #[test]
+    fn old_tokens_are_gone_when_a_reader_sees_the_new_registry() {
+        let auth = Auth::new(Options {
+            token_ttl: Duration::from_secs(1),
+            now: Arc::new(|| Duration::ZERO),
+        });
+        auth.tokens().add([1; 32], "alice");
+        let counter = Arc::new(TokenCounter(auth.clone(), OnceLock::new()));
+        let waker = Waker::from(counter.clone());
+        let mut changes = auth.changes();
+        let mut changed = pin!(changes.changed());
+        let mut context = Context::from_waker(&waker);
+        assert!(changed.as_mut().poll(&mut context).is_pending());
+
+        let mut update = auth.begin_update();
+        update.registry_changed = true;
+        let removed = TokenChange::RemovedOfUser("alice".to_owned());
+        update.token_changes.push(removed);
+        update.after_commit();
+        assert_eq!(counter.1.get(), Some(&0));
     }
 }

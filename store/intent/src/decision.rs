@@ -55,8 +55,8 @@ impl Intent {
             (Greater, Mode::Join, _) => return Decision::StartOver,
             (_, _, Some(mismatch)) => mismatch,
             _ if saved.removed => format!(
-                "this member was removed from its cluster; to start over, write an intent with mode join and \
-                 an incarnation above {incarnation}"
+                "{}; to start over, write an intent with mode join and an incarnation above {incarnation}",
+                reason::REMOVED
             ),
             (Equal, _, _) => return Decision::Start,
             (Greater, Mode::ForceNew, _) => return Decision::ForceNew,

@@ -4,6 +4,8 @@
 pub const HELD: &str = "the intent is to hold";
 /// The data directory is empty, but the cluster already knows this member.
 pub const DATA_LOST: &str = "already been bootstrapped, but its data directory is empty";
+/// The data belongs to a member that was removed, so it cannot be used again.
+pub const REMOVED: &str = "this member was removed from its cluster";
 /// No other member answers.
 pub const NO_CLUSTER_FOUND: &str = "cannot fetch cluster info from peer urls";
 /// The cluster has other members than the intent.

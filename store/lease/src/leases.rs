@@ -65,7 +65,6 @@ impl Leases {
         LeaseUpdate {
             lessor: self.0.lessor.write(),
             timers: &self.0.timers,
-            timer_changes: Vec::new(),
         }
     }
 
@@ -103,9 +102,9 @@ impl Leases {
         self.0.lessor.read().try_for_each_key(id, check)
     }
 
-    /// Number of leases. `None` while a batch is being applied, because that can take long.
-    pub fn count(&self) -> Option<usize> {
-        Some(self.0.lessor.try_read()?.len())
+    /// Number of leases. It does not wait for the batch that is being applied.
+    pub fn count(&self) -> usize {
+        self.0.timers.count()
     }
 }
 
@@ -117,30 +116,25 @@ impl fmt::Debug for Leases {
     }
 }
 
-/// The changes of one batch. [`Timers`] gets them after the commit.
+/// The changes of one batch. [`Timers`] gets them immediately, before the commit: a client that sees
+/// the keys of a lease deleted must not be able to renew it.
 pub struct LeaseUpdate<'a> {
     lessor: RwLockWriteGuard<'a, Lessor>,
     timers: &'a Timers,
-    timer_changes: Vec<TimerChange>,
-}
-
-enum TimerChange {
-    Granted(i64, i64),
-    Revoked(i64),
 }
 
 impl LeaseUpdate<'_> {
     /// See [`Lessor::grant`].
     pub fn grant(&mut self, batch: &mut Batch<'_>, id: i64, ttl: i64) -> Result<i64, Error> {
         let granted = self.lessor.grant(batch, id, ttl)?;
-        self.timer_changes.push(TimerChange::Granted(id, granted));
+        self.timers.add(id, granted);
         Ok(granted)
     }
 
     /// See [`Lessor::revoke`].
     pub fn revoke(&mut self, batch: &mut Batch<'_>, id: i64) -> Result<i64, Error> {
         let revision = self.lessor.revoke(batch, id)?;
-        self.timer_changes.push(TimerChange::Revoked(id));
+        self.timers.remove(id);
         Ok(revision)
     }
 
@@ -160,16 +154,6 @@ impl LeaseUpdate<'_> {
         check: impl FnMut(&[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         self.lessor.try_for_each_key(id, check)
-    }
-
-    /// Call this after the commit of the batch. It updates the deadlines.
-    pub fn after_commit(self) {
-        for change in self.timer_changes {
-            match change {
-                TimerChange::Granted(id, granted) => self.timers.add(id, granted),
-                TimerChange::Revoked(id) => self.timers.remove(id),
-            }
-        }
     }
 }
 

@@ -103,8 +103,10 @@ impl Timers {
 
     /// Gives the lease its full TTL again, unless it has expired.
     pub fn renew(&self, id: i64) -> Renewal {
-        let now = (self.now)();
         let mut state = self.state.lock();
+        // Read the clock under the lock. With an earlier time, this could renew a lease that
+        // `expired` has just returned on another thread.
+        let now = (self.now)();
         if !state.leading {
             return Renewal::NotLeader;
         }
@@ -208,6 +210,11 @@ impl Timers {
         drop(state);
         self.totals.revoked.fetch_add(1, Relaxed);
         self.totals.expired.fetch_add(u64::from(expired), Relaxed);
+    }
+
+    /// Number of leases.
+    pub(crate) fn count(&self) -> usize {
+        self.state.lock().table.leases.len()
     }
 
     /// Counters for metrics.
@@ -401,5 +408,22 @@ mod tests {
             shortest < renewals / 10,
             "{shortest:?}, and {renewals:?} to renew all leases"
         );
+    }
+
+    #[test]
+    fn a_renewal_reads_the_clock_under_the_lock() {
+        let was_locked = Arc::new(AtomicU64::new(0));
+        let timers = Arc::new_cyclic(|timers: &std::sync::Weak<Timers>| {
+            let (timers, was_locked) = (timers.clone(), was_locked.clone());
+            let now = move || {
+                let is_locked = timers.upgrade().unwrap().state.try_lock().is_none();
+                was_locked.store(u64::from(is_locked), Ordering::Relaxed);
+                Duration::ZERO
+            };
+            Timers::new(Arc::new(now), Duration::ZERO)
+        });
+        timers.promote();
+        assert_eq!(timers.renew(1), Renewal::Unknown);
+        assert_eq!(was_locked.load(Ordering::Relaxed), 1);
     }
 }

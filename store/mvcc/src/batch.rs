@@ -18,10 +18,6 @@ use crate::{
     store::{Handle, Inner},
 };
 
-/// Bytes of commits after which the writer asks RocksDB again whether flushes or compactions are
-/// behind. This is far less than a memtable, and the answer changes only when a memtable is full.
-const STALL_CHECK_BYTES: usize = 1 << 20;
-
 /// The one writer of a store.
 pub struct Writer {
     handle: Arc<Handle>,
@@ -31,10 +27,6 @@ pub struct Writer {
     failed: bool,
     /// Encoding buffer, reused for each record.
     buffer: Vec<u8>,
-    /// Bytes committed since RocksDB was last asked whether it is behind.
-    unchecked_bytes: usize,
-    /// The last answer: whether flushes or compactions are behind.
-    behind: bool,
     #[cfg(feature = "planted-faults")]
     fault_split_applied: bool,
 }
@@ -85,8 +77,6 @@ impl Writer {
             want_prev: false,
             failed: false,
             buffer: Vec::new(),
-            unchecked_bytes: STALL_CHECK_BYTES,
-            behind: false,
             #[cfg(feature = "planted-faults")]
             fault_split_applied: false,
         }
@@ -117,25 +107,6 @@ impl Writer {
     /// may need it.
     pub fn set_want_prev(&mut self, want: bool) {
         self.want_prev = want;
-    }
-
-    /// Whether the next commit may have to wait for the disk, because flushes or compactions are
-    /// behind. This check is cheap while they are not.
-    pub fn may_stall(&mut self) -> bool {
-        if self.behind || self.unchecked_bytes >= STALL_CHECK_BYTES {
-            self.unchecked_bytes = 0;
-            self.behind = self.inner().db.is_behind();
-        }
-        self.behind
-    }
-
-    /// Whether the value of a key can be read without the disk; true if the key does not exist.
-    pub fn is_cached(&self, key: &[u8]) -> bool {
-        let inner = self.inner();
-        let latest = Reader { inner, batch: None }.latest(key);
-        latest.is_none_or(|latest| {
-            latest.is_tombstone() || inner.db.is_cached(&schema::record_key(latest.revision()))
-        })
     }
 
     pub(crate) fn inner(&self) -> &Inner {
@@ -296,7 +267,6 @@ impl Batch<'_> {
         if state != writer.state {
             batch.put(schema::STATE, state.encode());
         }
-        writer.unchecked_bytes = writer.unchecked_bytes.saturating_add(batch.size_in_bytes());
         writer.write(batch, &applied)?;
         let writes = pending.into_writes();
         writer.inner().publish(&state, &writes);
@@ -342,7 +312,7 @@ impl Writer {
         self.state = state;
         self.failed = false;
         let inner = self.inner();
-        inner.compactor.after_commit(state.revision);
+        inner.compactor.count_records(puts + deletes);
         if state.compact > compacted {
             inner.compactor.submit(state.compact, compacted);
         }

@@ -24,7 +24,7 @@ use crate::{
     Error, HashKv,
     db::Db,
     hash,
-    index::checkpoint,
+    index::{checkpoint, checkpoint_schedule::CheckpointSchedule},
     record::Record,
     revision::{NEVER_COMPACTED, Revision},
     schema::{self, record_key},
@@ -43,12 +43,6 @@ const HASHES_MAX: usize = 10;
 /// A compaction computes etcd's hash of its revision only in a store with at most this many keys.
 /// The hash reads the whole store, so in a larger one it would cost much more than the compaction.
 const HASHED_KEYS_MAX: u64 = 1_000_000;
-
-/// A new index checkpoint is due after this many revisions, or after the number of keys divided by
-/// `CHECKPOINT_KEYS_SHARE` if that is more. Replaying these revisions at a start then costs about
-/// as much as reading the checkpoint.
-const CHECKPOINT_REVISIONS_MIN: i64 = 100_000;
-const CHECKPOINT_KEYS_SHARE: i64 = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Job {
@@ -108,8 +102,7 @@ pub(crate) struct Compactor {
     database: Option<PathBuf>,
     /// Revision of the newest durable index checkpoint. Tombstones after it must not be removed.
     checkpoint_revision: AtomicI64,
-    /// Revision at which the next checkpoint is due.
-    checkpoint_due: AtomicI64,
+    checkpoint_schedule: CheckpointSchedule,
 }
 
 /// The revision that means "no checkpoint".
@@ -126,24 +119,18 @@ impl Compactor {
             done: progress.superseded_through,
             ..Work::default()
         };
-        let due = match (&database, checkpoint_revision) {
-            (None, _) => i64::MAX,
-            (Some(_), None) => CHECKPOINT_REVISIONS_MIN,
-            (Some(_), Some(checkpoint_revision)) => checkpoint_revision + CHECKPOINT_REVISIONS_MIN,
-        };
         Compactor {
             work: Mutex::new(work),
             database,
             checkpoint_revision: AtomicI64::new(checkpoint_revision.unwrap_or(NO_CHECKPOINT)),
-            checkpoint_due: AtomicI64::new(due),
             ..Compactor::default()
         }
     }
 
-    /// Called after each commit. Requests an index checkpoint if one is due.
-    pub fn after_commit(&self, revision: i64) {
-        if revision >= self.checkpoint_due.load(Ordering::Relaxed) {
-            self.checkpoint_due.store(i64::MAX, Ordering::Relaxed);
+    /// Counts the records of a commit, or those that a start has replayed. Requests an index checkpoint
+    /// if one is due.
+    pub fn count_records(&self, records: u64) {
+        if self.database.is_some() && self.checkpoint_schedule.becomes_due(records) {
             self.request_checkpoint();
         }
     }
@@ -345,14 +332,14 @@ fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
     let Some(database) = &inner.compactor.database else {
         return Ok(true);
     };
+    inner.compactor.checkpoint_schedule.begin();
     let checkpoint_revision = checkpoint::write(inner, database)?;
     inner
         .compactor
         .checkpoint_revision
         .store(checkpoint_revision, Ordering::Release);
-    let keys = inner.shared.read().index.tree.len() as i64;
-    let due = checkpoint_revision + CHECKPOINT_REVISIONS_MIN.max(keys / CHECKPOINT_KEYS_SHARE);
-    inner.compactor.checkpoint_due.store(due, Ordering::Relaxed);
+    let keys = inner.shared.read().index.tree.len();
+    inner.compactor.checkpoint_schedule.finish(keys);
     let progress = progress(&inner.db)?;
     // Superseded records up to this revision are removed, so the tombstones below it can be removed
     // too, if the checkpoint contains them.

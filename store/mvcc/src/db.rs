@@ -20,12 +20,6 @@ use crate::{
 
 /// Maximum number of memtables. RocksDB stops all writes while this many wait for their flush.
 const WRITE_BUFFERS: i32 = 4;
-/// RocksDB counts as behind if at least this many memtables wait for their flush. It slows writes
-/// down at `WRITE_BUFFERS` - 1.
-const FLUSHES_BEHIND: u64 = WRITE_BUFFERS as u64 - 2;
-/// RocksDB counts as behind if its first level has at least this many files. It slows writes down at
-/// 20.
-const COMPACTIONS_BEHIND: u64 = 16;
 /// Threads that RocksDB uses for flushes and compactions.
 const BACKGROUND_JOBS: i32 = 2;
 /// A block is the unit of a disk read. Records are a few hundred bytes and are often read one by
@@ -137,22 +131,6 @@ impl Db {
     /// Whether a row can be read without waiting for the disk.
     pub fn is_cached(&self, key: &[u8]) -> bool {
         self.rocks.get_pinned_opt(key, &self.memory_only).is_ok()
-    }
-
-    /// Whether flushes or compactions are so far behind that RocksDB slows writes down, or will do
-    /// so when one more memtable is full.
-    pub fn is_behind(&self) -> bool {
-        let tables = self.rocks.property_value(properties::num_files_at_level(0));
-        let tables = tables.ok().flatten().and_then(|count| count.parse().ok());
-        self.number(properties::NUM_IMMUTABLE_MEM_TABLE) >= FLUSHES_BEHIND
-            || tables.unwrap_or(0) >= COMPACTIONS_BEHIND
-            || self.slows_writes()
-    }
-
-    /// Whether a write would have to wait now.
-    pub fn slows_writes(&self) -> bool {
-        self.number(properties::ACTUAL_DELAYED_WRITE_RATE) > 0
-            || self.number(properties::IS_WRITE_STOPPED) > 0
     }
 
     fn number(&self, name: &properties::PropName) -> u64 {

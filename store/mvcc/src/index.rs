@@ -5,6 +5,7 @@
 //! revision before the deletion starts from the tombstone.
 
 pub(crate) mod checkpoint;
+pub(crate) mod checkpoint_schedule;
 mod keys;
 pub(crate) mod leaf;
 pub(crate) mod tree;

@@ -49,7 +49,7 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
         // the checkpoint needs.
         remove_checkpoint(&database)?;
     }
-    let index = replay(&db, &state, checkpoint)?;
+    let (index, replayed) = replay(&db, &state, checkpoint)?;
     let shared = Shared {
         index,
         revision: state.revision,
@@ -62,6 +62,7 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
         options.checkpoint.then(|| database.clone()),
         checkpoint_revision,
     );
+    compactor.count_records(replayed);
     let inner = Arc::new(Inner::new(db, shared, compactor, logical_bytes));
     if state.compact > progress.superseded_through {
         // The last process ended before removal was finished.
@@ -141,16 +142,18 @@ fn remove_checkpoint(database: &Path) -> Result<(), Error> {
     }
 }
 
-/// Builds the index from the checkpoint and the records after it, or from all records.
-fn replay(db: &Db, state: &State, checkpoint: Option<Checkpoint>) -> Result<Index, Error> {
+/// Builds the index from the checkpoint and the records after it, or from all records. Also returns
+/// the number of records that it has read.
+fn replay(db: &Db, state: &State, checkpoint: Option<Checkpoint>) -> Result<(Index, u64), Error> {
     let (mut index, from) = match checkpoint {
         Some(checkpoint) => (checkpoint.index, checkpoint.from),
         None => (Index::default(), EMPTY_STORE - 1),
     };
-    let mut last = from.max(EMPTY_STORE);
+    let (mut last, mut replayed) = (from.max(EMPTY_STORE), 0);
     for record in db.records(Revision::new(from + 1, 0), Revision::last_of(i64::MAX)) {
         let record = record?;
         last = record.revision.main;
+        replayed += 1;
         index.add(&record.key, Latest::of(&record));
     }
     // In a restored etcd backup, compaction may have removed the last record.
@@ -167,5 +170,5 @@ fn replay(db: &Db, state: &State, checkpoint: Option<Checkpoint>) -> Result<Inde
         revision = last,
         "index loaded"
     );
-    Ok(index)
+    Ok((index, replayed))
 }

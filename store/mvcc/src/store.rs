@@ -340,6 +340,25 @@ impl Store {
         hits.first().and_then(|hit| hit.latest.key_meta())
     }
 
+    /// Whether the latest value of a key can be read without the disk; true if the key does not exist.
+    pub fn is_cached(&self, key: &[u8]) -> bool {
+        let row = self.row_of_value(key);
+        row.is_none_or(|row| self.inner().db.is_cached(&schema::record_key(row)))
+    }
+
+    /// Reads the latest value of a key into the cache. Ignores errors: the read that needs the value
+    /// reports them.
+    pub fn read_ahead(&self, key: &[u8]) {
+        if let Some(row) = self.row_of_value(key) {
+            drop(self.inner().db.record(row));
+        }
+    }
+
+    fn row_of_value(&self, key: &[u8]) -> Option<Revision> {
+        let latest = self.reader().latest(key)?;
+        (!latest.is_tombstone()).then(|| latest.revision())
+    }
+
     /// Every existing key that has a lease; the lessor loads them at a start.
     pub fn leased_keys(&self) -> Vec<(i64, Bytes)> {
         let mut leased = Vec::new();
@@ -434,32 +453,6 @@ mod tests {
         assert!(
             reads_during_publish > 0,
             "no read happened while a commit was being published"
-        );
-    }
-
-    #[test]
-    fn may_stall_is_true_before_rocksdb_slows_writes() {
-        let dir = tempfile::tempdir().unwrap();
-        let options = Options {
-            write_buffer_bytes: 8 << 20,
-            ..Options::new(dir.path())
-        };
-        let (store, mut writer) = Store::open(options).unwrap();
-        assert!(!writer.may_stall());
-        // Nothing is flushed from now on, as with a disk that does not respond.
-        store.inner().db.cancel_background();
-        let mut commits = 0;
-        while !writer.may_stall() {
-            put(&mut writer, 1, &vec![7; 100_000]);
-            commits += 1;
-        }
-        assert!(
-            commits > 80,
-            "may_stall was true before a memtable was full"
-        );
-        assert!(
-            !store.inner().db.slows_writes(),
-            "RocksDB already slows writes"
         );
     }
 }

@@ -156,6 +156,6 @@ impl Bootstrap {
         self.bootstrap_state
             .has_cluster
             .store(true, Ordering::Release);
-        self.handler.raft_enabled.store(true, Ordering::Release);
+        self.handler.raft_enabled.send_replace(true);
     }
 }

@@ -1,15 +1,18 @@
 //! Creates raft and all parts around it: proposals, reads, membership changes, leases and peers.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
 use mainstay_wal::Wal;
 use openraft::{Config, SnapshotPolicy};
+use tokio::sync::Semaphore;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::applied;
+use crate::apply_thread::ApplyThread;
 use crate::bootstrap::BootstrapState;
 use crate::corruption::{CorruptionChecker, KeyHasher};
 use crate::former_leader::FormerLeader;
@@ -32,11 +35,11 @@ use crate::pauses::Pauses;
 use crate::peers::Peers;
 use crate::propose::{self, Proposer};
 use crate::read_index::ReadIndex;
+use crate::snapshot::Source;
 use crate::snapshot::pins::LogPins;
 use crate::start::{Parts, Settings, StartError};
 use crate::state_machine::StateMachine;
 use crate::tasks::Tasks;
-use crate::threads::Threads;
 use crate::transfer::LeadershipTransfer;
 use crate::types::{Raft, Vote};
 
@@ -54,6 +57,7 @@ pub(crate) struct Consensus {
     pub peers: Arc<Peers>,
     pub members: Arc<Members>,
     pub applied_state: AppliedState,
+    apply_thread: Arc<ApplyThread>,
     pins: Arc<LogPins>,
     leadership: Arc<Leadership>,
     read_index: Arc<ReadIndex>,
@@ -82,16 +86,18 @@ impl Consensus {
             peers: peers.clone(),
             pins: pins.clone(),
         };
-        let threads = Arc::new(Threads::new().map_err(StartError::Log)?);
         let applied = parts.applier.applied().log.as_ref().map(applied::log_id);
-        let machine = StateMachine::new(
-            parts.applier,
-            parts.store,
-            settings.scratch_dir.clone(),
-            parts.observer,
-            threads.clone(),
-        );
-        let log = Log::new(parts.wal.clone(), threads).map_err(StartError::Log)?;
+        let apply_thread = ApplyThread::start(parts.applier, parts.observer.clone());
+        let apply_thread = Arc::new(apply_thread.map_err(StartError::Apply)?);
+        let machine = StateMachine {
+            apply_thread: apply_thread.clone(),
+            source: Source {
+                store: parts.store,
+                scratch: settings.scratch_dir.clone(),
+            },
+            observer: parts.observer,
+        };
+        let log = Log::new(parts.wal.clone()).map_err(StartError::Log)?;
         let former_vote = log.vote();
         let committed_at_start = CommittedAtStart::read(&parts.wal, applied, former_vote);
         let committed_at_start = committed_at_start.map_err(StartError::Log)?;
@@ -142,6 +148,7 @@ impl Consensus {
                 raft: raft.clone(),
                 leadership: leadership.clone(),
                 leases: parts.leases,
+                listing: Arc::default(),
                 applied_state: applied_state.clone(),
             }),
             removal: parts.removal,
@@ -149,6 +156,7 @@ impl Consensus {
             committed_at_start,
             term: parts.term,
             pauses: Arc::default(),
+            apply_thread,
             raft,
             pins,
             peers,
@@ -184,7 +192,7 @@ impl Consensus {
             probe_responder,
             hasher: self.hasher.clone(),
             changer: self.changer.clone(),
-            raft_enabled: AtomicBool::new(has_cluster),
+            raft_enabled: watch::Sender::new(has_cluster),
         }
     }
 
@@ -233,6 +241,7 @@ impl Consensus {
                 local: self.local_leases,
                 members: self.members.clone(),
                 peers: self.peers.clone(),
+                forwards: Arc::new(Semaphore::new(lease::FORWARDS_MAX)),
             },
             corruption: CorruptionChecker {
                 members: self.members,
@@ -241,6 +250,7 @@ impl Consensus {
                 applied_state: self.applied_state.clone(),
             },
             raft: self.raft,
+            apply_thread: self.apply_thread,
             leadership: self.leadership,
             peers: self.peers,
             proposer: self.proposer,
@@ -266,8 +276,13 @@ async fn open_raft(
     factory: NetworkFactory,
 ) -> Result<Raft, StartError> {
     let config = Arc::new(raft_config(settings)?);
+    let apply_thread = machine.apply_thread.clone();
     let raft = Raft::new(settings.identity.member, config, factory, log, machine).await;
-    raft.map_err(|error| StartError::Raft(error.to_string()))
+    let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
+    // openraft has read the committed entries that the store lacks. They may change the members.
+    let applied = apply_thread.wait_until_applied().await;
+    applied.map_err(StartError::Apply)?;
+    Ok(raft)
 }
 
 fn raft_config(settings: &Settings) -> Result<Config, StartError> {

@@ -33,7 +33,7 @@ pub enum HashError {
     Ended,
 }
 
-/// Hashes the keys of this member, one request at a time, and not on the thread that runs raft.
+/// Hashes the keys of this member, one request at a time, on a blocking thread.
 pub struct KeyHasher {
     applied_state: AppliedState,
     permit: Arc<Semaphore>,

@@ -1,13 +1,14 @@
 //! Handles requests from other members.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
 use mainstay_proto::peer;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use prost::Message;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use crate::codec::{self, DecodeError};
@@ -27,6 +28,9 @@ use crate::types::{AppendRequest, AppendResponse, Raft, TypeConfig};
 /// Before this member sends the member list to a joining member, it catches up with the leader, for
 /// at most this long.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a vote request waits until this member has joined its cluster. This is longer than the
+/// pause between two rounds in `bootstrap.rs`.
+const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Answers the probes of members that want to form a cluster, even before this member has joined
 /// one.
@@ -50,7 +54,7 @@ pub struct Handler {
     pub tasks: Tasks,
     /// False until this member may take part in its cluster. Until then it does not vote or accept
     /// entries.
-    pub raft_enabled: AtomicBool,
+    pub raft_enabled: watch::Sender<bool>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -75,13 +79,19 @@ type EncodedResponse = Result<Vec<u8>, HandleError>;
 
 impl Handler {
     pub fn is_raft_enabled(&self) -> bool {
-        self.raft_enabled.load(Ordering::Acquire)
+        *self.raft_enabled.borrow()
     }
 
     pub async fn handle(&self, kind: MessageKind, payload: bytes::Bytes) -> EncodedResponse {
         if kind == MessageKind::Probe {
             let message = peer::ProbeRequest::decode(payload)?;
             return Ok(self.probe_responder.probe(message.member).encode_to_vec());
+        }
+        if matches!(kind, MessageKind::Vote | MessageKind::PreVote) {
+            // The member that forms a cluster asks for votes before the others know the cluster.
+            // If they refused, it would ask again only after an election timeout.
+            let mut enabled = self.raft_enabled.subscribe();
+            let _ = timeout(JOIN_TIMEOUT, enabled.wait_for(|is_enabled| *is_enabled)).await;
         }
         if !self.is_raft_enabled() {
             return Err(HandleError::NotJoined);
@@ -116,7 +126,13 @@ impl Handler {
                 let message = peer::LeaseTtlRequest::decode(payload)?;
                 Ok(self.leases.ttl(message.id).await.encode_to_vec())
             }
-            MessageKind::LeaseList => Ok(self.leases.list().await.encode_to_vec()),
+            MessageKind::LeaseList => {
+                // There may be a million leases.
+                let list = self.leases.list().await;
+                let encoded = spawn_blocking(move || list.encode_to_vec()).await;
+                // An empty message means "not leading".
+                Ok(encoded.unwrap_or_default())
+            }
             MessageKind::Hash => {
                 let message = peer::HashRequest::decode(payload)?;
                 Ok(self.hasher.handle(message).await.encode_to_vec())

@@ -50,7 +50,7 @@ pub struct Leadership {
     heard_micros: AtomicU64,
     /// How often a new leader was elected.
     changes: AtomicU64,
-    /// The last term in which this member has started to transfer its leadership; 0 is none.
+    /// The last term in which this member has started to transfer its leadership; 0 if it never has.
     transferred_term: AtomicU64,
     metrics: MetricsWatch,
     peers: Arc<Peers>,

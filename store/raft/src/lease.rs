@@ -9,7 +9,9 @@ use std::time::Duration;
 use mainstay_lease::Leases;
 use mainstay_proto::entry::{self, command::Body};
 use mainstay_proto::peer;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use mainstay_threads::run_in_own_task;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use crate::leadership::Leadership;
 use crate::lease::local::LocalLeases;
@@ -26,6 +28,9 @@ const REVOKES_MAX: usize = 1000;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Timeout of one request to the leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum concurrent lease requests from this member to the leader. Each needs some microseconds on the
+/// consensus threads of both, so a heartbeat waits about a millisecond behind all of them.
+pub const FORWARDS_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LeaseError {
@@ -38,6 +43,8 @@ pub struct LeaseCalls {
     pub local: Arc<LocalLeases>,
     pub members: Arc<Members>,
     pub peers: Arc<Peers>,
+    /// Has [`FORWARDS_MAX`] permits.
+    pub forwards: Arc<Semaphore>,
 }
 
 impl LeaseCalls {
@@ -49,7 +56,7 @@ impl LeaseCalls {
                 local
             } else {
                 let request = peer::LeaseRenewRequest { id };
-                self.ask(MessageKind::LeaseRenew, &request).await
+                self.ask(MessageKind::LeaseRenew, request).await
             };
             match response {
                 response if response.leading && response.ttl >= 0 => return Ok(response.ttl),
@@ -66,7 +73,7 @@ impl LeaseCalls {
             let response = if local.leading {
                 local
             } else {
-                self.ask(MessageKind::LeaseTtl, &peer::LeaseTtlRequest { id })
+                self.ask(MessageKind::LeaseTtl, peer::LeaseTtlRequest { id })
                     .await
             };
             match response {
@@ -84,7 +91,7 @@ impl LeaseCalls {
             let response = if local.leading {
                 local
             } else {
-                self.ask(MessageKind::LeaseList, &peer::Empty {}).await
+                self.ask(MessageKind::LeaseList, peer::Empty {}).await
             };
             match response {
                 response if response.leading => return Ok(response.ids),
@@ -95,12 +102,12 @@ impl LeaseCalls {
     }
 
     /// Returns the leader's response, or an empty one, which means "not leading".
-    async fn ask<A: prost::Message + Default>(
+    async fn ask<A: prost::Message + Default + 'static>(
         &self,
         kind: MessageKind,
-        request: &impl prost::Message,
+        request: impl prost::Message + 'static,
     ) -> A {
-        let leadership = &self.local.leadership;
+        let leadership = self.local.leadership.clone();
         let Some(leader) = leadership.known_leader() else {
             return A::default();
         };
@@ -111,13 +118,14 @@ impl LeaseCalls {
             return A::default();
         }
         let client = self.peers.client(leader.id, &node);
-        let response = client.call_until(
-            kind,
-            request,
-            REQUEST_TIMEOUT,
-            leadership.wait_until_changed(leader),
-        );
-        response.await.unwrap_or_default()
+        let permit = self.forwards.clone().acquire_owned();
+        let response = run_in_own_task(async move {
+            let _permit = timeout(REQUEST_TIMEOUT, permit).await.ok()?.ok()?;
+            let leader_lost = leadership.wait_until_changed(leader);
+            let response = client.call_until(kind, &request, REQUEST_TIMEOUT, leader_lost);
+            response.await.ok()
+        });
+        response.await.ok().flatten().unwrap_or_default()
     }
 }
 

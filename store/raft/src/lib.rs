@@ -7,17 +7,20 @@
 //! Other crates use [`Node`]. They never see openraft's types, so openraft could be replaced. This
 //! crate does not know gRPC.
 //!
+//! [`start`] must run on the consensus thread. Any thread may use the [`Node`] that it returns.
+//!
 //! Where to start:
 //! - the path of a write: `propose`
 //! - the path of a read: `read_index`
 //! - the path of an append: `peer/serve`, then `log`
-//! - the path of a committed entry: `state_machine`, then `store/apply`
+//! - the path of a committed entry: `state_machine`, `apply_thread`, then `store/apply`
 
 #[cfg(test)]
 extern crate self as mainstay_raft;
 
 mod append_stream;
 mod applied;
+mod apply_thread;
 mod bootstrap;
 mod changes;
 mod codec;
@@ -56,7 +59,6 @@ mod start;
 mod state_machine;
 mod status;
 mod tasks;
-mod threads;
 mod transfer;
 mod types;
 

@@ -7,6 +7,7 @@ use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use mainstay_proto::peer;
+use mainstay_threads::{Pool, names};
 use mainstay_wal::{Entry as WalEntry, EntryId, Wal};
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
@@ -14,23 +15,24 @@ use prost::Message;
 use tokio::sync::oneshot;
 
 use crate::codec;
-use crate::threads::Threads;
 use crate::types::{Entry, LogId, TypeConfig, Vote, term_of};
 
 /// Bytes to read at a time for replication. A frame to a follower has about this size.
 const READ_BYTES_MAX: usize = 4 << 20;
 /// No limit, for callers that need the whole range. They ask for a few entries only.
 const READ_ALL_BYTES_MAX: usize = usize::MAX;
+/// Threads that read entries from disk: one for apply, and one for each follower in a cluster of seven.
+const READER_THREADS_MAX: usize = 7;
 
 #[derive(Clone)]
 pub struct Log {
     wal: Wal,
     vote: Arc<Mutex<Option<Vote>>>,
-    threads: Arc<Threads>,
+    readers: Arc<Pool>,
 }
 
 impl Log {
-    pub fn new(wal: Wal, threads: Arc<Threads>) -> io::Result<Log> {
+    pub fn new(wal: Wal) -> io::Result<Log> {
         let vote = match wal.state().vote {
             Some(bytes) => Some(decode_vote(&bytes)?),
             None => None,
@@ -38,7 +40,7 @@ impl Log {
         Ok(Log {
             wal,
             vote: Arc::new(Mutex::new(vote)),
-            threads,
+            readers: Arc::new(Pool::new(names::READER, READER_THREADS_MAX)?),
         })
     }
 
@@ -53,7 +55,7 @@ impl Log {
             Some(entries) => entries,
             None => {
                 let wal = self.wal.clone();
-                let read = self.threads.run(move || wal.read(from, to, bytes_max));
+                let read = self.readers.run(move || wal.read(from, to, bytes_max));
                 read.await?.map_err(io::Error::other)?
             }
         };

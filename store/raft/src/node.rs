@@ -11,6 +11,7 @@ use mainstay_proto::entry::{self, command::Body};
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::apply_thread::ApplyThread;
 use crate::changes::ClusterChanges;
 use crate::corruption::CorruptionChecker;
 use crate::leadership::Leadership;
@@ -34,7 +35,7 @@ const PUBLISH_PAUSE: Duration = Duration::from_millis(200);
 /// A task may have ended because raft is stopping. Wait this long for raft's own reason.
 const TASK_FAILURE_PAUSE: Duration = Duration::from_millis(100);
 
-/// A handle to this member; clones are cheap.
+/// A handle to this member, for any thread. Clones are cheap.
 #[derive(Clone)]
 pub struct Node(pub(crate) Arc<Inner>);
 
@@ -43,6 +44,7 @@ pub(crate) struct Inner {
     pub cluster: u64,
     pub term: Arc<AtomicU64>,
     pub raft: Raft,
+    pub apply_thread: Arc<ApplyThread>,
     pub leadership: Arc<Leadership>,
     pub peers: Arc<Peers>,
     pub proposer: Arc<Proposer>,
@@ -132,11 +134,13 @@ impl Node {
     pub fn status(&self) -> NodeStatus {
         let metrics = self.0.raft.data_metrics();
         let last_index = metrics.borrow_watched().last_log.map_or(0, |id| id.index);
+        let applied_index = self.0.applied_state.applied_index();
         NodeStatus {
             leader: self.leader(),
             term: self.term(),
-            last_index,
-            applied_index: self.0.applied_state.applied_index(),
+            // The apply thread can be faster than raft updates its metrics.
+            last_index: last_index.max(applied_index),
+            applied_index,
             learner: self.is_learner(),
         }
     }
@@ -220,8 +224,9 @@ impl Node {
     /// then stop.
     pub async fn wait_for_failure(&self) -> String {
         tokio::select! {
-            // If raft has stopped, other tasks end as a consequence. Report raft's reason.
+            // If apply or raft has stopped, other tasks end as a consequence. Report the cause.
             biased;
+            reason = self.0.apply_thread.wait_for_failure() => reason,
             reason = self.wait_for_raft_failure() => format!("raft stopped: {reason}"),
             task = self.0.tasks.wait_for_failure() => {
                 let raft = timeout(TASK_FAILURE_PAUSE, self.wait_for_raft_failure()).await;
@@ -236,6 +241,10 @@ impl Node {
     }
 
     async fn wait_for_raft_failure(&self) -> String {
+        // The metrics with the reason change with every entry, which would wake the calling thread each
+        // time. These change rarely, and their channel closes when raft stops.
+        let mut roles = self.0.raft.server_metrics();
+        while roles.changed().await.is_ok() {}
         let mut metrics = self.0.raft.metrics();
         loop {
             if let Err(fatal) = &metrics.borrow_watched().running_state {
@@ -260,6 +269,8 @@ impl Node {
         if let Err(error) = self.0.raft.shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");
         }
+        // `wait_for_failure` reports an error.
+        drop(self.0.apply_thread.wait_until_applied().await);
     }
 
     /// The longest pauses since the last call.
@@ -277,10 +288,11 @@ impl Node {
             .borrow_watched()
             .cluster_committed
             .map_or(0, |id| id.index);
+        let applied_index = self.0.applied_state.applied_index();
         NodeMetrics {
             leader_changes: self.0.leadership.changes(),
-            committed_index: committed,
-            applied_index: self.0.applied_state.applied_index(),
+            committed_index: committed.max(applied_index),
+            applied_index,
             pending: self.0.proposer.waiting_requests() as u64,
             failed: self.0.proposer.failed(),
             late_heartbeats: self.0.pauses.late_heartbeats(),

@@ -1,5 +1,5 @@
 //! Measures delays that endanger raft: time without contact from the leader, time during which the
-//! thread that runs raft was blocked, and the response time of raft's own task.
+//! consensus thread was blocked, and the response time of raft's own task.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,10 +15,10 @@ use crate::types::{Raft, TypeConfig, Vote};
 /// A time of openraft's clock.
 type RaftInstant = InstantOf<TypeConfig>;
 
-/// A timer on raft's thread. Its delay shows how long other work has blocked the thread.
+/// A timer on the consensus thread. Its delay shows how long other work has blocked the thread.
 const THREAD_TIMER: Duration = Duration::from_millis(10);
-/// Raft's task knows when it last heard from the leader. Pause before it is asked again. This is
-/// shorter than the heartbeat interval (100 ms by default), so that no heartbeat is missed.
+/// Raft's task knows when it last heard from the leader. It is asked twice in each heartbeat interval, so
+/// that no heartbeat is missed, but at least this often.
 const CORE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The first bound of the histogram. The bounds double up to 16 s, and one of them is half of the
@@ -42,7 +42,7 @@ pub struct Pauses {
 pub struct LongestPauses {
     /// Longest time without an append or heartbeat from the leader. Zero while this member leads.
     pub heartbeat: Duration,
-    /// Longest delay of a 10 ms timer on the thread that runs raft.
+    /// Longest delay of a 10 ms timer on the consensus thread.
     pub thread: Duration,
     /// Longest response time of raft's own task.
     pub core: Duration,
@@ -153,7 +153,7 @@ impl Pauses {
                 self.late_heartbeats.fetch_add(1, Ordering::Relaxed);
             }
             leader.update(self, contact, RaftInstant::now());
-            sleep(CORE_INTERVAL).await;
+            sleep(CORE_INTERVAL.min(heartbeat / 2)).await;
         }
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::membership::removal::Removal;
@@ -19,6 +20,7 @@ pub struct Peers {
     cluster: u64,
     own_id: u64,
     removal: Removal,
+    runtime: Handle,
     clients: Mutex<HashMap<u64, PeerClient>>,
     /// Outlives the clients: openraft may still use the old client of a member, which records its
     /// acks here. Entries of removed members do no harm, because ids are never reused.
@@ -26,12 +28,14 @@ pub struct Peers {
 }
 
 impl Peers {
+    /// All connections will run on the runtime of the caller.
     pub fn new(dialler: Dialler, cluster: u64, own_id: u64, removal: Removal) -> Peers {
         Peers {
             dialler,
             cluster,
             own_id,
             removal,
+            runtime: Handle::current(),
             clients: Mutex::new(HashMap::new()),
             acks: Mutex::new(HashMap::new()),
         }
@@ -56,7 +60,8 @@ impl Peers {
             reachability: Reachability::default(),
         };
         let last_ack = self.acks.lock().entry(id).or_default().clone();
-        let client = PeerClient::new(target, SharedTraffic::new(Traffic::with_last_ack(last_ack)));
+        let traffic = SharedTraffic::new(Traffic::with_last_ack(last_ack));
+        let client = PeerClient::new(target, traffic, self.runtime.clone());
         clients.insert(id, client.clone());
         client
     }

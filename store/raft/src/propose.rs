@@ -4,9 +4,12 @@
 //! member is the leader. A command is sent again only if it was certainly not appended. Otherwise it
 //! could be applied twice. Clients of etcd know that a request may have been executed in spite of a
 //! timeout.
+//!
+//! [`Proposer::propose`] runs on the thread of the request. Everything after the queue runs on the
+//! consensus thread.
 
 mod proposal_state;
-mod raft_budget;
+pub mod raft_budget;
 mod request_limits;
 #[cfg(test)]
 mod tests;
@@ -23,9 +26,10 @@ use mainstay_apply::{AppliedState, ApplyError, Outcome, Waiters};
 use mainstay_auth::Caller;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::peer;
+use mainstay_threads::Queue;
 use openraft::errors::ClientWriteError;
-use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::proposal_state::ProposalState;
@@ -43,6 +47,8 @@ const NO_WAITER: u64 = 0;
 /// Limits of one batch to raft, and of one frame to the leader.
 const BATCH_ENTRIES_MAX: usize = 2048;
 const BATCH_BYTES_MAX: usize = 4 << 20;
+/// The consensus thread decodes a follower's frame itself up to this size, in at most about 1 ms.
+const INLINE_CHECK_BYTES: usize = 128 << 10;
 /// Concurrent frames to the leader. With only one, the member would idle during each round trip.
 const FORWARDS_MAX: usize = 4;
 /// Timeout for the leader's response to a frame. After a timeout, the result is unknown.
@@ -100,8 +106,7 @@ pub struct Proposer {
     peers: Arc<Peers>,
     waiters: Waiters,
     applied_state: AppliedState,
-    queue: Mutex<VecDeque<QueuedRequest>>,
-    arrived: Notify,
+    queue: Queue<QueuedRequest>,
     forwards: Arc<Semaphore>,
     budget: RaftBudget,
     next_request: AtomicU64,
@@ -135,8 +140,7 @@ impl Proposer {
             peers: parts.peers,
             waiters: parts.waiters,
             applied_state: parts.applied_state,
-            queue: Mutex::new(VecDeque::new()),
-            arrived: Notify::new(),
+            queue: Queue::default(),
             forwards: Arc::new(Semaphore::new(FORWARDS_MAX)),
             budget: RaftBudget::default(),
             // Random, because entries from before a restart may still be applied and must not match
@@ -177,12 +181,11 @@ impl Proposer {
             request,
             state: &state,
         };
-        self.queue.lock().push_back(QueuedRequest {
+        self.queue.push(QueuedRequest {
             bytes,
             state: state.clone(),
             _permit: permit.clone(),
         });
-        self.arrived.notify_one();
         loop {
             let until = deadline.min(Instant::now() + STATE_CHECK_INTERVAL);
             match timeout_at(until, &mut reply).await {
@@ -191,14 +194,16 @@ impl Proposer {
                 Err(_) => {}
             }
             let is_late = Instant::now() >= deadline;
-            if let Some(error) = state.error(self.applied_state.applied_term(), is_late) {
+            if let Some(error) = state.give_up(self.applied_state.applied_term(), is_late) {
                 self.failed.fetch_add(1, Ordering::Relaxed);
                 return Err(error);
             }
         }
     }
 
-    /// Appends commands of this member that have no waiter, but only if it leads in `term`.
+    /// Appends commands of this member that have no waiter, but only if it leads in `term`. Returns
+    /// when they are applied. If it returned earlier, the caller could propose to revoke a lease again,
+    /// although a client has granted a new lease with the same id.
     pub async fn propose_as_leader(&self, term: u64, bodies: Vec<Body>) {
         if self.leadership.leading_term() != Some(term) {
             return;
@@ -217,8 +222,13 @@ impl Proposer {
         let Some(_permit) = self.acquire(&commands).await else {
             return;
         };
-        if let Ok(results) = self.raft.client_write_many(commands).await {
-            results.for_each(|_| async {}).await;
+        let Ok(mut results) = self.raft.client_write_many(commands).await else {
+            return;
+        };
+        while let Some(result) = results.next().await {
+            if let Ok(Ok(written)) = result {
+                self.applied_state.wait_applied(written.log_id.index).await;
+            }
         }
     }
 
@@ -226,11 +236,7 @@ impl Proposer {
     /// member does not lead, or raft refused the commands. The follower then sends them again.
     pub async fn accept_forward(&self, commands: Vec<Bytes>) -> Option<u64> {
         let term = self.leadership.leading_term()?;
-        if !commands.iter().all(mainstay_apply::can_decode) {
-            tracing::error!("refused commands of another member that this version cannot decode");
-            return None;
-        }
-        let commands: Vec<Command> = commands.into_iter().map(Command).collect();
+        let commands = check_forwarded(commands).await?;
         let permit = timeout(FORWARD_BUDGET_TIMEOUT, self.acquire(&commands)).await;
         let permit = permit.ok()??;
         // The leadership may have changed in the meantime.
@@ -264,43 +270,22 @@ impl Proposer {
     /// Sends requests from the queue to the leader, until the member stops.
     pub async fn run(self: Arc<Self>) {
         loop {
-            self.arrived.notified().await;
-            loop {
-                let batch = self.take_batch();
-                if batch.is_empty() {
-                    break;
-                }
+            let batch = self.queue.receive(take_batch).await;
+            if !batch.is_empty() {
                 self.send(batch).await;
             }
         }
     }
 
-    fn take_batch(&self) -> Vec<QueuedRequest> {
-        let mut queue = self.queue.lock();
-        let mut batch = Vec::new();
-        let mut bytes = 0_usize;
-        while batch.len() < BATCH_ENTRIES_MAX && bytes < BATCH_BYTES_MAX {
-            let Some(pending) = queue.pop_front() else {
-                break;
-            };
-            if pending.state.start_sending() {
-                bytes = bytes.saturating_add(pending.bytes.len());
-                batch.push(pending);
-            }
-        }
-        batch
-    }
-
     /// Returns commands to the queue. Only for commands that were certainly not appended anywhere.
     fn return_to_queue(&self, batch: Vec<QueuedRequest>) {
-        let mut queue = self.queue.lock();
-        for pending in batch.into_iter().rev() {
-            if pending.state.return_to_queue() {
-                queue.push_front(pending);
+        self.queue.change(|queue| {
+            for pending in batch.into_iter().rev() {
+                if pending.state.return_to_queue() {
+                    queue.push_front(pending);
+                }
             }
-        }
-        drop(queue);
-        self.arrived.notify_one();
+        });
     }
 
     async fn send(self: &Arc<Self>, batch: Vec<QueuedRequest>) {
@@ -425,6 +410,37 @@ impl Proposer {
     async fn pause_and_return_to_queue(&self, batch: Vec<QueuedRequest>) {
         sleep(RETRY_PAUSE).await;
         self.return_to_queue(batch);
+    }
+}
+
+fn take_batch(queue: &mut VecDeque<QueuedRequest>) -> Vec<QueuedRequest> {
+    let mut batch = Vec::with_capacity(queue.len().min(BATCH_ENTRIES_MAX));
+    let mut bytes = 0_usize;
+    while batch.len() < BATCH_ENTRIES_MAX
+        && bytes < BATCH_BYTES_MAX
+        && let Some(pending) = queue.pop_front()
+    {
+        if pending.state.start_sending() {
+            bytes = bytes.saturating_add(pending.bytes.len());
+            batch.push(pending);
+        }
+    }
+    batch
+}
+
+/// Returns the commands of a follower's frame, or `None` if this version cannot decode one of them.
+async fn check_forwarded(commands: Vec<Bytes>) -> Option<Vec<Command>> {
+    let bytes: usize = commands.iter().map(Bytes::len).sum();
+    let check = move || {
+        if !commands.iter().all(mainstay_apply::can_decode) {
+            tracing::error!("refused commands of another member that this version cannot decode");
+            return None;
+        }
+        Some(commands.into_iter().map(Command).collect())
+    };
+    match bytes <= INLINE_CHECK_BYTES {
+        true => check(),
+        false => spawn_blocking(check).await.ok()?,
     }
 }
 

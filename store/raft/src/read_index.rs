@@ -11,9 +11,9 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use mainstay_proto::peer;
+use mainstay_threads::{Queue, wake_together};
 use openraft::ReadPolicy;
-use parking_lot::Mutex;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::leadership::Leadership;
@@ -51,8 +51,7 @@ pub struct ReadIndex {
     leadership: Arc<Leadership>,
     members: Arc<Members>,
     peers: Arc<Peers>,
-    waiting: Mutex<Vec<oneshot::Sender<u64>>>,
-    arrived: Notify,
+    waiting: Queue<oneshot::Sender<u64>>,
     slow_rounds: AtomicU64,
 }
 
@@ -68,8 +67,7 @@ impl ReadIndex {
             leadership,
             members,
             peers,
-            waiting: Mutex::new(Vec::new()),
-            arrived: Notify::new(),
+            waiting: Queue::default(),
             slow_rounds: AtomicU64::new(0),
         }
     }
@@ -77,17 +75,13 @@ impl ReadIndex {
     /// Returns the index that must be applied before a read that arrives now.
     pub async fn index(&self, deadline: Instant) -> Result<u64, ReadError> {
         let (sender, receiver) = oneshot::channel();
-        {
-            let mut waiting = self.waiting.lock();
+        self.waiting.change(|waiting| {
             if waiting.len() >= WAITING_READS_MAX {
-                waiting.retain(|reader| !reader.is_closed());
-                if waiting.len() >= WAITING_READS_MAX {
-                    return Err(ReadError::TooManyRequests);
-                }
+                return Err(ReadError::TooManyRequests);
             }
-            waiting.push(sender);
-        }
-        self.arrived.notify_one();
+            waiting.push_back(sender);
+            Ok(())
+        })?;
         match tokio::time::timeout_at(deadline, receiver).await {
             Ok(Ok(index)) => Ok(index),
             Ok(Err(_)) => Err(ReadError::Stopped),
@@ -103,24 +97,21 @@ impl ReadIndex {
     /// Serves the waiting reads, group by group, until the member stops.
     pub async fn run(self: Arc<Self>) {
         loop {
-            self.arrived.notified().await;
-            loop {
-                let mut readers = std::mem::take(&mut *self.waiting.lock());
-                readers.retain(|reader| !reader.is_closed());
-                if readers.is_empty() {
-                    break;
-                }
-                match self.first_result().await {
-                    Some(index) => {
-                        for reader in readers {
-                            let _ = reader.send(index);
-                        }
+            let mut readers = self.waiting.receive_all().await;
+            readers.retain(|reader| !reader.is_closed());
+            if readers.is_empty() {
+                continue;
+            }
+            match self.first_result().await {
+                Some(index) => wake_together(|| {
+                    for reader in readers {
+                        let _ = reader.send(index);
                     }
-                    None => {
-                        // These reads arrived before the next round starts, so they may join it.
-                        self.waiting.lock().append(&mut readers);
-                        sleep(RETRY_PAUSE).await;
-                    }
+                }),
+                None => {
+                    // These reads arrived before the next round starts, so they may join it.
+                    self.waiting.change(|waiting| waiting.append(&mut readers));
+                    sleep(RETRY_PAUSE).await;
                 }
             }
         }

@@ -44,7 +44,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        if let Some(snapshot) = current(&self.source)? {
+        if let Some(snapshot) = current(&self.source).await? {
             return Ok(snapshot);
         }
         let store = self.source.store.clone();
@@ -52,14 +52,16 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             .await
             .map_err(io::Error::other)?
             .map_err(io::Error::other)?;
-        current(&self.source)?.ok_or_else(|| io::Error::other("nothing has been applied yet"))
+        let snapshot = current(&self.source).await?;
+        snapshot.ok_or_else(|| io::Error::other("nothing has been applied yet"))
     }
 }
 
 /// The snapshot that RocksDB's files currently contain.
-pub fn current(source: &Source) -> Result<Option<Snapshot>, io::Error> {
-    let flushed = source.store.flushed_applied().map_err(io::Error::other)?;
-    let Some(blob) = flushed else {
+pub async fn current(source: &Source) -> Result<Option<Snapshot>, io::Error> {
+    let store = source.store.clone();
+    let flushed = tokio::task::spawn_blocking(move || store.flushed_applied()).await?;
+    let Some(blob) = flushed.map_err(io::Error::other)? else {
         return Ok(None);
     };
     let (last_log_id, last_membership) = applied::positions_of(&blob)?;

@@ -74,6 +74,8 @@ pub struct Parts {
 pub enum StartError {
     #[error("raft log: {0}")]
     Log(std::io::Error),
+    #[error("state machine: {0}")]
+    Apply(std::io::Error),
     #[error("--force-new-cluster: {0}")]
     ForceNew(std::io::Error),
     #[error("raft settings: {0}")]
@@ -87,6 +89,7 @@ pub enum StartError {
 }
 
 /// Starts the member. Returns once it takes part in its cluster, which may not have a leader yet.
+/// Raft and all connections to other members run on the runtime of the caller.
 pub async fn start(settings: Settings, mut parts: Parts) -> Result<Node, StartError> {
     let identity = settings.identity;
     let state = parts.wal.state();

@@ -1,97 +1,43 @@
-//! openraft's state machine, implemented with `store/apply`. It collects committed entries into
-//! batches.
+//! openraft's state machine. It passes committed entries to the apply thread.
+//!
+//! For openraft, an entry counts as applied when it is in the queue of that thread. So code that needs the
+//! effects of an entry must wait for `AppliedState`, not for openraft. Snapshots and log compaction use
+//! the position in the store's files.
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
 
 use futures::{Stream, StreamExt};
-use mainstay_apply::{AppliedEntry, Applier, DecodedEntries, EntryPayload as ApplyPayload};
-use mainstay_mvcc::Store;
+use mainstay_apply::{AppliedEntry, EntryPayload as ApplyPayload};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use prost::Message;
 
 use crate::applied;
+use crate::apply_thread::{ApplyThread, BATCH_ENTRIES_MAX};
 use crate::codec;
 use crate::observer::Observer;
 use crate::snapshot::{self, Builder, SnapshotData, Source};
-use crate::threads::Threads;
 use crate::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, term_of};
 
-/// Maximum entries in one store batch. More would delay the first of them.
-const BATCH_ENTRIES_MAX: usize = 1024;
-
 pub struct StateMachine {
-    /// `None` while another thread applies a long batch.
-    applier: Option<Applier>,
-    source: Source,
-    observer: Arc<dyn Observer>,
-    threads: Arc<Threads>,
+    pub apply_thread: Arc<ApplyThread>,
+    pub source: Source,
+    pub observer: Arc<dyn Observer>,
 }
 
-impl StateMachine {
-    /// `scratch` is the directory for snapshots that are being sent.
-    pub fn new(
-        applier: Applier,
-        store: Store,
-        scratch: PathBuf,
-        observer: Arc<dyn Observer>,
-        threads: Arc<Threads>,
-    ) -> StateMachine {
-        StateMachine {
-            applier: Some(applier),
-            source: Source { store, scratch },
-            observer,
-            threads,
-        }
+fn to_applied_entry(entry: Entry) -> AppliedEntry {
+    AppliedEntry {
+        term: term_of(&entry.log_id),
+        index: entry.log_id.index,
+        payload: match entry.payload {
+            EntryPayload::Blank => ApplyPayload::Blank,
+            EntryPayload::Normal(command) => ApplyPayload::Command(command.0),
+            EntryPayload::Membership(membership) => ApplyPayload::Membership(
+                codec::encode_membership(&membership).encode_to_vec().into(),
+            ),
+        },
     }
-
-    async fn apply_batch(&mut self, entries: &[Entry]) -> io::Result<()> {
-        let batch: Vec<AppliedEntry> = entries
-            .iter()
-            .map(|entry| AppliedEntry {
-                term: term_of(&entry.log_id),
-                index: entry.log_id.index,
-                payload: match &entry.payload {
-                    EntryPayload::Blank => ApplyPayload::Blank,
-                    EntryPayload::Normal(command) => ApplyPayload::Command(command.0.clone()),
-                    EntryPayload::Membership(membership) => ApplyPayload::Membership(
-                        codec::encode_membership(membership).encode_to_vec().into(),
-                    ),
-                },
-            })
-            .collect();
-        let began = Instant::now();
-        let decoded = DecodedEntries::of(&batch).map_err(io::Error::other)?;
-        let requests = if self.applier()?.may_block(&decoded) {
-            // This thread also runs raft. Heartbeats and votes cannot wait for a million deletes,
-            // nor for a disk.
-            let mut applier = self.applier.take().ok_or_else(applier_lost)?;
-            let applied = self.threads.run(move || {
-                let applied = applier.apply_decoded(decoded);
-                (applier, applied)
-            });
-            let (applier, applied) = applied.await.map_err(io::Error::other)?;
-            self.applier = Some(applier);
-            applied
-        } else {
-            self.applier()?.apply_decoded(decoded)
-        };
-        let requests = requests.map_err(io::Error::other)?;
-        self.observer.applied(&requests, began.elapsed());
-        Ok(())
-    }
-
-    fn applier(&mut self) -> io::Result<&mut Applier> {
-        self.applier.as_mut().ok_or_else(applier_lost)
-    }
-}
-
-/// The thread that applied entries has panicked. openraft stops, and with it the member.
-fn applier_lost() -> io::Error {
-    io::Error::other("applying entries was interrupted")
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -99,11 +45,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        applied::positions(self.applier()?.applied())
+        let position = self.apply_thread.run(|applier| applier.applied().clone());
+        applied::positions(&position.await?)
     }
 
-    /// Applies committed entries. Those that are ready at the same time are in one store batch. After an
-    /// error openraft stops, and so does the server.
+    /// After an error openraft stops, and so does the server.
     async fn apply<S>(&mut self, entries: S) -> Result<(), io::Error>
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
@@ -114,10 +60,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let mut responders = Vec::new();
             for item in chunk {
                 let (entry, responder) = item?;
-                batch.push(entry);
+                batch.push(to_applied_entry(entry));
                 responders.extend(responder);
             }
-            self.apply_batch(&batch).await?;
+            self.apply_thread.enqueue(batch).await?;
             for responder in responders {
                 responder.send(());
             }
@@ -148,24 +94,20 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let index = meta.last_log_id.map(|id| id.index);
         tracing::info!(index, "installing a snapshot");
         self.observer.installing(true);
-        let mut applier = self.applier.take().ok_or_else(applier_lost)?;
         let old_store = self.source.store.clone();
-        // On another thread: the applier reads all leases, users and leased keys of the new store.
-        let installed = tokio::task::spawn_blocking(move || {
+        let installed = self.apply_thread.run(move |applier| {
             let (store, writer) = received.install().map_err(io::Error::other)?;
             let reset = applier.reset(store.clone(), writer);
             reset.map_err(io::Error::other)?;
             old_store.retire();
-            Ok::<_, io::Error>((applier, store))
+            Ok::<_, io::Error>(store)
         });
-        let (applier, store) = installed.await.map_err(io::Error::other)??;
-        self.applier = Some(applier);
-        self.source.store = store;
+        self.source.store = installed.await??;
         self.observer.installing(false);
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        snapshot::current(&self.source)
+        snapshot::current(&self.source).await
     }
 }

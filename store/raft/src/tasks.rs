@@ -52,11 +52,10 @@ impl Tasks {
     /// Returns a description of the first task that ended unexpectedly, or the first other failure that was reported.
     pub async fn wait_for_failure(&self) -> String {
         let mut failure = self.0.failure.subscribe();
-        match failure.wait_for(Option::is_some).await {
-            Ok(failure) => failure.clone().unwrap_or_default(),
-            // Cannot happen: `self` owns the sender.
-            Err(_) => std::future::pending().await,
-        }
+        // Cannot fail: `self` owns the sender.
+        let failure = failure.wait_for(Option::is_some).await.ok();
+        let failure = failure.and_then(|failure| failure.clone());
+        failure.unwrap_or_default()
     }
 
     /// Reports that the member must stop. Only the first reason counts.

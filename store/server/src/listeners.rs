@@ -184,7 +184,7 @@ pub fn serve(listeners: ClientListeners, context: &Arc<Context>) -> ActiveListen
                 timeouts: limits.timeouts.clone(),
                 closed: closed.clone(),
             };
-            accepting.spawn(acceptor.accept(socket));
+            accepting.spawn(acceptor.accept(socket, context.client_threads.clone()));
         }
     }
     ActiveListeners {

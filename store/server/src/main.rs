@@ -26,6 +26,7 @@ mod signals;
 mod start;
 mod takeover;
 mod telemetry;
+mod threads;
 mod tls;
 mod wal_observer;
 
@@ -43,11 +44,11 @@ fn main() {
     };
     let log = logging::start(&settings.log);
     panics::abort_on_panic();
-    // Raft, gRPC and apply share one thread; the other threads only do blocking work. This was the fastest
-    // configuration on two cores: with a second runtime thread, each request needs more wake-ups.
+    // The main thread only starts and stops the member, and accepts connections. `threads.rs` starts the others.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
-        .max_blocking_threads(16)
+        .thread_name(mainstay_threads::names::BLOCKING)
+        .max_blocking_threads(mainstay_threads::BLOCKING_THREADS_MAX)
         .build();
     let outcome = match runtime {
         Ok(runtime) => runtime.block_on(start::run(settings, &log)),

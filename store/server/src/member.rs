@@ -22,9 +22,11 @@ use crate::listeners::ClientListeners;
 use crate::local_member::{self, ActiveMember, LocalMember, LocalMemberError};
 use crate::settings::Settings;
 use crate::signals::ShutdownSignals;
+use crate::threads::Threads;
 use crate::tls::TlsConfigs;
 use crate::{
-    cluster_version, compactor, corruption, listeners, logging, not_ready, notify, telemetry,
+    cluster_version, compactor, corruption, listeners, logging, not_ready, notify, panics,
+    telemetry,
 };
 
 /// Why a member stopped.
@@ -84,7 +86,11 @@ pub async fn run(
     let listeners = ClientListeners::bind(settings, tls.client.as_ref())?;
     let refusals = RefusalCounters::default();
     let peer_limiter = listeners::peer_limiter(&refusals);
-    let peer_listeners = listeners::bind_peers(settings, tls.peer.as_ref(), &peer_limiter)?;
+    let threads = Threads::start(settings)?;
+    let peer_listeners = {
+        let _consensus = threads.consensus.runtime().enter();
+        listeners::bind_peers(settings, tls.peer.as_ref(), &peer_limiter)?
+    };
     let dialler = Dialler {
         resolver: tls.resolver.clone(),
         tls: tls.peer.clone(),
@@ -126,6 +132,7 @@ pub async fn run(
         settings,
         dir: &dir,
         tls,
+        threads: &threads,
         identity,
         watched_intent,
         refusals,
@@ -181,6 +188,7 @@ struct RunningMember<'a> {
     settings: &'a Settings,
     dir: &'a DataDir,
     tls: &'a TlsConfigs,
+    threads: &'a Threads,
     identity: Identity,
     watched_intent: Option<&'a WatchedIntent>,
     refusals: RefusalCounters,
@@ -204,7 +212,7 @@ impl RunningMember<'_> {
             raft_settings,
             raft_parts,
         } = components;
-        let starting = mainstay_raft::start(raft_settings, raft_parts);
+        let starting = self.threads.start_raft(raft_settings, raft_parts);
         let node = match self
             .start_raft(starting, &listeners, removal, signals)
             .await?
@@ -225,6 +233,7 @@ impl RunningMember<'_> {
             leases,
             applied_state: applied_state.clone(),
             limits: listeners::limits(self.settings),
+            client_threads: self.threads.clients.spawner(),
             quota_bytes: self.settings.quota_backend_bytes,
             scratch_dir: self.dir.transfer.clone(),
             storage_metrics,
@@ -240,7 +249,7 @@ impl RunningMember<'_> {
             incarnation: self
                 .watched_intent
                 .map(|watched_intent| watched_intent.intent.incarnation),
-        });
+        })?;
         let outcome = tokio::select! {
             ended = self.serve(&node, listeners, &context, &auth) => {
                 ended.map(|()| StopReason::Signal)
@@ -253,7 +262,11 @@ impl RunningMember<'_> {
                 Ok(StopReason::Signal)
             }
         };
+        if let Err(error) = &outcome {
+            panics::abort_if_shutdown_hangs(error);
+        }
         close(&node, &hub, applied_state.store(), wal, outcome.is_ok()).await;
+        context.stop_scans().await;
         telemetry.end().await;
         outcome
     }

@@ -6,9 +6,23 @@
 
 use std::panic;
 use std::thread;
+use std::time::Duration;
 
-/// Names of the runtime's threads: the main thread, and the pools of `main.rs` and `raft/src/threads.rs`.
-const RUNTIME_THREADS: [&str; 3] = ["main", "tokio-rt-worker", "raft-blocking"];
+use mainstay_threads::names;
+
+/// Names of the threads that belong to a runtime.
+const RUNTIME_THREADS: [&str; 7] = [
+    "main",
+    names::CLIENT,
+    names::CONSENSUS,
+    names::SCAN,
+    names::PASSWORDS,
+    names::READER,
+    names::BLOCKING,
+];
+
+/// After a failure, the process may take this long to close its components.
+const FAILED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Installs a panic hook. It ends the process when a thread that belongs to no runtime panics.
 pub fn abort_on_panic() {
@@ -24,10 +38,23 @@ pub fn abort_on_panic() {
     }));
 }
 
+/// Call this when the member stops because of an error. If the disk is full or hangs, the apply thread
+/// may wait for it for ever, and the shutdown waits for that thread.
+pub fn abort_if_shutdown_hangs(error: &anyhow::Error) {
+    let reason = format!("{error:#}");
+    let watchdog = thread::Builder::new().spawn(move || {
+        thread::sleep(FAILED_SHUTDOWN_TIMEOUT);
+        eprintln!("mainstay: {reason}; the shutdown hangs, so the process ends now");
+        std::process::abort();
+    });
+    if let Err(error) = watchdog {
+        tracing::warn!(%error, "cannot limit the time of the shutdown");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::process::Command;
-    use std::time::Duration;
 
     use super::*;
 
@@ -52,6 +79,7 @@ mod tests {
             output.unwrap().status.success()
         };
         assert!(!ends_well("mvcc-background"));
-        assert!(ends_well("tokio-rt-worker"));
+        assert!(!ends_well(names::APPLY));
+        assert!(ends_well(names::CLIENT));
     }
 }

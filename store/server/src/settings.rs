@@ -1,5 +1,6 @@
 //! The settings of a member, from flags and environment variables. They are parsed and checked.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -53,6 +54,7 @@ pub struct Settings {
     pub max_request_bytes: usize,
     pub max_txn_ops: usize,
     pub max_concurrent_streams: u32,
+    pub client_threads: NonZeroUsize,
     pub keepalive: Keepalive,
     /// After ten times this many applied entries, the store is flushed.
     pub snapshot_count: u64,

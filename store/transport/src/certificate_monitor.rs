@@ -81,7 +81,7 @@ impl CertificateMonitor {
             self.verified_at = SystemTime::now();
             let workers = self.tls.0.workers.clone();
             // After a reload, the certificates of all open connections are verified. That is too
-            // much work for the thread that runs raft.
+            // much work for a thread that serves connections.
             let verified = workers.run(move || (self.verify(), self)).await;
             match verified {
                 Ok((Ok(()), monitor)) => self = monitor,

@@ -52,10 +52,14 @@ impl HandshakeLimiter {
     /// Takes a slot. Waits only while all slots are busy with cryptography.
     pub async fn acquire(&self) -> HandshakeSlot {
         loop {
+            // Register before the attempt: `Notify` stores only one wake-up, and other threads can
+            // free several slots before this one waits.
+            let mut freed = std::pin::pin!(self.0.freed.notified());
+            freed.as_mut().enable();
             if let Some(slot) = self.try_acquire() {
                 return slot;
             }
-            self.0.freed.notified().await;
+            freed.await;
         }
     }
 

@@ -47,7 +47,7 @@ pub use raw_stream::RawStream;
 pub use reload::RELOAD_INTERVAL;
 pub use resolver::{ResolveError, Resolver};
 pub use self_signed::self_signed;
-pub use socket::{BoxedReader, BoxedWriter, Socket};
+pub use socket::{BoxedReader, BoxedWriter, DetachedSocket, Socket};
 pub use tls::{Side, Tls};
 pub use tls_files::MemberTlsFiles;
 pub use verified_stream::VerifiedStream;

@@ -23,7 +23,7 @@ impl Tls {
         loop {
             ticks.tick().await;
             let tls = self.clone();
-            // Not on the thread that runs raft: a disk may hang.
+            // Not on the thread of the runtime: a disk may hang.
             let reloaded = tokio::task::spawn_blocking(move || tls.reload()).await;
             match reloaded {
                 Ok(Ok(reloaded)) => {

@@ -29,7 +29,33 @@ pub enum Socket {
     Unix(UnixStream),
 }
 
+/// A socket that belongs to no runtime, on its way to another thread.
+#[derive(Debug)]
+pub enum DetachedSocket {
+    Tcp(std::net::TcpStream),
+    Unix(std::os::unix::net::UnixStream),
+}
+
+impl DetachedSocket {
+    /// Registers the socket with the runtime of the calling thread.
+    pub fn attach(self) -> io::Result<Socket> {
+        match self {
+            DetachedSocket::Tcp(stream) => TcpStream::from_std(stream).map(Socket::Tcp),
+            DetachedSocket::Unix(stream) => UnixStream::from_std(stream).map(Socket::Unix),
+        }
+    }
+}
+
 impl Socket {
+    /// Removes the socket from its runtime. Otherwise the thread of that runtime would wake up for
+    /// every packet, even if another thread uses the socket.
+    pub fn detach(self) -> io::Result<DetachedSocket> {
+        match self {
+            Socket::Tcp(stream) => stream.into_std().map(DetachedSocket::Tcp),
+            Socket::Unix(stream) => stream.into_std().map(DetachedSocket::Unix),
+        }
+    }
+
     pub async fn connect_unix(path: &Path) -> io::Result<Socket> {
         UnixStream::connect(path).await.map(Socket::Unix)
     }

@@ -1,4 +1,4 @@
-//! Runs cryptography on other threads than the one that runs raft.
+//! Runs cryptography outside the threads that serve connections.
 
 use std::sync::Arc;
 use std::thread::available_parallelism;

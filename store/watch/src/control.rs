@@ -26,6 +26,7 @@ pub(crate) enum Request {
     Progress,
     Refuse(String),
     Recheck(PermissionRecheck),
+    PauseWhen(PauseCondition),
 }
 
 /// A value of the caller that is dropped when its watch ends, for example a trace span.
@@ -51,6 +52,15 @@ pub(crate) struct PermissionRecheck {
 impl fmt::Debug for PermissionRecheck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("PermissionRecheck")
+    }
+}
+
+/// While this returns true, the stream collects no events.
+pub(crate) struct PauseCondition(pub Box<dyn Fn() -> bool + Send + Sync>);
+
+impl fmt::Debug for PauseCondition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PauseCondition")
     }
 }
 
@@ -104,6 +114,19 @@ impl StreamControl {
         let is_allowed = Box::new(is_allowed);
         self.send(Request::Recheck(PermissionRecheck { is_allowed, reason }))
             .await
+    }
+
+    /// Pauses the events of the stream when `condition` becomes true, until the next call replaces
+    /// it. A paused stream still handles requests, and loses no events.
+    ///
+    /// The stream calls `condition` after it has read events and before it accepts them. So if the
+    /// condition becomes true before a revision is published, the events of that revision wait.
+    pub async fn pause_when(
+        &self,
+        condition: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Result<(), StreamEnded> {
+        let condition = PauseCondition(Box::new(condition));
+        self.send(Request::PauseWhen(condition)).await
     }
 
     async fn send(&self, request: Request) -> Result<(), StreamEnded> {

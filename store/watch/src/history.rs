@@ -7,7 +7,7 @@ use mainstay_mvcc::Store;
 
 use crate::{
     event::{self, Revision},
-    sync::{parking_lot::Mutex, spawn_blocking},
+    sync::{parking_lot::Mutex, run_in_own_task, spawn_blocking},
 };
 
 /// A window ends before a revision that is a multiple of this number, so that streams at nearby
@@ -55,7 +55,7 @@ pub(crate) struct History {
 impl History {
     /// Returns a window that contains revision `from`. `to` must already be published.
     pub(crate) async fn window(
-        &self,
+        self: &Arc<Self>,
         store: Store,
         from: i64,
         to: i64,
@@ -64,15 +64,19 @@ impl History {
         if let Some(window) = self.cached(from, want_prev) {
             return Ok(window);
         }
-        let _guard = self.read_lock.lock().await;
-        // Another stream may have read this window while this one waited for the lock.
-        if let Some(window) = self.cached(from, want_prev) {
-            return Ok(window);
-        }
-        let read = move || load(&store, from, to, want_prev);
-        let window = Arc::new(spawn_blocking(read).await??);
-        self.keep(window.clone());
-        Ok(window)
+        let history = self.clone();
+        let read = run_in_own_task(async move {
+            let _guard = history.read_lock.lock().await;
+            // Another stream may have read this window while this one waited for the lock.
+            if let Some(window) = history.cached(from, want_prev) {
+                return Ok(window);
+            }
+            let read = move || load(&store, from, to, want_prev);
+            let window = Arc::new(spawn_blocking(read).await??);
+            history.keep(window.clone());
+            Ok(window)
+        });
+        read.await?
     }
 
     pub(crate) fn clear(&self) {

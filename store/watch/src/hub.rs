@@ -3,11 +3,10 @@
 use std::{
     collections::{HashMap, hash_map::Entry},
     fmt,
-    sync::{Arc, OnceLock},
+    sync::Arc,
 };
 
 use mainstay_mvcc::{Change, Store};
-use tokio::runtime::Handle;
 
 use crate::{
     HeaderIds, Options, Stats, Stream, StreamControl, event,
@@ -34,7 +33,7 @@ pub struct Hub(Arc<Inner>);
 
 pub(crate) struct Inner {
     pub options: Options,
-    pub history: History,
+    pub history: Arc<History>,
     pub counters: Counters,
     /// Number of watches that need previous records.
     pub want_prev_count: Gauge,
@@ -48,8 +47,6 @@ pub(crate) struct Inner {
     published: AtomicI64,
     next_stream: AtomicU64,
     closed: AtomicBool,
-    /// The runtime of the streams. `publish` may be called on a thread without a running runtime.
-    runtime: OnceLock<Handle>,
 }
 
 /// The watched keys and ranges, grouped by stream: a thousand watches of one key on one stream need
@@ -72,7 +69,7 @@ impl Hub {
         let ring = Ring::new(revision + 1, options.ring_bytes_max);
         Hub(Arc::new(Inner {
             options,
-            history: History::default(),
+            history: Arc::default(),
             counters: Counters::default(),
             want_prev_count: Gauge::default(),
             store: RwLock::new(store),
@@ -81,13 +78,15 @@ impl Hub {
             published: AtomicI64::new(revision),
             next_stream: AtomicU64::new(0),
             closed: AtomicBool::new(false),
-            runtime: OnceLock::new(),
         }))
     }
 
     /// Publishes the changes of a commit, in order, with the new revision of the store. Call it
     /// after the commit and before any client gets a reply. It never waits for a stream.
     pub fn publish(&self, revision: i64, changes: Vec<Change>) {
+        if self.skip_if_no_stream(revision) {
+            return;
+        }
         let revisions: Vec<_> = event::encode(changes, false)
             .into_iter()
             .map(Arc::new)
@@ -109,7 +108,23 @@ impl Hub {
             }
             self.0.published.store(revision, Ordering::Release);
         }
-        wake_all(wake, self.0.runtime.get());
+        wake_all(&wake);
+    }
+
+    /// Without a stream, events are neither encoded nor kept. A later watch that starts in the past
+    /// reads them from the store's history. Returns false if there is a stream.
+    fn skip_if_no_stream(&self, revision: i64) -> bool {
+        let registry = self.0.registry.lock();
+        if registry.streams.is_empty() {
+            self.0.ring.write().restart(revision + 1);
+            self.0.published.store(revision, Ordering::Release);
+        }
+        registry.streams.is_empty()
+    }
+
+    /// The revision of the last published commit. Readers of the store see a commit a moment earlier.
+    pub fn published(&self) -> i64 {
+        self.0.published()
     }
 
     /// Like [`Hub::publish`], for a commit that only deleted the keys of a range. There may be too
@@ -130,7 +145,7 @@ impl Hub {
                 });
             self.0.published.store(revision, Ordering::Release);
         }
-        wake_all(wake, self.0.runtime.get());
+        wake_all(&wake);
     }
 
     /// Whether any watch needs previous records. If so, commits should include them, because these
@@ -156,7 +171,7 @@ impl Hub {
             }
             self.0.published.store(revision, Ordering::Release);
         }
-        wake_all(wake, self.0.runtime.get());
+        wake_all(&wake);
     }
 
     /// Ends all streams, including those that are opened later.
@@ -169,9 +184,6 @@ impl Hub {
 
     /// Opens a stream, and returns it with the handle that sends requests to it.
     pub fn open_stream(&self) -> (StreamControl, Stream) {
-        if let Ok(runtime) = Handle::try_current() {
-            self.0.runtime.get_or_init(|| runtime);
-        }
         let number = self.0.next_stream.fetch_add(1, Ordering::Relaxed);
         let mailbox = Arc::new(Mailbox::new(number));
         let mut registry = self.0.registry.lock();

@@ -164,9 +164,27 @@ fn a_live_watch_gets_the_last_event() {
 }
 
 #[test]
+fn the_first_stream_gets_every_event_after_its_creation() {
+    explore(ORDERS, |stores| {
+        let hub = hub(stores);
+        let publishing = hub.clone();
+        let publisher = thread::spawn(move || {
+            for revision in FIRST..FIRST + 3 {
+                publish(&publishing, revision..=revision);
+            }
+        });
+        let (_control, mut stream) = watch(&hub, 0);
+        read_to(&mut stream, None, FIRST + 2);
+        publisher.join().expect("the publisher");
+    });
+}
+
+#[test]
 fn a_watch_that_begins_in_the_past_gets_the_last_event() {
     explore(ORDERS, |stores| {
         let hub = hub(stores);
+        // The store is empty, and the hub keeps events only while it has a stream.
+        let _other = hub.open_stream();
         publish(&hub, FIRST..=FIRST);
         let (_control, mut stream) = watch(&hub, FIRST);
         let publisher = thread::spawn(move || {

@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use tokio::{runtime::Handle, task::yield_now};
-
 use crate::sync::{
     Notify,
     atomic::{AtomicBool, AtomicI64, Ordering},
@@ -13,9 +11,6 @@ use crate::sync::{
 /// Maximum number of revisions (8 bytes each) stored for a stream that does not fetch them. After that
 /// the stream must check all further revisions itself, and only the first of them is stored.
 pub(crate) const MATCHES_MAX: usize = 1024;
-
-/// Number of streams to wake at a time. Each needs some microseconds to fetch and send an event.
-const WAKE_MAX: usize = 256;
 
 /// Shared by a stream and the hub.
 #[derive(Debug)]
@@ -101,26 +96,8 @@ impl Mailbox {
     }
 }
 
-/// Wakes streams after a publication has released its locks. If there are many streams, it wakes them in
-/// chunks: raft's tasks run on the same thread and would otherwise wait for all of them.
-pub(crate) fn wake_all(mailboxes: Vec<Arc<Mailbox>>, runtime: Option<&Handle>) {
-    if mailboxes.len() > WAKE_MAX
-        && let Some(runtime) = runtime
-    {
-        runtime.spawn(wake_in_chunks(mailboxes));
-    } else {
-        wake(&mailboxes);
-    }
-}
-
-async fn wake_in_chunks(mailboxes: Vec<Arc<Mailbox>>) {
-    for chunk in mailboxes.chunks(WAKE_MAX) {
-        wake(chunk);
-        yield_now().await;
-    }
-}
-
-fn wake(mailboxes: &[Arc<Mailbox>]) {
+/// Wakes streams. Call this after a publication has released its locks.
+pub(crate) fn wake_all(mailboxes: &[Arc<Mailbox>]) {
     for mailbox in mailboxes {
         mailbox.wake.notify_one();
     }

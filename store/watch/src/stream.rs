@@ -14,7 +14,7 @@ use tokio::{sync::mpsc, time::Instant};
 
 use crate::{
     Frame,
-    control::Request,
+    control::{PauseCondition, Request},
     group::Group,
     hub::Inner,
     mailbox::Mailbox,
@@ -37,6 +37,8 @@ pub struct Stream {
     mailbox: Arc<Mailbox>,
     /// `None` after the client closed its side for sending.
     requests: Option<mpsc::Receiver<Request>>,
+    /// See [`crate::StreamControl::pause_when`].
+    pause_condition: Option<PauseCondition>,
     watchers: HashMap<i64, Watcher>,
     /// Where the search for a free watch id continues.
     next_id: i64,
@@ -77,6 +79,7 @@ impl Stream {
             hub,
             mailbox,
             requests: Some(requests),
+            pause_condition: None,
             watchers: HashMap::new(),
             next_id: 0,
             live_group: Group::new(LIVE),
@@ -106,6 +109,12 @@ impl Stream {
                 return None;
             }
             self.take_requests();
+            if self.is_paused() {
+                if !self.answer_progress() && self.out.is_empty() && !self.tick() {
+                    self.wait().await;
+                }
+                continue;
+            }
             let more = self.drain_live();
             self.catch_up().await;
             if self.answer_progress()
@@ -119,6 +128,11 @@ impl Stream {
                 self.wait().await;
             }
         }
+    }
+
+    fn is_paused(&self) -> bool {
+        let condition = self.pause_condition.as_ref();
+        condition.is_some_and(|condition| (condition.0)())
     }
 
     /// Builds the next response from `out`.

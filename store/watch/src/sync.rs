@@ -12,6 +12,7 @@ pub(crate) use self::without_shuttle::*;
 mod without_shuttle {
     pub(crate) use std::sync::atomic;
 
+    pub(crate) use mainstay_threads::run_in_own_task;
     pub(crate) use tokio::{sync::Notify, task::spawn_blocking};
 
     pub(crate) mod parking_lot {
@@ -43,6 +44,11 @@ mod with_shuttle {
             shuttle::thread::yield_now();
             self.0.notified().await;
         }
+    }
+
+    /// Runs the work in the current task, because there is no tokio runtime.
+    pub(crate) async fn run_in_own_task<R>(work: impl Future<Output = R>) -> Result<R, JoinError> {
+        Ok(work.await)
     }
 
     /// Runs the work on the current thread, because `shuttle` cannot wait for threads that it does

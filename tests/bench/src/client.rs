@@ -1,14 +1,16 @@
-//! Runs etcd's `benchmark` program and parses its summary.
+//! Runs the clients of the workloads: etcd's `benchmark` and `etcdctl`, and those in this program.
 
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use mainstay_harness::background::{Background, last_lines};
-use mainstay_harness::{command, process};
+use mainstay_harness::{command, interrupt, process};
+use tokio::runtime::Builder;
+use tokio::time::sleep;
 
-/// The time limit for one run of `benchmark`.
+/// The time limit for one load.
 const LIMIT: Duration = Duration::from_secs(600);
 /// How many lines at the end of the output of `benchmark` are read. They contain the last summary.
 const OUTPUT_LINES: usize = 100;
@@ -25,6 +27,7 @@ pub struct Summary {
 }
 
 /// Runs etcd's client programs, `benchmark` and `etcdctl`, against one cluster.
+#[derive(Clone)]
 pub struct Client {
     /// The folder of both programs.
     pub peers: PathBuf,
@@ -36,6 +39,15 @@ pub struct Client {
 }
 
 impl Client {
+    /// A client that uses only one member. `benchmark` sends requests to all its endpoints in turn, also
+    /// with `--conns=1`.
+    pub fn with_endpoint(&self, endpoint: &str) -> Client {
+        Client {
+            endpoints: vec![endpoint.to_owned()],
+            ..self.clone()
+        }
+    }
+
     /// Runs `benchmark` with `clients` clients that share `connections` connections. `line` is the load
     /// with its flags, separated by spaces.
     pub fn load(&self, connections: u32, clients: u32, line: &str) -> Result<Summary> {
@@ -79,6 +91,20 @@ impl Client {
         command.args(["--endpoints", &endpoints]).args(&self.flags);
         command
     }
+}
+
+/// Runs the client of a load on this thread, to leave the other cores to the members.
+pub fn block_on<T>(load: impl Future<Output = Result<T>>) -> Result<T> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let is_interrupted = async || Ok(interrupt::requested());
+    runtime.block_on(async {
+        tokio::select! {
+            result = load => result,
+            waited = process::wait_async("the load", LIMIT, sleep, is_interrupted) => {
+                waited.and(Err(anyhow!("interrupted")))
+            }
+        }
+    })
 }
 
 /// Parses the last summary. `benchmark watch` also prints an earlier one for creating the watches.

@@ -29,7 +29,7 @@ impl Measurement {
         self.operations as f64 / self.took.as_secs_f64()
     }
 
-    fn cpu_micros_per_operation(&self) -> f64 {
+    pub fn cpu_micros_per_operation(&self) -> f64 {
         self.cpu.as_secs_f64() * 1e6 / self.operations as f64
     }
 }

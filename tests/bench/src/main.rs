@@ -6,27 +6,29 @@
 //! flags and get the same requests; no code here depends on which product it measures.
 //!
 //! Read next: `workloads.rs`; `threads.rs` for `cargo xtask bench threads`, which measures each thread
-//! of the server; and `library.rs` for `cargo xtask bench client`, which measures our client library.
+//! of the server; `goals.rs` for `cargo xtask bench goals`, which checks the performance goals; and
+//! `library.rs` for `cargo xtask bench client`, which measures our client library.
 
 mod certificates;
 mod client;
+mod goals;
 mod library;
 mod product;
 mod readings;
 mod report;
+mod rounds;
 mod threads;
 mod workloads;
 
 use std::process::ExitCode;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::{Parser, Subcommand};
 use mainstay_harness::interrupt;
-use xtask::paths;
+use xtask::tasks;
 
-use crate::product::{Product, RunningCluster};
-use crate::readings::Readings;
-use crate::workloads::{ClusterSetup, WORKLOADS, Workload};
+use crate::rounds::Plan;
+use crate::workloads::{WORKLOADS, Workload};
 
 /// Compares the performance of etcd and Mainstay
 #[derive(Parser)]
@@ -37,13 +39,13 @@ struct Options {
     #[arg(long, global = true, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Measure only these workloads
-    #[arg(long, value_delimiter = ',', value_name = "ROW,...", value_parser = workload)]
-    rows: Vec<&'static Workload>,
+    #[arg(long, global = true, value_delimiter = ',', value_name = "ROW,...")]
+    rows: Vec<String>,
     /// Factor for the number of requests; less than 1 gives quick, less exact results
-    #[arg(long, default_value_t = 1.0)]
+    #[arg(long, global = true, default_value_t = 1.0)]
     scale: f64,
     /// List the workloads
-    #[arg(long)]
+    #[arg(long, global = true)]
     list: bool,
 }
 
@@ -53,12 +55,14 @@ enum Command {
     Client,
     /// Measure the CPU time of each server thread for one request
     Threads,
+    /// Check the performance goals, and measure the threads too
+    Goals,
 }
 
-/// Finds the workload of `--rows`.
-fn workload(name: &str) -> Result<&'static Workload> {
-    let workload = WORKLOADS.iter().find(|workload| workload.name == name);
-    workload.with_context(|| format!("unknown row '{name}'; see --list"))
+impl Options {
+    fn is_selected(&self, row: &str) -> bool {
+        self.rows.is_empty() || self.rows.iter().any(|selected| selected == row)
+    }
 }
 
 fn main() -> ExitCode {
@@ -72,48 +76,39 @@ fn main() -> ExitCode {
 }
 
 fn run(options: Options) -> Result<()> {
+    let mut workloads: Vec<&Workload> = match options.command {
+        Some(Command::Client) => Vec::new(),
+        Some(Command::Threads) => threads::LOADS.iter().collect(),
+        Some(Command::Goals) => goals::workloads(),
+        None => WORKLOADS.iter().collect(),
+    };
+    let rows = workloads.iter().map(|load| (load.name, load.about));
+    let mut rows: Vec<(&str, &str)> = rows.collect();
+    if let Some(Command::Goals) = options.command {
+        rows.push((goals::heartbeats::ROW, goals::heartbeats::ABOUT));
+    }
     if options.list {
-        for workload in WORKLOADS {
-            println!("{:<10} {}", workload.name, workload.about);
+        for (name, about) in rows {
+            println!("{name:<16} {about}");
         }
         return Ok(());
     }
-    interrupt::listen()?;
+    let names: Vec<&str> = rows.iter().map(|(name, _)| *name).collect();
+    tasks::check_names("row", &options.rows, &names)?;
     ensure!(options.scale > 0.0, "--scale must be greater than zero");
-    let selected: Vec<&Workload> = match options.command {
+    interrupt::listen()?;
+    workloads.retain(|workload| options.is_selected(workload.name));
+    let plan = Plan {
+        workloads,
+        rounds: options.rounds,
+        scale: options.scale,
+    };
+    let report = match options.command {
         Some(Command::Client) => return library::run(options.rounds),
-        Some(Command::Threads) => threads::LOADS.iter().collect(),
-        None if options.rows.is_empty() => WORKLOADS.iter().collect(),
-        None => options.rows,
+        Some(Command::Threads) => threads::table(&plan.measure()?, plan.scale),
+        Some(Command::Goals) => goals::run(&plan, options.is_selected(goals::heartbeats::ROW))?,
+        None => report::table(&plan.measure()?, plan.scale),
     };
-    let peers = paths::peers()?;
-    let etcd = Product {
-        name: "etcd",
-        program: peers.join("etcd"),
-    };
-    let products = [etcd, Product::mainstay()?];
-    let mut all: Vec<[Readings; 2]> = Vec::new();
-    for round in 0..options.rounds {
-        let mut readings = [Readings::default(), Readings::default()];
-        for setup in ClusterSetup::ALL {
-            let mut workloads = selected.clone();
-            workloads.retain(|workload| workload.setup == setup);
-            if workloads.is_empty() {
-                continue;
-            }
-            // Alternate the order, so that a machine that gets slower does not favour one product.
-            for index in if round % 2 == 0 { [0, 1] } else { [1, 0] } {
-                println!("round {}, {}", round + 1, products[index].name);
-                RunningCluster::start(&products[index], setup, &peers, options.scale)?
-                    .measure(&workloads, &mut readings[index])?;
-            }
-        }
-        all.push(readings);
-    }
-    let table = match options.command {
-        Some(Command::Threads) => threads::table(&all, options.scale),
-        _ => report::table(&all, options.scale),
-    };
-    println!("\n{table}");
+    println!("\n{report}");
     Ok(())
 }

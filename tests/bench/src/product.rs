@@ -2,21 +2,24 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use mainstay_harness::cluster::{Cluster, ClusterConfig};
 use mainstay_harness::ports::free_port;
 use mainstay_harness::process;
+use tokio::time::sleep;
 use xtask::paths;
 
 use crate::certificates::Certificates;
-use crate::client::{Client, Summary};
+use crate::client::{Client, Summary, block_on};
 use crate::readings::{QUANTITIES, Readings};
 use crate::workloads::{ClusterSetup, Workload, fill};
 
 /// The time limit for a start, also with a million keys on disk.
 const START_LIMIT: Duration = Duration::from_secs(180);
+/// How often the log of a starting member is read. A start may take less than a second.
+const START_POLL: Duration = Duration::from_millis(1);
 const MEMBERS: usize = 3;
 
 /// A product that is measured.
@@ -36,6 +39,16 @@ impl Product {
     }
 }
 
+/// Deletes the data of the last run from the folder with this name, and returns its path.
+pub fn clear_folder(name: &str) -> Result<PathBuf> {
+    let folder = paths::cache()?.join("bench").join(name);
+    if folder.exists() {
+        fs::remove_dir_all(&folder)
+            .with_context(|| format!("cannot delete {}", folder.display()))?;
+    }
+    Ok(folder)
+}
+
 /// A running cluster of three members, and a client that sends requests to it.
 pub struct RunningCluster {
     pub client: Client,
@@ -52,14 +65,10 @@ impl RunningCluster {
         peers: &Path,
         scale: f64,
     ) -> Result<RunningCluster> {
-        let folder = paths::cache()?.join("bench").join(product.name);
-        if folder.exists() {
-            fs::remove_dir_all(&folder)
-                .with_context(|| format!("cannot delete {}", folder.display()))?;
-        }
+        let folder = clear_folder(product.name)?;
         let certificates = match setup {
             ClusterSetup::Tls => Some(Certificates::new(&folder)?),
-            ClusterSetup::Empty | ClusterSetup::MillionKeys => None,
+            ClusterSetup::Empty | ClusterSetup::Unshared | ClusterSetup::MillionKeys => None,
         };
         // A million keys need more than the default quota of 2 GiB.
         let mut flags = vec!["--quota-backend-bytes=8589934592".to_owned()];
@@ -152,5 +161,45 @@ impl RunningCluster {
         self.cluster.stop(None)?;
         self.cluster = Cluster::start(&self.config)?;
         self.cluster.wait_until_serving(START_LIMIT)
+    }
+
+    /// The endpoint of the leader.
+    pub fn find_leader(&self) -> Result<String> {
+        block_on(async {
+            for endpoint in self.cluster.endpoints() {
+                let mut client = etcd_client::Client::connect([&endpoint], None).await?;
+                let status = client.status().await?;
+                if status.header().map(|header| header.member_id()) == Some(status.leader()) {
+                    return Ok(endpoint);
+                }
+            }
+            bail!("the cluster has no leader")
+        })
+    }
+
+    /// Restarts one follower while the other members run, so that there is no election. Returns the time
+    /// from its start until it serves clients.
+    pub fn restart_follower(&mut self) -> Result<Duration> {
+        let leader = self.find_leader()?;
+        let mut members = self.cluster.members.iter_mut();
+        let follower = members.find(|member| member.endpoint() != leader);
+        let follower = follower.context("the cluster has no follower")?;
+        // A linearizable read waits until the follower has applied all writes. Otherwise the follower
+        // would apply some of them during its start.
+        block_on(async {
+            let mut client = etcd_client::Client::connect([follower.endpoint()], None).await?;
+            Ok(client.get("missing", None).await?)
+        })?;
+        follower.stop()?;
+        let begin = Instant::now();
+        follower.start()?;
+        let is_serving = async || match follower.exit_report() {
+            Some(report) => bail!(report),
+            None => follower.is_serving(),
+        };
+        let pause = |_| sleep(START_POLL);
+        let serving = process::wait_async("the follower serves", START_LIMIT, pause, is_serving);
+        block_on(serving)?;
+        Ok(begin.elapsed())
     }
 }

@@ -7,8 +7,20 @@ use std::collections::BTreeMap;
 pub struct Readings(pub BTreeMap<String, f64>);
 
 impl Readings {
+    #[cfg(test)]
+    pub fn of(values: &[(&str, f64)]) -> Readings {
+        let values = values
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), *value));
+        Readings(values.collect())
+    }
+
     pub fn set(&mut self, key: &str, value: f64) {
         self.0.insert(key.to_owned(), value);
+    }
+
+    pub fn get(&self, key: &str) -> Option<f64> {
+        self.0.get(key).copied()
     }
 }
 
@@ -68,21 +80,23 @@ const RANGE: &str = "range one key, linearizable, 100/1000";
 const LIST: &str = "list 10,000 keys by pages of 500";
 const COUNT: &str = "count-only of 1 million keys";
 const MILLION: &str = "1 million keys of 256 B";
+const MANY_PUTS: &str = "300,000 puts";
 const WATCH: &str = "watch, 100 streams x 100 watchers on one key";
 
-/// All quantities, in the order of the report.
+/// All quantities, in the order of the report. The goals for the CPU time of puts and reads are in
+/// `threads/table.rs`, and the goal for the put of one client is in `goals/floor.rs`.
 pub const QUANTITIES: &[Quantity] = &[
-    quantity("put.rate", PUT, "throughput", 0, "/s", Higher).goal(2.0),
-    quantity("put.cpu", PUT, "server CPU per put", 0, "us", Lower).goal(0.45),
+    quantity("put.rate", PUT, "throughput", 0, "/s", Higher).goal(3.0),
+    quantity("put.cpu", PUT, "server CPU per put", 0, "us", Lower),
     quantity("put.p50", PUT, "median latency", 1, "ms", Lower),
     quantity("put.p99", PUT, "p99 latency", 1, "ms", Lower),
     quantity("put-tls.rate", PUT_TLS, "throughput", 0, "/s", Higher),
     quantity("put-tls.cpu", PUT_TLS, "server CPU per put", 0, "us", Lower),
     quantity("put-tls.p50", PUT_TLS, "median latency", 1, "ms", Lower),
     quantity("put-tls.p99", PUT_TLS, "p99 latency", 1, "ms", Lower),
-    quantity("put-one.p50", PUT_ONE, "median latency", 2, "ms", Lower).goal(0.6),
+    quantity("put-one.p50", PUT_ONE, "median latency", 2, "ms", Lower),
     quantity("put-one.rate", PUT_ONE, "throughput", 0, "/s", Higher),
-    quantity("range.rate", RANGE, "throughput", 0, "/s", Higher).goal(1.7),
+    quantity("range.rate", RANGE, "throughput", 0, "/s", Higher).goal(2.0),
     quantity("range.cpu", RANGE, "server CPU per range", 0, "us", Lower),
     quantity("list.rate", LIST, "lists", 1, "/s", Higher).goal(3.0),
     quantity("list.cpu", LIST, "server CPU per list", 1, "ms", Lower),
@@ -97,7 +111,33 @@ pub const QUANTITIES: &[Quantity] = &[
         Lower,
     )
     .goal(0.7),
-    quantity("restart.time", MILLION, "start to serving", 2, "s", Lower).goal(0.4),
+    quantity(
+        "put-memory.rss",
+        MANY_PUTS,
+        "resident memory of three members",
+        0,
+        "MiB",
+        Lower,
+    )
+    .goal(0.8),
+    quantity(
+        "restart.time",
+        MILLION,
+        "start of all members, with the election",
+        2,
+        "s",
+        Lower,
+    )
+    .goal(0.4),
+    quantity(
+        "start.time",
+        MILLION,
+        "start of one member, without an election",
+        3,
+        "s",
+        Lower,
+    )
+    .goal(0.3),
     quantity("watch.cpu", WATCH, "server CPU per event", 2, "us", Lower).goal(0.4),
     quantity("watch.rate", WATCH, "events", 0, "/s", Higher).goal(1.3),
 ];

@@ -33,15 +33,17 @@ pub fn describe_run(rounds: usize, scale: f64) -> String {
 }
 
 fn line(quantity: &Quantity, rounds: &[[Readings; 2]]) -> Option<String> {
-    let value = |readings: &Readings| readings.0.get(quantity.key).copied();
-    let pairs = rounds
-        .iter()
-        .filter_map(|[a, b]| Some([value(a)?, value(b)?]));
-    let pairs: Vec<_> = pairs.collect();
+    let pairs = collect_pairs(quantity.key, rounds);
     let (cells, ratio) = compare_values(&pairs, quantity.decimals, quantity.unit)?;
     let (load, name) = (quantity.load, quantity.name);
     let goal = describe_goal(quantity.goal, quantity.better, ratio);
     Some(format!("| {load} | {name} | {cells} | {goal} |"))
+}
+
+/// The values of etcd and Mainstay in each round that has measured `key`.
+pub fn collect_pairs(key: &str, rounds: &[[Readings; 2]]) -> Vec<[f64; 2]> {
+    let pair = |[etcd, ours]: &[Readings; 2]| Some([etcd.get(key)?, ours.get(key)?]);
+    rounds.iter().filter_map(pair).collect()
 }
 
 /// The goal for a ratio, and whether it is reached. Empty if there is no goal.
@@ -53,8 +55,11 @@ pub fn describe_goal(goal: Option<f64>, better: Better, ratio: f64) -> String {
         Better::Higher => ratio >= goal,
         Better::Lower => ratio <= goal,
     };
-    let not = if reached { "" } else { "not " };
-    format!("{goal} x, {not}reached")
+    format!("{goal} x, {}", describe_outcome(reached))
+}
+
+pub fn describe_outcome(reached: bool) -> &'static str {
+    if reached { "reached" } else { "not reached" }
 }
 
 /// The cells of a table row: the medians of the reference and of our product, and the ratio. Also
@@ -115,7 +120,7 @@ mod tests {
     fn the_ratio_is_computed_for_each_round() {
         let rounds = [round(100.0, 150.0), round(50.0, 150.0), round(10.0, 25.0)];
         let text = table(&rounds, 1.0);
-        let row = "| throughput | 50 /s | 150 /s | **2.50** (1.50 to 3.00) | 2 x, reached |";
+        let row = "| throughput | 50 /s | 150 /s | **2.50** (1.50 to 3.00) | 3 x, not reached |";
         assert!(text.contains(row), "{text}");
         assert!(
             !text.contains("range one key"),

@@ -4,23 +4,20 @@
 //! more cores can change: work that only one thread can do limits the throughput on any machine.
 
 mod cpu_times;
+mod http2;
 mod lean_client;
 mod table;
 
-use std::time::Duration;
-
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use etcd_client::WatchStream;
-use mainstay_harness::interrupt;
-use mainstay_harness::process::wait_async;
 use mainstay_proto::etcdserverpb::{PutRequest, RangeRequest};
-use tokio::runtime::Builder;
-use tokio::time::sleep;
 
 use self::cpu_times::CpuTimes;
 use self::lean_client::{CLIENTS, LeanClient, encode};
-pub use self::table::table;
+pub use self::table::{SCALING_THREADS, Share, busiest_share, table, total_share};
+use crate::client::block_on;
+use crate::library;
 use crate::product::RunningCluster;
 use crate::readings::Readings;
 use crate::workloads::ClusterSetup::Empty;
@@ -28,42 +25,46 @@ use crate::workloads::{VALUE_SIZE, Workload, workload};
 
 /// The number of puts, and of reads of each kind.
 const REQUESTS: f64 = 60_000.0;
-/// The time limit for one load.
-const LIMIT: Duration = Duration::from_secs(600);
 
-/// All loads, in the order in which they run. The reads need a key that the puts write.
+/// The names of the loads. They differ from the names of the workloads that use `benchmark`.
+pub const PUT: &str = "put-cpu";
+pub const READ: &str = "read-cpu";
+const SERIALIZABLE: &str = "serializable-cpu";
+const EVENT: &str = "event-cpu";
+
+/// All loads, in the order in which they run.
 pub const LOADS: &[Workload] = &[
-    workload("put", "put", Empty, put),
-    workload("read", "linearizable read of one key", Empty, read),
+    workload(PUT, "put", Empty, put),
+    workload(READ, "linearizable read of one key", Empty, read),
     workload(
-        "serializable",
+        SERIALIZABLE,
         "serializable read of one key",
         Empty,
         serializable_read,
     ),
-    workload("event", "watch event for one client", Empty, watch_event),
+    workload(EVENT, "watch event for one client", Empty, watch_event),
 ];
 
 fn put(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     let numbers = 0..cluster.scaled(REQUESTS);
     let puts: Vec<Bytes> = numbers.map(encoded_put).collect();
-    measure_requests(cluster, readings, "put", "KV/Put", &puts)
+    measure_requests(cluster, readings, PUT, "KV/Put", &puts)
 }
 
 fn read(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
-    measure_reads(cluster, readings, "read", false)
+    measure_reads(cluster, readings, READ, false)
 }
 
 fn serializable_read(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
-    measure_reads(cluster, readings, "serializable", true)
+    measure_reads(cluster, readings, SERIALIZABLE, true)
 }
 
 /// Each put gives every client one event. The next put follows when all of them have received it, so
 /// both products send the same number of messages.
 fn watch_event(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     let (put, puts) = ([encoded_put(0)], cluster.scaled(1000.0) as usize);
-    run(async {
-        let client = LeanClient::connect(&cluster.client.endpoints).await?;
+    block_on(async {
+        let mut client = LeanClient::connect(&cluster.client.endpoints).await?;
         let mut watches = open_watches(&cluster.client.endpoints).await?;
         let before = CpuTimes::read(&cluster.pids())?;
         for _ in 0..puts {
@@ -75,7 +76,7 @@ fn watch_event(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<
             }
         }
         let requests = puts * watches.len();
-        record(cluster, readings, "event", &before, requests)
+        record(cluster, readings, EVENT, &before, requests)
     })
 }
 
@@ -114,13 +115,18 @@ fn measure_requests(
     method: &str,
     requests: &[Bytes],
 ) -> Result<()> {
-    run(async {
-        let client = LeanClient::connect(&cluster.client.endpoints).await?;
+    block_on(async {
+        let mut client = LeanClient::connect(&cluster.client.endpoints).await?;
+        // The reads need this key.
+        client.send("KV/Put", &[encoded_put(0)]).await?;
         // The first request of each client is not measured.
         let first = requests.len().min(CLIENTS);
         client.send(method, &requests[..first]).await?;
         let before = CpuTimes::read(&cluster.pids())?;
-        client.send(method, requests).await?;
+        let sent = library::measure(requests.len() as u64, client.send(method, requests)).await?;
+        // A slow client gives the members smaller batches, and then they need more time for each request.
+        let micros = sent.cpu_micros_per_operation();
+        println!("  {load}: the client used {micros:.1} us of CPU time for each request");
         record(cluster, readings, load, &before, requests.len())
     })
 }
@@ -154,17 +160,4 @@ fn record(
         readings.set(&format!("{load}.{thread}"), micros);
     }
     Ok(())
-}
-
-/// Runs the client of a load on this thread, to leave the other cores to the members.
-fn run(load: impl Future<Output = Result<()>>) -> Result<()> {
-    let runtime = Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
-        tokio::select! {
-            result = load => result,
-            waited = wait_async("the load", LIMIT, sleep, async || Ok(interrupt::requested())) => {
-                waited.and(Err(anyhow!("interrupted")))
-            }
-        }
-    })
 }

@@ -21,6 +21,8 @@ const PAGE: usize = 500;
 pub enum ClusterSetup {
     /// No data and no TLS.
     Empty,
+    /// Like `Empty`, for one workload that must not see the data of other workloads.
+    Unshared,
     /// No data. Clients and peers use TLS with client certificates.
     Tls,
     /// A million keys, no TLS.
@@ -28,7 +30,7 @@ pub enum ClusterSetup {
 }
 
 impl ClusterSetup {
-    pub const ALL: [ClusterSetup; 3] = [Empty, Tls, MillionKeys];
+    pub const ALL: [ClusterSetup; 4] = [Empty, Unshared, Tls, MillionKeys];
 }
 
 pub struct Workload {
@@ -56,7 +58,7 @@ pub const fn workload(
     }
 }
 
-use ClusterSetup::{Empty, MillionKeys, Tls};
+use ClusterSetup::{Empty, MillionKeys, Tls, Unshared};
 
 /// All workloads, in the order in which they run. `restart` is the last one of its setup, because it
 /// restarts the cluster.
@@ -100,7 +102,7 @@ fn measure_puts(
 }
 
 /// The load of `total` puts to random keys.
-fn random_puts(total: u64) -> String {
+pub fn random_puts(total: u64) -> String {
     format!("put --key-space-size 1000000 --val-size {VALUE_SIZE} --total {total}")
 }
 

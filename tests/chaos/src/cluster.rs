@@ -113,6 +113,10 @@ impl Cluster {
                 format!("--heartbeat-interval={HEARTBEAT_MILLIS}"),
                 format!("--election-timeout={ELECTION_MILLIS}"),
             ]);
+            if !options.is_etcd() {
+                // By default a member on two cores has only one.
+                member.set_flags(["--client-threads=3".to_owned()]);
+            }
             if setup.uses_relays {
                 let port_behind_relay = free_port()?;
                 member.set_flags([format!("--listen-peer-urls={}", url(port_behind_relay))]);

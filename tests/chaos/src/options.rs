@@ -30,6 +30,9 @@ pub struct Flags {
     /// Ten times as many clients for ten times as long (abuse, unauthenticated)
     #[arg(long)]
     pub long: bool,
+    /// Send a heartbeat every 10 ms, and fail after 50 ms without one; needs an idle machine (abuse, unauthenticated)
+    #[arg(long)]
+    pub strict_heartbeats: bool,
     /// The `history.jsonl` of a failed run (check)
     #[arg(long, value_name = "FILE")]
     pub history: Option<PathBuf>,

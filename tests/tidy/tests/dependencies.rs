@@ -8,6 +8,7 @@ use mainstay_tidy::manifest::{self, Manifest};
 const STORE_CRATES: &[(&str, &str)] = &[
     ("proto", ""),
     ("intent", ""),
+    ("threads", ""),
     ("transport", ""),
     // The client library uses only the network API, no code of the server.
     ("client", "proto transport"),
@@ -16,17 +17,20 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ("mvcc", "proto rocksdb"),
     ("lease", "mvcc proto"),
     ("auth", "mvcc proto"),
-    ("watch", "mvcc proto"),
-    ("apply", "mvcc lease auth watch proto"),
+    ("watch", "mvcc proto threads"),
+    ("apply", "mvcc lease auth watch proto threads"),
     ("snapshot", "apply mvcc lease auth proto"),
-    ("raft", "transport wal apply mvcc lease auth watch proto"),
+    (
+        "raft",
+        "transport wal apply mvcc lease auth watch proto threads",
+    ),
     (
         "api",
-        "raft snapshot transport apply mvcc lease auth watch proto",
+        "raft snapshot transport apply mvcc lease auth watch proto threads",
     ),
     (
         "server",
-        "api intent raft snapshot transport wal apply mvcc lease auth watch proto",
+        "api intent raft snapshot transport wal apply mvcc lease auth watch proto threads",
     ),
 ];
 

@@ -1,6 +1,7 @@
 //! `cargo xtask bench`: makes a release build and runs the benchmarks of `tests/bench`.
 
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::Result;
 use xtask::{paths, peers, server, setup, tasks};
@@ -15,15 +16,19 @@ pub fn run(arguments: &[String]) -> Result<()> {
         Some(program) => PathBuf::from(program),
         None => server::release_build()?,
     };
-    // In these two benchmarks `mainstay-bench` sends the requests itself, so it must be optimised. The
-    // other benchmarks only start other programs.
-    let sends_requests = |argument: &String| matches!(argument.as_str(), "client" | "threads");
-    let profile = match arguments.iter().any(sends_requests) {
-        true => "release",
-        false => "dev",
-    };
-    let mut command = paths::cargo(&["run", "--quiet", "--package", "mainstay-bench"])?;
-    command.args(["--profile", profile, "--"]).args(arguments);
+    let mut command = bench_command(arguments)?;
     command.env("MAINSTAY_PEERS", folder);
     tasks::run_command(command.env("MAINSTAY_BIN", program))
+}
+
+/// Only `client` measures code that runs inside `mainstay-bench`. The other benchmarks measure the
+/// servers, so they do not need a second release build of many crates.
+fn bench_command(arguments: &[String]) -> Result<Command> {
+    const NAME: &str = "mainstay-bench";
+    let mut command = match arguments.iter().any(|argument| argument == "client") {
+        true => paths::cargo(&["run", "--quiet", "--release", "--package", NAME, "--"])?,
+        false => Command::new(server::test_program(NAME)?),
+    };
+    command.args(arguments);
+    Ok(command)
 }

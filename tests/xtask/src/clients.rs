@@ -155,8 +155,8 @@ fn run_command(client: &str, line: &str, folder: &Path) -> Result<()> {
     tasks::run_build(&what, &mut command, &folder.join("install.log"))
 }
 
-/// The client's files, sorted, relative to its folder, without files that a run in the checkout
-/// generated.
+/// The sorted paths of the client's files, relative to its folder. Skips generated folders, which
+/// exist if somebody has run the client in the checkout.
 fn files_below(folder: &Path) -> Result<Vec<PathBuf>> {
     const GENERATED: [&str; 4] = ["__pycache__", "node_modules", "target", "venv"];
     let mut found = Vec::new();

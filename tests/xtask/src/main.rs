@@ -47,7 +47,7 @@ enum Task {
         #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
         only: Vec<String>,
     },
-    /// Compare the performance of etcd and Mainstay; takes the arguments of mainstay-bench
+    /// Compare the performance of etcd and Mainstay; `bench goals` checks the goals, `bench --help` lists more
     #[command(disable_help_flag = true)]
     Bench(Arguments),
     /// Build etcd, Kubernetes and other tools in the versions of tests/peers

@@ -53,9 +53,9 @@ pub const SUITES: &[Suite] = &[
         "cargo test --locked --workspace --no-fail-fast && \
          cargo run --quiet --package mainstay-tidy",
     ),
-    // After `tests`, because that suite replaces the server with one that is not optimised. The second step builds the
-    // examples for the suite `client`. With this profile, `build` has compiled them already. They need a step of their own:
-    // with `--examples`, cargo would also build the server with the features that only tests need.
+    // Runs after the suite `tests`, which replaces the server with one that is not optimised. The second step builds the
+    // examples for the suite `client`. It uses the profile `test`, so it reuses the work of the suite `build`. The two
+    // steps must be separate: with `--examples`, cargo would also build the server with the features that only tests need.
     local(
         PROGRAMS,
         30,

@@ -1,4 +1,4 @@
-//! Limits the time that unauthenticated connections get on the raft thread.
+//! Limits the time that unauthenticated connections get on the client threads.
 //!
 //! The time that these connections and their requests use is measured. When all of them together
 //! have used their share, each connection must wait before it continues. A lock (`fair_lock.rs`)
@@ -13,6 +13,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use hyper::rt::Executor;
+use mainstay_threads::client_task;
 use parking_lot::Mutex;
 
 use super::ConnectionState;
@@ -126,7 +127,8 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for ConnectionExecutor
             ..
         } = self.clone();
         tokio::spawn(async move {
-            let mut request = pin!(request);
+            let request = pin!(request);
+            let mut request = pin!(client_task(request));
             poll_fn(|cx| match connection.is_authenticated() {
                 true => request.as_mut().poll(cx),
                 false => cpu_limiter.run(|| request.as_mut().poll(cx)),

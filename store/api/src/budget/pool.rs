@@ -23,12 +23,12 @@ impl Pool {
     }
 
     pub fn reserve(&self, bytes: usize) -> bool {
-        let before = self.used.fetch_add(bytes, Relaxed);
-        if before.saturating_add(bytes) <= self.limit_bytes {
-            return true;
-        }
-        self.release(bytes);
-        false
+        // Bytes that do not fit are never added, because other threads would see a full pool.
+        let add = |used: usize| {
+            used.checked_add(bytes)
+                .filter(|sum| *sum <= self.limit_bytes)
+        };
+        self.used.fetch_update(Relaxed, Relaxed, add).is_ok()
     }
 
     /// Reserves bytes although the pool is full. The caller must first tell the connection that uses

@@ -111,7 +111,7 @@ impl UnauthenticatedConnections {
 
 impl ConnectionState {
     /// Call this once the client has sent valid credentials. While authentication is off, call it
-    /// after the first successful RPC that would need them.
+    /// for the first RPC that would need them.
     pub fn mark_authenticated(&self) {
         if !self.is_authenticated() {
             self.handle.authenticated.store(true, Relaxed);

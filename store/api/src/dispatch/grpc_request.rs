@@ -53,6 +53,17 @@ async fn admit_and_authorize(
     Ok(metadata)
 }
 
+/// While authentication is off, a connection need not wait for a successful response to count as
+/// authenticated. Without a quorum there is none, and its requests would be read too slowly to fail in time.
+fn mark_if_auth_is_off(context: &Context, rpc: &Rpc, connection: &ConnectionState) {
+    if !connection.is_authenticated()
+        && rpc.right != Right::Public
+        && !context.logins.registry().is_enabled()
+    {
+        connection.mark_authenticated();
+    }
+}
+
 /// Checks the permissions that depend on the method only.
 async fn authorize_by_method(
     context: &Context,
@@ -214,6 +225,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
             Ok(message) => match admit_and_authorize(&context, rpc, &parts).await {
                 Err(status) => Err(status),
                 Ok(metadata) => {
+                    mark_if_auth_is_off(&context, rpc, &connection);
                     let metadata = metadata.with_span(call.span());
                     handler(context, metadata, message, encoding).await
                 }

@@ -1,7 +1,7 @@
 //! One call through the gateway: JSON in, a gRPC call inside this process, JSON out.
 //!
 //! The call goes through `dispatch`, so permissions, limits, metrics and the service are the same
-//! as for gRPC. Long messages are converted outside the raft thread.
+//! as for gRPC. Long messages are converted outside the client thread.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -115,7 +115,8 @@ impl JsonInput {
         let chunk = match arrived {
             Some(chunk) => chunk,
             None => {
-                // As for gRPC, a short request counts only if the server must wait for the rest.
+                // Like in gRPC calls, the memory of a short request is counted only if the server
+                // must wait for the rest of it.
                 self.count_incomplete(self.splitter.len()).await?;
                 self.wait_for_chunk().await?
             }

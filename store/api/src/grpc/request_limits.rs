@@ -14,7 +14,7 @@ use crate::budget::{ClientClass, ConnectionState, RequestMemory, decoded_bytes, 
 use crate::check::CountMode;
 use crate::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_MESSAGE_BYTES};
 
-/// A message that is being decompressed outside the raft thread.
+/// A message that is being decompressed outside the client thread.
 type Decompression = Pin<Box<dyn Future<Output = Result<Bytes, Status>> + Send>>;
 
 /// The limits of one request.

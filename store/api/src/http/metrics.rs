@@ -86,7 +86,7 @@ fn page(context: &Context) -> String {
     always_zero::write(&mut text);
     calls::write(context, &mut text);
     process::write(&mut text);
-    runtime::write(&mut text);
+    runtime::write(&mut text, context);
     tls::write(context, &mut text);
     text.gauge(
         "mainstay_build_info",

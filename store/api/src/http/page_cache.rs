@@ -1,5 +1,5 @@
-//! Caches a page that many clients request. Rendering and compressing the page takes time that raft
-//! needs. So if there are many requests, most of them get a cached page.
+//! Caches a page that many clients request. Rendering and compressing the page takes time that
+//! other clients need. So if there are many requests, most of them get a cached page.
 
 use std::io;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// Returns the compressed page. `compress` runs once per page, outside the raft thread.
+    /// Returns the compressed page. `compress` runs once per page, outside the client thread.
     pub async fn compressed(&self, compress: fn(&[u8]) -> io::Result<Bytes>) -> Option<Bytes> {
         let uncompressed = self.uncompressed.clone();
         let compression = || async {

@@ -79,7 +79,7 @@ impl Jwt {
         })
     }
 
-    /// Slow with RSA: do not call it on the raft thread.
+    /// Slow with RSA: do not call it on the client thread.
     pub fn sign(&self, name: &str, revision: u64) -> Result<Zeroizing<String>, Error> {
         let key = self.keys.signing_key.as_ref().ok_or(Error::VerifyOnly)?;
         let expires_at = SystemTime::now().checked_add(self.ttl);

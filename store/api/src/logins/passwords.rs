@@ -2,14 +2,13 @@
 //! each other, but they do not delay heartbeats, appends or apply. `hashing_queues.rs` decides
 //! which password is next.
 
-use std::io;
 use std::sync::Arc;
 
 use argon2::{Algorithm, Argon2, Params, PasswordHasher, PasswordVerifier, Version};
 use bytes::Bytes;
+use mainstay_threads::{Pool, cores, names};
 use rand::TryRngCore;
 use rand::rngs::OsRng;
-use tokio::runtime::{self, Runtime};
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
@@ -40,8 +39,8 @@ pub enum PasswordHash {
 
 pub struct Passwords {
     algorithm: PasswordHash,
-    /// `None` if the threads could not be started, and while `Passwords` is being dropped.
-    pool: Option<Runtime>,
+    /// `None` if the threads could not be started.
+    pool: Option<Pool>,
     slots: Arc<Semaphore>,
     /// The queue for new passwords, which root sets.
     new_passwords: Arc<HashingQueue>,
@@ -49,28 +48,20 @@ pub struct Passwords {
 
 /// How many passwords are hashed at the same time: at most one per two cores.
 pub fn threads() -> usize {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    (cores / 2).clamp(1, HASHING_THREADS)
+    (cores() / 2).clamp(1, HASHING_THREADS)
 }
 
-/// Creates the threads for hashing. They are separate, because threads that apply entries or write
-/// the log must never wait for a password.
-fn pool() -> io::Result<Runtime> {
-    runtime::Builder::new_current_thread()
-        .thread_name("passwords")
-        .max_blocking_threads(threads())
-        .on_thread_start(|| {
-            // On Linux, `nice` changes the priority of the calling thread only.
-            if let Err(error) = rustix::process::nice(HASHING_NICENESS) {
-                tracing::warn!(%error, "cannot lower the priority of the threads that hash passwords");
-            }
-        })
-        .build()
+fn lower_priority() {
+    // On Linux, `nice` changes the priority of the calling thread only.
+    if let Err(error) = rustix::process::nice(HASHING_NICENESS) {
+        tracing::warn!(%error, "cannot lower the priority of the threads that hash passwords");
+    }
 }
 
 impl Passwords {
     pub fn new(algorithm: PasswordHash) -> Passwords {
-        let pool = pool().inspect_err(|error| {
+        let pool = Pool::with_setup(names::PASSWORDS, threads(), lower_priority);
+        let pool = pool.inspect_err(|error| {
             tracing::error!(%error, "cannot start the threads that hash passwords: logins with passwords will fail");
         });
         Passwords {
@@ -127,7 +118,7 @@ impl Passwords {
             return Err(Error::Stopped);
         };
         let pool = self.pool.as_ref().ok_or(Error::Internal)?;
-        let task = pool.spawn_blocking(move || {
+        let task = pool.run(move || {
             // Released after the work, even if the caller no longer waits.
             let _slot = slot;
             work()
@@ -136,15 +127,6 @@ impl Passwords {
             tracing::error!(%error, "hashing a password panicked");
             Error::Internal
         })
-    }
-}
-
-impl Drop for Passwords {
-    fn drop(&mut self) {
-        if let Some(pool) = self.pool.take() {
-            // Dropping it would wait for its threads, which a task must not do.
-            pool.shutdown_background();
-        }
     }
 }
 
@@ -261,11 +243,11 @@ mod tests {
         );
     }
 
-    /// Blocks the shared pool of apply, appends and scans, and hashes a password. Then the other
+    /// Blocks the blocking threads of the runtime, and hashes a password. Then the other
     /// way round.
     #[test]
     fn hashing_and_the_shared_pool_do_not_block_each_other() {
-        let shared = runtime::Builder::new_current_thread()
+        let shared = tokio::runtime::Builder::new_current_thread()
             .max_blocking_threads(1)
             .build()
             .unwrap();

@@ -15,7 +15,8 @@ use prometheus::{
 #[derive(Default)]
 pub struct Registry(pub(super) prometheus::Registry);
 
-/// The bounds of a histogram: the first bound, and their number. Each is twice the one before.
+/// The bounds of a histogram: the first bound, and the number of bounds. Each bound is twice the one
+/// before.
 #[derive(Clone, Copy)]
 pub struct Buckets(pub f64, pub i32);
 
@@ -73,7 +74,8 @@ impl Registry {
 pub struct Histogram(pub(super) prometheus::Histogram);
 
 impl Histogram {
-    /// Has the default buckets of Prometheus. It is in no registry, so the page gives it its name.
+    /// Has the default buckets of Prometheus. The histogram is not registered. It gets its name when
+    /// the metrics page is written.
     pub fn of_requests() -> Histogram {
         let options = HistogramOpts::new("unnamed", "Durations of requests.");
         Histogram(prometheus::Histogram::with_opts(options).expect("the name is valid"))

@@ -10,8 +10,8 @@ mod users;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mainstay_apply::Outcome;
-use mainstay_auth::{Caller, Error as AuthError};
+use mainstay_apply::{Outcome, PermissionCheck};
+use mainstay_auth::{Caller, Error as AuthError, Registry};
 use mainstay_proto::entry::{self, command::Body};
 use mainstay_proto::etcdserverpb::{
     AuthDisableRequest, AuthDisableResponse, AuthEnableRequest, AuthEnableResponse,
@@ -48,6 +48,29 @@ async fn propose_change(
         Outcome::Auth { revision } => Ok(Some(header::at(&context.node, revision))),
         _ => Err(wrong_outcome("change of users or roles")),
     }
+}
+
+/// Reads users and roles linearizably. Checks the permission with the same registry that it
+/// returns, because apply can publish another one at any time.
+async fn read_registry(
+    context: &Context,
+    metadata: &RequestMetadata,
+    require: impl FnOnce(&PermissionCheck<'_>) -> Result<(), AuthError>,
+) -> Result<Arc<Registry>, Status> {
+    context.read_barrier().await?;
+    let (caller, registry) = context
+        .logins
+        .identify_with_registry(&metadata.credentials, context.deadline())
+        .await?;
+    if registry.is_enabled() {
+        let check = PermissionCheck {
+            registry: &registry,
+            caller: &caller,
+            leases: &context.leases,
+        };
+        require(&check).map_err(Error::from)?;
+    }
+    Ok(registry)
 }
 
 pub async fn enable(

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::StreamExt;
 use mainstay_apply::PermissionCheck;
 use mainstay_auth::{Caller, Error as AuthError, Registry};
@@ -37,13 +38,22 @@ impl AuthMonitor {
         }
     }
 
-    /// Determines the user of the call, if authentication is on.
-    pub async fn begin(&mut self) -> Result<Caller, Error> {
-        let caller = self.context.identify(&self.metadata).await?;
-        if self.context.logins.registry().is_enabled() {
+    /// Determines the user of the call, if authentication is on. Also returns the users and roles
+    /// at that moment.
+    pub async fn begin(&mut self) -> Result<(Caller, Arc<Registry>), Error> {
+        let (logins, deadline) = (&self.context.logins, self.context.deadline());
+        let (caller, registry) = logins
+            .identify_with_registry(&self.metadata.credentials, deadline)
+            .await?;
+        if registry.is_enabled() {
             self.initial_caller = Some(caller.clone());
         }
-        Ok(caller)
+        Ok((caller, registry))
+    }
+
+    /// A receiver for the changes that [`AuthMonitor::changed`] has not returned yet.
+    pub fn unseen_changes(&self) -> watch::Receiver<Arc<Registry>> {
+        self.changes.clone()
     }
 
     /// Waits until users or roles change, and returns them.
@@ -61,7 +71,7 @@ impl AuthMonitor {
         let initial_caller = match &self.initial_caller {
             Some(caller) => caller.clone(),
             // The call started while authentication was off.
-            None => self.begin().await?,
+            None => self.begin().await?.0,
         };
         let Caller::User { name, .. } = &initial_caller else {
             return Ok(initial_caller);
@@ -83,43 +93,52 @@ impl AuthMonitor {
     {
         loop {
             let registry = self.changed().await;
-            if !registry.is_enabled() {
-                continue;
-            }
-            let caller = match self.current_caller(&registry).await {
-                Ok(caller) => caller,
-                Err(error) => return error,
-            };
-            let result = require(&PermissionCheck {
-                registry: &registry,
-                caller: &caller,
-                leases: &self.context.leases,
-            });
-            if let Err(refused) = result {
-                return refused.into();
+            if let Err(refused) = self.check(&registry, &require).await {
+                return refused;
             }
         }
+    }
+
+    async fn check<J>(&mut self, registry: &Registry, require: &J) -> Result<(), Error>
+    where
+        J: Fn(&PermissionCheck<'_>) -> Result<(), AuthError>,
+    {
+        if !registry.is_enabled() {
+            return Ok(());
+        }
+        let caller = self.current_caller(registry).await?;
+        let result = require(&PermissionCheck {
+            registry,
+            caller: &caller,
+            leases: &self.context.leases,
+        });
+        result.map_err(Error::from)
+    }
+
+    /// Checks the permission if users or roles have changed since the last check.
+    async fn check_if_changed<J>(&mut self, require: &J) -> Result<(), Error>
+    where
+        J: Fn(&PermissionCheck<'_>) -> Result<(), AuthError>,
+    {
+        if !self.changes.has_changed().unwrap_or(false) {
+            return Ok(());
+        }
+        let registry = self.changes.borrow_and_update().clone();
+        self.check(&registry, require).await
     }
 
     /// Ends a stream when its user loses the permission for it.
     pub fn guard<J>(mut self, require: J, mut inner: MessageStream) -> MessageStream
     where
-        J: Fn(&PermissionCheck<'_>) -> Result<(), AuthError> + Send + 'static,
+        J: Fn(&PermissionCheck<'_>) -> Result<(), AuthError> + Send + Sync + 'static,
     {
         Box::pin(async_stream::stream! {
             if let Err(error) = self.begin().await {
                 yield Err(Status::from(error));
                 return;
             }
-            let wait_until_denied = self.wait_until_denied(require);
-            tokio::pin!(wait_until_denied);
             loop {
-                let message = tokio::select! {
-                    // Data that was read before the change must not be sent after it.
-                    biased;
-                    refused = &mut wait_until_denied => Some(Err(Status::from(refused))),
-                    message = inner.next() => message,
-                };
+                let message = self.next_permitted(&require, &mut inner).await;
                 let Some(message) = message else { break };
                 let is_last = message.is_err();
                 yield message;
@@ -128,5 +147,32 @@ impl AuthMonitor {
                 }
             }
         })
+    }
+
+    /// Returns the next message of a stream, or an error when its user has lost the permission.
+    async fn next_permitted<J>(
+        &mut self,
+        require: &J,
+        inner: &mut MessageStream,
+    ) -> Option<Result<Bytes, Status>>
+    where
+        J: Fn(&PermissionCheck<'_>) -> Result<(), AuthError>,
+    {
+        loop {
+            let registry = tokio::select! {
+                biased;
+                registry = self.changed() => registry,
+                message = inner.next() => {
+                    // Apply may have changed the permission while the message was read.
+                    return match self.check_if_changed(require).await {
+                        Ok(()) => message,
+                        Err(refused) => Some(Err(refused.into())),
+                    };
+                }
+            };
+            if let Err(refused) = self.check(&registry, require).await {
+                return Some(Err(refused.into()));
+            }
+        }
     }
 }

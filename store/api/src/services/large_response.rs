@@ -1,4 +1,4 @@
-//! Encodes responses of any size: short ones on the raft thread, long ones outside.
+//! Encodes responses of any size: short ones on the client thread, long ones outside.
 
 use bytes::Bytes;
 use mainstay_proto::etcdserverpb::{

@@ -176,7 +176,7 @@ pub async fn leases(
 }
 
 /// Checks the permission for every key of the leases. The check waits for the batch that is being
-/// applied, so it runs outside the raft thread. Root needs no check.
+/// applied, so it runs outside the client thread. Root needs no check.
 async fn permit_keys_of_leases(
     context: &Context,
     metadata: &RequestMetadata,

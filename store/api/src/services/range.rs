@@ -1,4 +1,4 @@
-//! Reads keys of the local store and encodes the response: short reads on the raft thread, long
+//! Reads keys of the local store and encodes the response: short reads on the client thread, long
 //! ones outside. A short read can still return large values; `large_response.rs` handles these.
 
 use bytes::Bytes;
@@ -33,7 +33,7 @@ pub async fn read_and_encode(
         }
         return large_response::encode(context, response, encoding).await;
     }
-    // Encode the response outside the raft thread too: it can be as large as the store.
+    // Encode the response outside the client thread too: it can be as large as the store.
     context
         .scan(move |store| grpc::encode(&read(store, &request, ids)?, encoding))
         .await
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_short_reads_run_on_the_raft_thread() {
+    fn only_short_reads_run_on_the_client_thread() {
         let key = RangeRequest {
             key: "k".into(),
             ..Default::default()

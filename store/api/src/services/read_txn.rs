@@ -39,7 +39,7 @@ fn is_serializable(request: &TxnRequest) -> bool {
     ranges(request).all(|range| range.serializable)
 }
 
-/// Whether the txn is short enough for the raft thread. The number of keys is limited, because each
+/// Whether the txn is short enough for the client thread. The number of keys is limited, because each
 /// key can have a value of the maximum size.
 fn is_quick(request: &TxnRequest) -> bool {
     ranges(request).all(is_short)
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn txns_with_long_ranges_run_outside_the_raft_thread() {
+    fn txns_with_long_ranges_run_outside_the_client_thread() {
         let key = RangeRequest {
             key: "k".into(),
             ..Default::default()

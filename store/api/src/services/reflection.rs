@@ -41,7 +41,7 @@ struct Services {
 pub async fn respond<B: IncomingBody>(method: Method, request: Request<B>) -> Response<Body> {
     let revoked = register_stream();
     let services = SERVICES.get_or_init(|| async {
-        // Decoding all descriptors takes too long for the raft thread.
+        // Decoding all descriptors takes too long for the client thread.
         let built = tokio::task::spawn_blocking(build).await;
         let built = built.map_err(|error| error.to_string());
         let built = built.and_then(|built| built.map_err(|error| error.to_string()));

@@ -1,6 +1,6 @@
 //! The Snapshot RPC: streams the store of this member as an etcd database file.
 //!
-//! The file is written to the disk first, outside the raft thread: its format cannot be streamed,
+//! The file is written to the disk first, outside the client thread: its format cannot be streamed,
 //! and a slow client must not keep a RocksDB snapshot open. The file has no name, so it disappears
 //! with its last handle, even after a crash. `snapshot/storage.rs` decides where it is stored.
 

@@ -65,12 +65,18 @@ async fn pass_requests<B: IncomingBody>(
     control: StreamControl,
 ) -> Status {
     let mut rights = WatchRights::new(context, metadata);
+    if rights.pause_at_next_change(&control).await.is_err() {
+        return Error::Stopped.into();
+    }
     let mut is_request_open = true;
     loop {
         let result = tokio::select! {
             // Cancelling a read loses nothing, because the reader keeps the received part.
             request = messages.next::<WatchRequest>(), if is_request_open => match request {
-                Ok(Some(request)) => rights.check_and_forward(&control, request).await,
+                Ok(Some(request)) => {
+                    wait_until_published(context).await;
+                    rights.check_and_forward(&control, request).await
+                }
                 Ok(None) => {
                     is_request_open = false;
                     Ok(())
@@ -82,6 +88,17 @@ async fn pass_requests<B: IncomingBody>(
         if result.is_err() {
             return Error::Stopped.into();
         }
+    }
+}
+
+/// Waits until the hub has published the current revision of the store. Readers see a revision a
+/// moment before the hub has it. A client that has read it must not get an older revision in a
+/// response, or its events in a watch that starts "now".
+async fn wait_until_published(context: &Context) {
+    let revision = context.store().revision();
+    let is_published = || context.hub.published() >= revision;
+    if !is_published() {
+        context.applied_state.wait_until(|_| is_published()).await;
     }
 }
 

@@ -1,5 +1,9 @@
 //! Checks the permissions of a watch stream: when a watch starts, and again when users or roles
 //! change (see `auth_monitor.rs`). A refused watch ends, and its stream continues.
+//!
+//! A change pauses the events of the stream until its watches are checked. Apply publishes the
+//! change before any later write, so a user gets no event that was written after it lost the
+//! permission.
 
 use std::sync::Arc;
 
@@ -60,18 +64,34 @@ impl<'a> WatchRights<'a> {
         if create.start_revision < 0 || !self.context.logins.registry().is_enabled() {
             return Ok(());
         }
-        let caller = self.auth_monitor.begin().await?;
+        let (caller, registry) = self.auth_monitor.begin().await?;
         // An empty key means the first possible key.
         let key: &[u8] = match create.key.is_empty() {
             true => b"\0",
             false => &create.key,
         };
-        let registry = self.context.logins.registry();
         Ok(registry.check_access(&caller, Access::Read, key, &create.range_end)?)
     }
 
-    /// Ends the watches that the user is no longer allowed to have.
+    /// Makes the stream pause when users or roles change, until [`WatchRights::recheck`] has run.
+    /// Call this before the first request.
+    pub async fn pause_at_next_change(&self, control: &StreamControl) -> Result<(), StreamEnded> {
+        let changes = self.auth_monitor.unseen_changes();
+        let has_changed = move || changes.has_changed().unwrap_or(false);
+        control.pause_when(has_changed).await
+    }
+
+    /// Ends the watches that the user is no longer allowed to have, and lets the others continue.
     pub async fn recheck(
+        &mut self,
+        control: &StreamControl,
+        registry: Arc<Registry>,
+    ) -> Result<(), StreamEnded> {
+        self.end_denied_watches(control, registry).await?;
+        self.pause_at_next_change(control).await
+    }
+
+    async fn end_denied_watches(
         &mut self,
         control: &StreamControl,
         registry: Arc<Registry>,

@@ -2,9 +2,10 @@
 //! rules.
 
 mod auth;
-mod blocking;
 mod malformed_entries;
 mod model;
+mod parallel_readers;
+mod read_ahead;
 mod rules;
 mod support;
 mod txn;

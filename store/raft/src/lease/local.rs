@@ -10,6 +10,7 @@ use mainstay_apply::AppliedState;
 use mainstay_lease::{Leases, Renewal};
 use mainstay_proto::peer;
 use openraft::async_runtime::WatchReceiver;
+use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -24,6 +25,9 @@ pub struct LocalLeases {
     pub leadership: Arc<Leadership>,
     pub leases: Leases,
     pub applied_state: AppliedState,
+    /// Locked while the leases are listed. Each list locks the deadlines for a while, and the consensus
+    /// thread must not wait behind many of them.
+    pub listing: Arc<Mutex<()>>,
 }
 
 impl LocalLeases {
@@ -68,9 +72,13 @@ impl LocalLeases {
         if !self.can_answer() || !self.catch_up().await || !self.can_answer() {
             return peer::LeaseListResponse::default();
         }
-        // Sorting a million leases would block raft on this thread.
+        // Sorting a million leases would block this thread for almost a second.
         let leases = self.leases.clone();
-        let sorted = spawn_blocking(move || leases.timers().ids_by_remaining());
+        let listing = self.listing.clone().lock_owned().await;
+        let sorted = spawn_blocking(move || {
+            let _listing = listing;
+            leases.timers().ids_by_remaining()
+        });
         match sorted.await {
             Ok(ids) => peer::LeaseListResponse { leading: true, ids },
             Err(_) => peer::LeaseListResponse::default(),

@@ -37,9 +37,7 @@ impl Removal {
 
     /// Sets the flag when this member applies the entry that removes it.
     pub async fn watch_applied(self, applied_state: AppliedState, own_id: u64) {
-        applied_state
-            .wait_until(|applied_state| applied_state.is_removed(own_id))
-            .await;
+        applied_state.wait_until_removed(own_id).await;
         self.record();
     }
 }

@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::{Mutex as AsyncMutex, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::dial::{Connection, Target, dial};
 use super::frame::{ConnectionKind, MessageKind, put_frame, read_frame, send};
@@ -28,13 +30,18 @@ const WRITE_BATCH_FRAMES: usize = 256;
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// The control connection to one member. It is opened when first needed and again after a loss.
+/// Any thread may send requests: it encodes them and decodes the responses.
 #[derive(Clone)]
 pub struct PeerClient(Arc<Inner>);
 
 struct Inner {
     target: Target,
     traffic: SharedTraffic,
-    link: AsyncMutex<Option<Link>>,
+    /// The runtime of the consensus thread.
+    runtime: Handle,
+    link: Mutex<Option<Link>>,
+    /// Locked while a connection is being opened. Only tasks of the consensus thread wait for it.
+    dialling: AsyncMutex<()>,
 }
 
 type Pending = Arc<Mutex<HashMap<u64, oneshot::Sender<Bytes>>>>;
@@ -67,11 +74,13 @@ impl LastReceived {
 }
 
 impl PeerClient {
-    pub fn new(target: Target, traffic: SharedTraffic) -> PeerClient {
+    pub fn new(target: Target, traffic: SharedTraffic, runtime: Handle) -> PeerClient {
         PeerClient(Arc::new(Inner {
             target,
             traffic,
-            link: AsyncMutex::new(None),
+            runtime,
+            link: Mutex::new(None),
+            dialling: AsyncMutex::new(()),
         }))
     }
 
@@ -164,25 +173,39 @@ impl PeerClient {
     }
 
     fn close_silent_link(&self) {
-        // If it is locked, a new connection is being opened.
-        if let Ok(mut link) = self.0.link.try_lock()
-            && let Some(open) = link.take_if(|open| open.last_received.silence() > SILENCE_MAX)
-        {
-            open.close.cancel();
+        let is_silent = |open: &mut Link| open.last_received.silence() > SILENCE_MAX;
+        if let Some(silent) = self.0.link.lock().take_if(is_silent) {
+            silent.close.cancel();
         }
     }
 
+    fn open_link(&self) -> Option<Link> {
+        let link = self.0.link.lock().clone();
+        link.filter(|link| !link.frames.is_closed())
+    }
+
     async fn link(&self) -> Result<Link, PeerError> {
-        let mut link = self.0.link.lock().await;
-        if let Some(open) = link.as_ref()
-            && !open.frames.is_closed()
-        {
-            return Ok(open.clone());
+        if let Some(link) = self.open_link() {
+            return Ok(link);
+        }
+        // Heartbeats use this connection too. So it must run on the consensus thread, even if the
+        // request of a client opens it.
+        let connecting = AbortOnDropHandle::new(self.0.runtime.spawn(self.clone().connect()));
+        connecting.await.map_err(|stopped| PeerError::Unreachable {
+            member: self.0.target.to,
+            source: stopped.into(),
+        })?
+    }
+
+    async fn connect(self) -> Result<Link, PeerError> {
+        let _dialling = self.0.dialling.lock().await;
+        if let Some(link) = self.open_link() {
+            return Ok(link);
         }
         let connection = dial(&self.0.target, ConnectionKind::Control).await?;
-        let opened = open(connection, self.0.traffic.clone());
-        *link = Some(opened.clone());
-        Ok(opened)
+        let link = open(connection, self.0.traffic.clone());
+        *self.0.link.lock() = Some(link.clone());
+        Ok(link)
     }
 }
 

@@ -1,7 +1,8 @@
 //! The state of a request that is waiting for its result.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{AcqRel, Acquire};
 
 use super::ProposeError;
 
@@ -10,94 +11,109 @@ const QUEUED: u64 = 0;
 const SENDING: u64 = 1;
 const LOST: u64 = 2;
 const TERM_BASE: u64 = 3;
+/// Nobody waits for the request any more. No other state follows this one: a request that is
+/// cancelled while it is being sent must not return to the queue. It would be sent again, perhaps
+/// hours later when there is a leader.
+const CANCELLED: u64 = u64::MAX;
 
-/// Shared by the task that waits for the request and the task that sends it.
+/// Shared by the client thread that waits for the request and the consensus thread that sends it.
 #[derive(Clone, Default)]
-pub(super) struct ProposalState(Arc<Inner>);
-
-#[derive(Default)]
-struct Inner {
-    state: AtomicU64,
-    /// Nobody waits for the request any more. This is a separate flag, because a request may be
-    /// cancelled while it is being sent. If it then returns to the queue, it must not be sent
-    /// again, perhaps hours later when there is a leader.
-    cancelled: AtomicBool,
-}
+pub(super) struct ProposalState(Arc<AtomicU64>);
 
 impl ProposalState {
     /// Marks the request as being sent. Returns false if it was cancelled.
     pub fn start_sending(&self) -> bool {
-        self.0.state.store(SENDING, Ordering::Release);
-        !self.0.cancelled.load(Ordering::Acquire)
+        self.advance(SENDING)
     }
 
     /// Marks the request as queued: it was certainly not appended anywhere. Returns false if it was
     /// cancelled.
     pub fn return_to_queue(&self) -> bool {
-        self.0.state.store(QUEUED, Ordering::Release);
-        !self.0.cancelled.load(Ordering::Acquire)
+        self.advance(QUEUED)
     }
 
     pub fn set_term(&self, term: u64) {
-        let state = term.saturating_add(TERM_BASE);
-        self.0.state.store(state, Ordering::Release);
+        self.advance(term.saturating_add(TERM_BASE));
     }
 
     pub fn set_lost(&self) {
-        self.0.state.store(LOST, Ordering::Release);
+        self.advance(LOST);
     }
 
     pub fn cancel(&self) {
-        self.0.cancelled.store(true, Ordering::Release);
+        self.advance(CANCELLED);
     }
 
-    /// The error to report to the waiter, if any. `is_late` is true if the deadline has passed.
-    pub fn error(&self, applied_term: u64, is_late: bool) -> Option<ProposeError> {
-        match self.0.state.load(Ordering::Acquire) {
-            QUEUED => is_late.then_some(ProposeError::NoLeader),
-            LOST => Some(ProposeError::TimeoutLeaderFail),
-            // Terms never decrease in the log. Once an entry of a later term has been applied, a
-            // command of this term has either been applied or never will be.
-            term if term >= TERM_BASE && applied_term > term - TERM_BASE => {
-                Some(ProposeError::TimeoutLeaderFail)
-            }
-            _ => is_late.then_some(ProposeError::Timeout),
+    /// Cancels the request and returns an error if it cannot succeed any more. `is_late` is true if
+    /// the deadline has passed. Both happen in one step: `NoLeader` promises that the request is never
+    /// sent.
+    pub fn give_up(&self, applied_term: u64, is_late: bool) -> Option<ProposeError> {
+        let error = |state| error_in(state, applied_term, is_late);
+        let cancel = |state| error(state).map(|_| CANCELLED);
+        error(self.0.fetch_update(AcqRel, Acquire, cancel).ok()?)
+    }
+
+    /// Returns false if the request was cancelled.
+    fn advance(&self, next: u64) -> bool {
+        let advance = |state| (state != CANCELLED).then_some(next);
+        self.0.fetch_update(AcqRel, Acquire, advance).is_ok()
+    }
+}
+
+fn error_in(state: u64, applied_term: u64, is_late: bool) -> Option<ProposeError> {
+    match state {
+        QUEUED => is_late.then_some(ProposeError::NoLeader),
+        LOST => Some(ProposeError::TimeoutLeaderFail),
+        // Terms never decrease in the log. Once an entry of a later term has been applied, a
+        // command of this term has either been applied or never will be.
+        term if term >= TERM_BASE && applied_term > term - TERM_BASE => {
+            Some(ProposeError::TimeoutLeaderFail)
         }
+        _ => is_late.then_some(ProposeError::Timeout),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use shuttle::thread;
+
     use super::*;
+
+    fn sent_in(term: u64) -> ProposalState {
+        let state = ProposalState::default();
+        assert!(state.start_sending());
+        state.set_term(term);
+        state
+    }
 
     #[test]
     fn a_request_in_the_queue_fails_only_at_its_deadline() {
         let state = ProposalState::default();
-        assert!(state.error(9, false).is_none());
-        assert!(matches!(state.error(9, true), Some(ProposeError::NoLeader)));
+        assert!(state.give_up(9, false).is_none());
+        let late = state.give_up(9, true);
+        assert!(matches!(late, Some(ProposeError::NoLeader)));
     }
 
     #[test]
     fn an_appended_request_fails_once_a_later_term_is_applied() {
-        let state = ProposalState::default();
-        assert!(state.start_sending());
-        state.set_term(7);
-        assert!(state.error(6, false).is_none());
-        assert!(state.error(7, false).is_none());
-        let over = state.error(8, false);
+        let state = sent_in(7);
+        assert!(state.give_up(6, false).is_none());
+        assert!(state.give_up(7, false).is_none());
+        let over = state.give_up(8, false);
         assert!(matches!(over, Some(ProposeError::TimeoutLeaderFail)));
-        assert!(matches!(state.error(7, true), Some(ProposeError::Timeout)));
+        let late = sent_in(7).give_up(7, true);
+        assert!(matches!(late, Some(ProposeError::Timeout)));
     }
 
     #[test]
     fn a_request_that_is_being_sent_fails_only_at_its_deadline_or_when_lost() {
-        let state = ProposalState::default();
-        assert!(state.start_sending());
-        assert!(state.error(u64::MAX, false).is_none());
-        let late = state.error(u64::MAX, true);
+        let (late, lost) = (ProposalState::default(), ProposalState::default());
+        assert!(late.start_sending() && lost.start_sending());
+        assert!(late.give_up(u64::MAX, false).is_none());
+        let late = late.give_up(u64::MAX, true);
         assert!(matches!(late, Some(ProposeError::Timeout)));
-        state.set_lost();
-        let lost = state.error(0, false);
+        lost.set_lost();
+        let lost = lost.give_up(0, false);
         assert!(matches!(lost, Some(ProposeError::TimeoutLeaderFail)));
     }
 
@@ -108,5 +124,22 @@ mod tests {
         state.cancel();
         assert!(!state.return_to_queue());
         assert!(!state.start_sending());
+    }
+
+    /// Each method is one atomic step, so it is enough to switch threads between the calls.
+    #[test]
+    fn a_request_that_failed_without_a_leader_is_never_sent() {
+        let scenario = || {
+            let state = ProposalState::default();
+            let queued = state.clone();
+            let consensus = thread::spawn(move || queued.start_sending());
+            thread::yield_now();
+            let error = state.give_up(0, true);
+            thread::yield_now();
+            state.cancel();
+            let is_sent = consensus.join().expect("the thread has finished");
+            assert_eq!(matches!(error, Some(ProposeError::NoLeader)), !is_sent);
+        };
+        shuttle::check_dfs(scenario, None);
     }
 }

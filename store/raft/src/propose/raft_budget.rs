@@ -1,4 +1,5 @@
-//! Limits the entries inside raft on the leader: those that are appended but not applied yet.
+//! Limits the entries inside raft on the leader: those that are appended but not passed to the apply
+//! thread yet. The queue of that thread has a second budget of the same size.
 //!
 //! Further requests wait in the queue of their proposer, where they can still be cancelled. Too
 //! many entries inside raft would cost the member its leadership: a vote is written to disk after

@@ -20,14 +20,12 @@ fn raft_continues_while_thousands_of_commits_wait_for_a_long_apply() {
     leader.put("warm", TIMEOUT).expect("a write");
     let last_written = leader.node.status().last_index;
     for member in &members {
-        // Wait until all earlier entries are applied. They are applied on the thread that runs raft, so
-        // they would block raft if they had to wait for the locks below.
+        // Wait until all earlier entries are applied, so that only the delete waits for the locks below.
         while member.node.status().applied_index < last_written {
             thread::sleep(Duration::from_millis(10));
         }
     }
-    // A range delete is applied on another thread, because it may take long. Here it waits on every
-    // member for a lock that the test holds.
+    // On every member, the apply thread waits for a lock that the test holds.
     let lease_locks: Vec<_> = members
         .iter()
         .map(|member| member.leases.begin_update())

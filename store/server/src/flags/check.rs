@@ -1,9 +1,11 @@
 //! Converts the flags into settings. Contradictions are errors with the same messages as in etcd.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use mainstay_raft::MembershipPolicy;
+use mainstay_threads::ClientThreads;
 
 use super::gates::{self, Gates};
 use super::table::find;
@@ -21,6 +23,8 @@ const ELECTION_MS_MAX: u64 = 50_000;
 const REQUEST_BYTES_MAX: usize = mainstay_wal::RECORD_BYTES_MAX - (1 << 20);
 /// Largest `--max-txn-ops`. Even the largest request holds fewer operations.
 const TXN_OPS_MAX: usize = 1 << 26;
+/// Largest `--client-threads`. Each thread needs three file descriptors.
+const CLIENT_THREADS_MAX: usize = 1024;
 /// The unit of `--auto-compaction-retention` if none is given.
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -83,6 +87,7 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
             "max-concurrent-streams",
             values.unsigned("max-concurrent-streams"),
         )?,
+        client_threads: client_threads(&values)?,
         keepalive: keepalive(&values),
         snapshot_count: unsigned_or_default(&values, "snapshot-count"),
         catchup_entries: unsigned_or_default(&values, "snapshot-catchup-entries"),
@@ -128,6 +133,12 @@ fn raft_timeouts(values: &Values) -> Result<(Duration, Duration), FlagError> {
         Duration::from_millis(heartbeat),
         Duration::from_millis(election),
     ))
+}
+
+/// 0 means the number of cores minus one.
+fn client_threads(values: &Values) -> Result<NonZeroUsize, FlagError> {
+    let count = size(values, "client-threads", CLIENT_THREADS_MAX)?;
+    Ok(NonZeroUsize::new(count).unwrap_or_else(ClientThreads::default_count))
 }
 
 fn data_dir(values: &Values, name: &str) -> PathBuf {
@@ -395,6 +406,14 @@ mod tests {
         assert!(refused(&["--initial-cluster-state=x"]).contains("initial-cluster-state"));
         assert!(refused(&["--max-request-bytes=70000000"]).contains("at most"));
         assert!(refused(&["--log-level=loud"]).contains("-log-level"));
+    }
+
+    #[test]
+    fn the_number_of_client_threads_follows_the_cores_unless_it_is_set() {
+        let threads = |arguments: &[&str]| read(arguments, &[]).unwrap().client_threads.get();
+        assert_eq!(threads(&[]), (mainstay_threads::cores() - 1).max(1));
+        assert_eq!(threads(&["--client-threads=5"]), 5);
+        assert!(refused(&["--client-threads=2000"]).contains("at most 1024"));
     }
 
     #[test]

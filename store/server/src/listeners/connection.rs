@@ -1,11 +1,13 @@
-//! Accepts and serves client connections.
+//! Accepts client connections on the main thread, and serves them on the client threads.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_api::{Api, ConnectionEnd, ConnectionInfo, Listener};
+use mainstay_threads::ConnectionSpawner;
 use mainstay_transport::{
-    Certificate, ConnectionLimiter, Eviction, ListenSocket, RemoteAddress, Slot, Socket,
+    Certificate, ConnectionLimiter, DetachedSocket, Eviction, ListenSocket, RemoteAddress, Slot,
+    Socket,
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{oneshot, watch};
@@ -31,12 +33,14 @@ pub struct Acceptor {
 }
 
 impl Acceptor {
-    pub async fn accept(self, socket: ListenSocket) {
+    pub async fn accept(self, listener: ListenSocket, threads: ConnectionSpawner) {
         loop {
-            match socket.accept().await {
-                Ok((stream, from)) => {
+            let accepted = listener.accept().await;
+            match accepted.and_then(|(socket, from)| Ok((socket.detach()?, from))) {
+                Ok((socket, from)) => {
                     let (slot, evicted) = self.limiter.admit(from);
-                    tokio::spawn(self.clone().run(stream, from, slot, evicted));
+                    let connection = self.clone().run(socket, from, slot, evicted);
+                    threads.spawn(connection).await;
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
@@ -47,7 +51,11 @@ impl Acceptor {
     }
 
     /// Serves the connection until it ends or a connection limit closes it.
-    async fn run(self, socket: Socket, from: RemoteAddress, slot: Slot, evicted: Eviction) {
+    async fn run(self, socket: DetachedSocket, from: RemoteAddress, slot: Slot, evicted: Eviction) {
+        let socket = match socket.attach() {
+            Ok(socket) => socket,
+            Err(error) => return tracing::warn!(%from, %error, "cannot serve a connection"),
+        };
         let slot = Arc::new(slot);
         let (close, close_requested) = oneshot::channel();
         let serving = self.open_and_serve(socket, from, slot.clone(), close_requested);

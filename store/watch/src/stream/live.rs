@@ -25,6 +25,10 @@ impl Stream {
             // have already woken this stream and will not wake it again.
             return !fetched;
         };
+        // Check this after the fetch: the pause may have begun just before these revisions.
+        if self.is_paused() {
+            return true;
+        }
         let want_prev = self.live_group.want_prev_count > 0;
         let bytes_max = self.hub.collect_bytes_max();
         let revisions = self

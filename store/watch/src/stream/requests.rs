@@ -39,6 +39,7 @@ impl Stream {
             Request::Progress => self.handle_progress(),
             Request::Refuse(reason) => self.refuse(reason),
             Request::Recheck(recheck) => self.recheck_permissions(&recheck),
+            Request::PauseWhen(condition) => self.pause_condition = Some(condition),
         }
     }
 

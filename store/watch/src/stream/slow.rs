@@ -36,6 +36,8 @@ impl Stream {
             return self.cancel_compacted(next, compacted);
         }
         match self.read(next, want_prev).await {
+            // The pause may have begun before these revisions. They are read again after it.
+            Ok(_) if self.is_paused() => {}
             Ok(read) => self.deliver(next, &read),
             // The next call sees that the compact revision has passed `next`, and cancels these
             // watches.

@@ -10,9 +10,8 @@ use crate::support::{Harness, all_from, options, revision};
 const COMMITS: i64 = 2000;
 /// The revision of the first write to an empty store.
 const FIRST: i64 = 2;
-/// The last revision. The first commit writes one revision, the next ones two, three, one, and so
-/// on. It is computed in advance, because a stream may see the last event before the publisher
-/// could announce it.
+/// The last revision. The commits write 1, 2, 3, 1, 2, 3, ... revisions. The value is computed in
+/// advance, because a stream may see the last event before the publisher could announce it.
 const LAST: i64 = FIRST - 1 + COMMITS / 3 * 6 + (COMMITS % 3) * (COMMITS % 3 + 1) / 2;
 const STREAMS: u64 = 6;
 /// Number of responses after which a stream replaces its watch with a new one.
@@ -94,8 +93,8 @@ async fn watch_for_a_while(control: &StreamControl, stream: &mut Stream, round: 
     while left > 0 {
         let response = response(stream).await;
         left -= 1;
-        // After the last publication this watch reads to the end, because a new watch would need as
-        // many responses to get there.
+        // If all commits are published, this watch reads to the end. A new watch would start in the
+        // past again and might never reach the end.
         if response.created && revision(&response) >= LAST {
             left = u32::MAX;
         }

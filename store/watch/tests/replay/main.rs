@@ -2,9 +2,9 @@
 
 mod budget;
 mod concurrency;
-mod fairness;
 mod fan_out;
 mod model;
+mod pause;
 #[cfg(feature = "planted-faults")]
 mod planted_fault;
 mod rules;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use anyhow::Result;
-use procfs::process::{Process, Stat};
+use procfs::process::{Process, Stat, Task};
 
 /// Stands for all threads of all members in the results.
 pub const ALL_THREADS: &str = "all threads";
@@ -24,10 +24,10 @@ impl CpuTimes {
         for pid in pids {
             let process = Process::new(i32::try_from(*pid)?)?;
             times.total += seconds(&process.stat()?);
-            for thread in process.tasks()? {
-                // A thread may end after it was listed.
-                if let Ok(stat) = thread.and_then(|thread| thread.stat()) {
-                    let time = seconds(&stat);
+            // A thread may end after it was listed.
+            for thread in process.tasks()?.flatten() {
+                if let Ok(stat) = thread.stat() {
+                    let time = exact_seconds(&thread).unwrap_or_else(|| seconds(&stat));
                     times.threads.insert(stat.pid, (stat.comm, time));
                 }
             }
@@ -50,6 +50,14 @@ impl CpuTimes {
     }
 }
 
+/// The time that the scheduler has counted in nanoseconds. A kernel without these statistics has no such
+/// file, or reports zero.
+fn exact_seconds(thread: &Task) -> Option<f64> {
+    let nanos = thread.schedstat().ok()?.sum_exec_runtime;
+    (nanos > 0).then(|| nanos as f64 / 1e9)
+}
+
+/// The resolution is 10 ms.
 fn seconds(stat: &Stat) -> f64 {
     (stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64
 }

@@ -2,17 +2,36 @@
 
 use std::collections::BTreeMap;
 
-use super::LOADS;
 use super::cpu_times::ALL_THREADS;
+use super::{LOADS, PUT, READ};
 use crate::readings::{Better, Readings};
 use crate::report::{Spread, compare_values, describe_goal, describe_run};
 
-/// The name of threads that only serve clients. Members have none today, because one thread serves clients
-/// and runs raft. If a server has such threads, it starts more of them on a machine with more cores, so they
-/// do not limit the throughput.
-const CLIENT_THREADS: &str = "client";
+/// A member starts more threads with these names on a machine with more cores, so they do not limit the
+/// throughput.
+pub const SCALING_THREADS: [&str; 3] = ["client", "scan", "blocking"];
 /// Threads with a smaller ratio are not shown.
 const MIN_RATIO: f64 = 0.002;
+
+/// The CPU time of one of our threads for one request, or that of all threads together.
+pub struct Share<'a> {
+    pub thread: &'a str,
+    /// For each round, the microseconds of all threads of etcd and those of this thread.
+    pub pairs: Vec<[f64; 2]>,
+    /// The ratio that we want to reach.
+    pub goal: Option<f64>,
+}
+
+impl Share<'_> {
+    fn limits_throughput(&self) -> bool {
+        self.thread != ALL_THREADS && !SCALING_THREADS.contains(&self.thread)
+    }
+
+    fn median_ratio(&self) -> f64 {
+        let ratios = self.pairs.iter().map(|[etcd, ours]| ours / etcd);
+        Spread::of(ratios.collect()).map_or(0.0, |ratios| ratios.median)
+    }
+}
 
 /// A Markdown table of the CPU time for one request. In each element of `rounds`, etcd comes first.
 pub fn table(rounds: &[[Readings; 2]], scale: f64) -> String {
@@ -31,36 +50,61 @@ pub fn table(rounds: &[[Readings; 2]], scale: f64) -> String {
     lines.join("\n")
 }
 
+/// The share of all threads together. `None` if the load was not measured.
+pub fn total_share<'a>(load: &str, rounds: &'a [[Readings; 2]]) -> Option<Share<'a>> {
+    let mut shares = shares(load, rounds).into_iter();
+    shares.find(|share| share.thread == ALL_THREADS)
+}
+
+/// The share of the busiest thread that can limit the throughput. `None` if the load was not measured.
+pub fn busiest_share<'a>(load: &str, rounds: &'a [[Readings; 2]]) -> Option<Share<'a>> {
+    let mut shares = shares(load, rounds).into_iter();
+    shares.find(Share::limits_throughput)
+}
+
 /// The rows of one load: all threads together, then each thread, the busiest first.
 fn rows(load: &str, about: &str, rounds: &[[Readings; 2]]) -> Vec<String> {
+    let row = |share: &Share<'_>| {
+        let (cells, ratio) = compare_values(&share.pairs, 2, "us")?;
+        let rates = share.pairs.iter().map(|[_, ours]| 1e6 / ours);
+        let limit = match share.limits_throughput() {
+            true => format!("{:.0} /s", Spread::of(rates.collect())?.median),
+            false => String::new(),
+        };
+        let (thread, goal) = (
+            share.thread,
+            describe_goal(share.goal, Better::Lower, ratio),
+        );
+        (ratio >= MIN_RATIO).then(|| format!("| {about} | {thread} | {cells} | {goal} | {limit} |"))
+    };
+    shares(load, rounds).iter().filter_map(row).collect()
+}
+
+/// All shares of one load, the largest first.
+fn shares<'a>(load: &str, rounds: &'a [[Readings; 2]]) -> Vec<Share<'a>> {
     let (total_goal, thread_goal) = goals(load);
-    let mut rows = Vec::new();
+    let mut shares = Vec::new();
     for (thread, pairs) in compare_threads(load, rounds) {
-        let rates = pairs.iter().map(|[_, ours]| 1e6 / ours).collect();
-        let values = compare_values(&pairs, 2, "us").zip(Spread::of(rates));
-        let Some(((cells, ratio), rate)) = values else {
-            continue;
+        let goal = match thread {
+            ALL_THREADS => total_goal,
+            _ if SCALING_THREADS.contains(&thread) => None,
+            _ => thread_goal,
         };
-        let (goal, limit) = match thread {
-            ALL_THREADS => (total_goal, String::new()),
-            CLIENT_THREADS => (None, String::new()),
-            _ => (thread_goal, format!("{:.0} /s", rate.median)),
-        };
-        if ratio >= MIN_RATIO {
-            let goal = describe_goal(goal, Better::Lower, ratio);
-            let row = format!("| {about} | {thread} | {cells} | {goal} | {limit} |");
-            rows.push((ratio, row));
-        }
+        shares.push(Share {
+            thread,
+            pairs,
+            goal,
+        });
     }
-    rows.sort_by(|a, b| b.0.total_cmp(&a.0));
-    rows.into_iter().map(|(_, row)| row).collect()
+    shares.sort_by(|a, b| b.median_ratio().total_cmp(&a.median_ratio()));
+    shares
 }
 
 /// The ratios that we want to reach: for all threads, and for each thread that can limit the throughput.
 fn goals(load: &str) -> (Option<f64>, Option<f64>) {
     match load {
-        "put" => (Some(0.25), Some(0.03)),
-        "read" => (Some(0.3), Some(0.05)),
+        PUT => (Some(0.25), Some(0.03)),
+        READ => (Some(0.3), Some(0.05)),
         _ => (None, None),
     }
 }
@@ -93,19 +137,12 @@ mod tests {
 
     #[test]
     fn each_thread_is_compared_with_all_threads_of_etcd() {
-        let readings = |values: &[(&str, f64)]| {
-            let mut readings = Readings::default();
-            for (key, micros) in values {
-                readings.set(key, *micros);
-            }
-            readings
-        };
-        let etcd = readings(&[("put.all threads", 200.0), ("put.etcd", 50.0)]);
-        let ours = readings(&[
-            ("put.all threads", 80.0),
-            ("put.client", 30.0),
-            ("put.idle", 0.01),
-            ("put.mainstay", 20.0),
+        let etcd = Readings::of(&[("put-cpu.all threads", 200.0), ("put-cpu.etcd", 50.0)]);
+        let ours = Readings::of(&[
+            ("put-cpu.all threads", 80.0),
+            ("put-cpu.client", 30.0),
+            ("put-cpu.idle", 0.01),
+            ("put-cpu.mainstay", 20.0),
         ]);
         let text = table(&[[etcd, ours]], 1.0);
         let rows = [

@@ -92,7 +92,8 @@ async fn run_case(
     let observer = Observer::start(target.clone(), test_cluster.pids()?).await?;
     let result = run_clients(case, target).await;
     let observed = observer.finish().await?;
-    Ok(report::evaluate(case, &result, &observed))
+    let max_gap = test_cluster.heartbeats.max_gap;
+    Ok(report::evaluate(case, &result, &observed, max_gap))
 }
 
 /// Runs the clients of a case on separate threads. All their connections are closed afterwards.

@@ -37,10 +37,8 @@ pub fn write(context: &Context, text: &mut MetricsText) {
         "Bucketed histogram of lease TTLs.",
     )
     .snapshot(&[], &buckets, granted, seconds);
-    if let Some(count) = context.leases.count() {
-        text.gauge("mainstay_leases", "Leases that exist.")
-            .value(count);
-    }
+    text.gauge("mainstay_leases", "Leases that exist.")
+        .value(context.leases.count());
     let mut refused = text.counter(
         "mainstay_log_ins_refused_total",
         "Logins refused before their password was checked, by reason.",

@@ -1,9 +1,10 @@
-//! Metrics of the Go runtime, which dashboards and tests of etcd query. Threads and memory have an
-//! equivalent here. The others, for example those of the garbage collector, are zero.
+//! Metrics of the Go runtime. etcd's dashboards and tests query them. The metrics for threads and
+//! memory have real values. The others, for example those of the garbage collector, are zero.
 
 use std::thread;
 
 use super::process;
+use crate::context::Context;
 use crate::metrics::MetricsText;
 
 /// Memory that Go manages itself, and its garbage collector.
@@ -39,7 +40,7 @@ const MEMORY: [&str; 5] = [
     "go_memstats_sys_bytes",
 ];
 
-pub fn write(text: &mut MetricsText) {
+pub fn write(text: &mut MetricsText, context: &Context) {
     const NONE: &str = "Zero: this server has no Go runtime.";
     for name in GAUGES {
         text.gauge(name, NONE).value(0);
@@ -55,13 +56,8 @@ pub fn write(text: &mut MetricsText) {
         text.gauge(name, "Resident memory of the process in bytes.")
             .value(memory);
     }
-    let tasks = tokio::runtime::Handle::try_current()
-        .map_or(0, |runtime| runtime.metrics().num_alive_tasks());
-    text.gauge(
-        "go_goroutines",
-        "Tasks of the runtime that serves requests.",
-    )
-    .value(tasks);
+    text.gauge("go_goroutines", "Tasks of the client threads.")
+        .value(context.client_threads.tasks());
     text.gauge("go_threads", "Threads of the process.")
         .value(process::threads_of_process().unwrap_or_default());
     text.gauge(

@@ -11,7 +11,7 @@ use mainstay_proto::etcdserverpb::{
 };
 use tonic::Status;
 
-use super::propose_change;
+use super::{propose_change, read_registry};
 use crate::context::Context;
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
@@ -58,18 +58,14 @@ pub async fn role_get(
     metadata: RequestMetadata,
     request: AuthRoleGetRequest,
 ) -> Result<AuthRoleGetResponse, Status> {
-    context.read_barrier().await?;
-    let permit = context
-        .permit(&metadata, |check| {
-            check.root().or_else(|refused| {
-                let has_role = check.registry.has_role(check.caller, &request.role);
-                has_role.then_some(()).ok_or(refused)
-            })
+    let registry = read_registry(&context, &metadata, |check| {
+        check.root().or_else(|refused| {
+            let has_role = check.registry.has_role(check.caller, &request.role);
+            has_role.then_some(()).ok_or(refused)
         })
-        .await?;
-    let registry = context.logins.registry();
+    })
+    .await?;
     let perm = registry.permissions(&request.role).map_err(Error::from)?;
-    context.ensure_auth_unchanged(permit)?;
     Ok(AuthRoleGetResponse {
         header: Some(context.header()),
         perm,
@@ -81,10 +77,9 @@ pub async fn role_list(
     metadata: RequestMetadata,
     _: AuthRoleListRequest,
 ) -> Result<AuthRoleListResponse, Status> {
-    context.read_barrier().await?;
-    let _ = context.permit(&metadata, |check| check.root()).await?;
+    let registry = read_registry(&context, &metadata, |check| check.root()).await?;
     Ok(AuthRoleListResponse {
         header: Some(context.header()),
-        roles: context.logins.registry().role_names(),
+        roles: registry.role_names(),
     })
 }

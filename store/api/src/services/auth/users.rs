@@ -15,7 +15,7 @@ use mainstay_proto::etcdserverpb::{
 };
 use tonic::Status;
 
-use super::{hash_password, propose_change};
+use super::{hash_password, propose_change, read_registry};
 use crate::context::Context;
 use crate::error::Error;
 use crate::logins;
@@ -98,18 +98,14 @@ pub async fn user_get(
     metadata: RequestMetadata,
     request: AuthUserGetRequest,
 ) -> Result<AuthUserGetResponse, Status> {
-    context.read_barrier().await?;
-    let permit = context
-        .permit(&metadata, |check| {
-            check.root().or_else(|refused| {
-                let is_self = check.registry.is_self(check.caller, &request.name);
-                is_self.then_some(()).ok_or(refused)
-            })
+    let registry = read_registry(&context, &metadata, |check| {
+        check.root().or_else(|refused| {
+            let is_self = check.registry.is_self(check.caller, &request.name);
+            is_self.then_some(()).ok_or(refused)
         })
-        .await?;
-    let registry = context.logins.registry();
+    })
+    .await?;
     let user = registry.user(&request.name).ok_or(Error::UserNotFound)?;
-    context.ensure_auth_unchanged(permit)?;
     Ok(AuthUserGetResponse {
         header: Some(context.header()),
         roles: user.roles().to_vec(),
@@ -121,10 +117,9 @@ pub async fn user_list(
     metadata: RequestMetadata,
     _: AuthUserListRequest,
 ) -> Result<AuthUserListResponse, Status> {
-    context.read_barrier().await?;
-    let _ = context.permit(&metadata, |check| check.root()).await?;
+    let registry = read_registry(&context, &metadata, |check| check.root()).await?;
     Ok(AuthUserListResponse {
         header: Some(context.header()),
-        users: context.logins.registry().user_names(),
+        users: registry.user_names(),
     })
 }

@@ -9,7 +9,7 @@ use super::pages;
 pub struct Delays {
     /// The longest time between two messages from the leader. `None` if the server has no such metric.
     pub heartbeat_gap: Option<Duration>,
-    /// The longest time that other work blocked the raft thread.
+    /// The longest time that other work blocked the consensus thread.
     pub thread_delay: Duration,
 }
 

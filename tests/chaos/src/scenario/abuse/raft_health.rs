@@ -10,12 +10,38 @@ use tokio::{
 };
 
 use super::{heartbeat_metrics::HeartbeatMetrics, test_cluster::Target};
-use crate::connection::Connection;
+use crate::{connection::Connection, options::Flags};
 
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// The time limit to read a member's metrics after a case.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// etcd's default election timeout.
+pub const ELECTION_MILLIS: u64 = 1000;
+
+/// How often the leader sends heartbeats, and how late they may be.
+#[derive(Clone, Copy)]
+pub struct Heartbeats {
+    pub interval: Duration,
+    /// The longest accepted time between two heartbeats.
+    pub max_gap: Duration,
+}
+
+impl Heartbeats {
+    pub fn new(flags: &Flags) -> Heartbeats {
+        let (interval, max_gap) = match flags.strict_heartbeats {
+            // A gap includes the interval, so a low limit needs a short interval.
+            true => (10, 50),
+            // etcd's default interval, and a limit that a busy machine can meet.
+            false => (100, ELECTION_MILLIS / 2),
+        };
+        Heartbeats {
+            interval: Duration::from_millis(interval),
+            max_gap: Duration::from_millis(max_gap),
+        }
+    }
+}
 
 /// The worst values of all members during a case.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,7 +50,8 @@ pub struct RaftHealth {
     /// metric, the longest time of a status request, because a member that does not respond cannot
     /// handle heartbeats either.
     pub heartbeat_gap: Duration,
-    /// The longest time that other work blocked the raft thread. Zero if the server has no such metric.
+    /// The longest time that other work blocked the consensus thread. Zero if the server has no such
+    /// metric.
     pub thread_delay: Duration,
     /// How many new terms have begun.
     pub leader_changes: u64,

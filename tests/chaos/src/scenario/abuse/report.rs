@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use super::{cases::Case, observer::Observed, test_cluster::ELECTION_MILLIS};
-
-/// The longest accepted time between two heartbeats.
-const HEARTBEAT_GAP_MAX: Duration = Duration::from_millis(ELECTION_MILLIS / 2);
+use super::{cases::Case, observer::Observed};
 
 /// Returns the line of the case and all problems. `result` is what the clients of the case returned.
+///
+/// `cargo xtask bench goals` reads the heartbeat gap and the leader changes from this line.
 pub fn evaluate(
     case: &Case,
     result: &anyhow::Result<usize>,
     observed: &Observed,
+    max_gap: Duration,
 ) -> (String, Vec<String>) {
     let mut problems = Vec::new();
     match result {
@@ -20,7 +20,7 @@ pub fn evaluate(
         Err(error) => problems.push(format!("the clients of the case failed: {error:#}")),
     }
     problems.extend(check_memory(case, observed));
-    problems.extend(check_raft(observed));
+    problems.extend(check_raft(observed, max_gap));
     let client = &observed.client;
     for (reason, count) in &client.failures {
         problems.push(format!("ordinary client, {count} times: {reason}"));
@@ -63,15 +63,15 @@ fn check_memory(case: &Case, observed: &Observed) -> Option<String> {
     })
 }
 
-fn check_raft(observed: &Observed) -> Vec<String> {
+fn check_raft(observed: &Observed, max_gap: Duration) -> Vec<String> {
     let mut problems = Vec::new();
     let raft = observed.raft;
-    if raft.heartbeat_gap > HEARTBEAT_GAP_MAX {
+    if raft.heartbeat_gap > max_gap {
         problems.push(format!(
-            "a member got no heartbeat for {} ms (limit: {} ms); other work blocked the raft thread \
-             for {} ms, and the machine delayed the observer by {} ms",
+            "a member got no heartbeat for {} ms (limit: {} ms); other work blocked the consensus \
+             thread for {} ms, and the machine delayed the observer by {} ms",
             raft.heartbeat_gap.as_millis(),
-            HEARTBEAT_GAP_MAX.as_millis(),
+            max_gap.as_millis(),
             raft.thread_delay.as_millis(),
             observed.scheduling_delay.as_millis(),
         ));

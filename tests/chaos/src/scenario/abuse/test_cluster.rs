@@ -18,7 +18,10 @@ use rustix::{
 use tokio::time::{Instant, sleep};
 use tonic::metadata::{Ascii, MetadataValue};
 
-use super::wire::tls;
+use super::{
+    raft_health::{ELECTION_MILLIS, Heartbeats},
+    wire::tls,
+};
 use crate::{
     cluster::{Cluster, HEAL_TIMEOUT, Setup},
     connection::Connection,
@@ -26,9 +29,6 @@ use crate::{
     options::Options,
 };
 
-/// etcd's default timing.
-const HEARTBEAT_MILLIS: u64 = 100;
-pub const ELECTION_MILLIS: u64 = 1000;
 const QUOTA_BYTES: u64 = 32 << 30;
 
 /// Each member also listens on these loopback addresses, with the same port as on 127.0.0.1.
@@ -48,6 +48,7 @@ pub const PASSWORD: &str = "the password of the ordinary client";
 /// A running cluster, and the settings that its clients need.
 pub struct TestCluster {
     pub cluster: Cluster,
+    pub heartbeats: Heartbeats,
     tls: Arc<rustls::ClientConfig>,
     is_long: bool,
     is_etcd: bool,
@@ -120,12 +121,16 @@ impl TestCluster {
             ..Setup::without_mounts(3)
         };
         let mut cluster = Cluster::prepare(options, &setup, &directory)?;
-        cluster.members.iter_mut().for_each(configure);
+        let heartbeats = Heartbeats::new(&options.flags);
+        for member in &mut cluster.members {
+            configure(member, heartbeats);
+        }
         let started = cluster.recover().await;
         started.context("the cluster did not start")?;
         enable_authentication(cluster.probe(0)).await?;
         Ok(TestCluster {
             cluster,
+            heartbeats,
             tls: tls::trusting(&authority.pem())?,
             is_long: options.flags.long,
             is_etcd: options.is_etcd(),
@@ -230,13 +235,13 @@ async fn enable_authentication(connection: &Connection) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn configure(member: &mut Member) {
+fn configure(member: &mut Member, heartbeats: Heartbeats) {
     let port = member.client_port;
     let url = |scheme, [a, b, c, d]: [u8; 4]| format!("{scheme}://{a}.{b}.{c}.{d}:{port}");
     let clients = [url("http", [127, 0, 0, 1]), url("https", TLS_ADDRESS)];
     member.set_flags([
         format!("--listen-client-urls={}", clients.join(",")),
-        format!("--heartbeat-interval={HEARTBEAT_MILLIS}"),
+        format!("--heartbeat-interval={}", heartbeats.interval.as_millis()),
         format!("--election-timeout={ELECTION_MILLIS}"),
         format!("--listen-metrics-urls={}", url("http", METRICS_ADDRESS)),
         // With `--long`, the clients write more than the default of 2 GiB.

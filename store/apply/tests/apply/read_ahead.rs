@@ -1,4 +1,4 @@
-//! Entries that may read a value from disk must not run on a thread that other tasks need.
+//! Old values that entries need are read ahead if they are not in memory.
 
 use mainstay_apply::DecodedEntries;
 use mainstay_proto::{
@@ -15,12 +15,13 @@ use crate::support::{Harness, compare, delete, put, put_request, range, txn};
 /// Number of keys with large values. Together they do not fit into the cache of the store.
 const LARGE_VALUES: usize = 40;
 
-fn may_block(harness: &mut Harness, body: Body) -> bool {
-    let entry = harness.entry(0, body);
-    // This entry is not applied, so the next one gets the same index.
-    harness.index -= 1;
-    let decoded = DecodedEntries::of(&[entry]).expect("valid bytes");
-    harness.applier.may_block(&decoded)
+/// Whether a batch with two of these commands has values to read ahead.
+fn reads_ahead(harness: &mut Harness, body: Body) -> bool {
+    let entries = [harness.entry(0, body.clone()), harness.entry(0, body)];
+    // These entries are not applied, so the next ones get the same indices.
+    harness.index -= 2;
+    let decoded = DecodedEntries::of(&entries).expect("valid bytes");
+    !harness.applier.keys_to_read_ahead(&decoded).is_empty()
 }
 
 fn wants_prev(key: &str) -> Body {
@@ -31,7 +32,7 @@ fn wants_prev(key: &str) -> Body {
 }
 
 #[test]
-fn an_entry_that_reads_a_value_from_disk_may_block() {
+fn only_needed_values_that_are_on_disk_are_read_ahead() {
     let mut harness = Harness::new(0);
     for number in 0..LARGE_VALUES {
         if number == LARGE_VALUES / 2 {
@@ -44,7 +45,7 @@ fn an_entry_that_reads_a_value_from_disk_may_block() {
     let mut harness = harness.reopen(0);
     harness.ok(put("young", "value"));
 
-    for (what, blocks, body) in [
+    for (what, expected, body) in [
         ("an overwrite", false, put("old", "new")),
         ("a put that returns an old value", true, wants_prev("old")),
         (
@@ -66,11 +67,6 @@ fn an_entry_that_reads_a_value_from_disk_may_block() {
             }),
         ),
         ("a delete", false, Body::DeleteRange(delete("old", ""))),
-        (
-            "a delete of a range",
-            true,
-            Body::DeleteRange(delete("x", "y")),
-        ),
         (
             "a txn with a get in one branch",
             true,
@@ -95,12 +91,12 @@ fn an_entry_that_reads_a_value_from_disk_may_block() {
             )),
         ),
     ] {
-        assert_eq!(may_block(&mut harness, body), blocks, "{what}");
+        assert_eq!(reads_ahead(&mut harness, body), expected, "{what}");
     }
 
-    harness.ok(put("old", "new"));
+    harness.applier.applied_state().store().read_ahead(b"old");
     assert!(
-        !may_block(&mut harness, wants_prev("old")),
-        "the new value is in memory"
+        !reads_ahead(&mut harness, wants_prev("old")),
+        "the value is in memory now"
     );
 }

@@ -1,0 +1,46 @@
+//! Client threads read while the apply thread writes. They must see the effects in a safe order.
+
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Wake, Waker};
+
+use mainstay_mvcc::Store;
+use mainstay_proto::entry::command::Body;
+use mainstay_proto::etcdserverpb::AuthRoleAddRequest;
+
+use crate::support::{Harness, put};
+
+/// Notes the revision that readers see at the moment when it is woken.
+struct RevisionAtWakeUp {
+    store: Store,
+    revision: OnceLock<i64>,
+}
+
+impl Wake for RevisionAtWakeUp {
+    fn wake(self: Arc<Self>) {
+        self.revision.get_or_init(|| self.store.revision());
+    }
+}
+
+#[test]
+fn a_change_of_permissions_is_visible_before_a_later_write() {
+    let mut harness = Harness::new(0);
+    let store = harness.applied_state.store();
+    let first_revision = store.revision();
+    let reader = Arc::new(RevisionAtWakeUp {
+        store,
+        revision: OnceLock::new(),
+    });
+    let mut changes = harness.auth.changes();
+    let waker = Waker::from(reader.clone());
+    let mut changed = pin!(changes.changed());
+    let polled = changed.as_mut().poll(&mut Context::from_waker(&waker));
+    assert!(polled.is_pending());
+
+    let add_role = Body::RoleAdd(AuthRoleAddRequest {
+        name: "tenant".into(),
+    });
+    let entries = vec![put("before", "1"), add_role, put("after", "2")];
+    harness.apply_all(entries).expect("a batch");
+    assert_eq!(reader.revision.get(), Some(&(first_revision + 1)));
+}

@@ -1,0 +1,64 @@
+//! Decides when the next checkpoint of the index is due. A start replays the records after the last
+//! checkpoint. It counts records and not revisions, because one txn can write many keys.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// A checkpoint is due after this many records, or after the number of keys divided by `KEYS_SHARE` if
+/// that is more. So the cost of checkpoints for each record does not grow with the store.
+const RECORDS_MIN: u64 = 100_000;
+const KEYS_SHARE: u64 = 2;
+
+#[derive(Debug)]
+pub(crate) struct CheckpointSchedule {
+    /// Records since the newest checkpoint began.
+    records: AtomicU64,
+    /// The number of records at which the next checkpoint is due.
+    due: AtomicU64,
+}
+
+impl Default for CheckpointSchedule {
+    fn default() -> CheckpointSchedule {
+        CheckpointSchedule {
+            records: AtomicU64::new(0),
+            due: AtomicU64::new(RECORDS_MIN),
+        }
+    }
+}
+
+impl CheckpointSchedule {
+    /// Counts new records. Returns true once for each checkpoint that is due.
+    pub fn becomes_due(&self, records: u64) -> bool {
+        let records = self.records.fetch_add(records, Relaxed) + records;
+        let wait_for_checkpoint = |due| (records >= due).then_some(u64::MAX);
+        let due = self.due.fetch_update(Relaxed, Relaxed, wait_for_checkpoint);
+        due.is_ok()
+    }
+
+    /// Call this before a checkpoint is written.
+    pub fn begin(&self) {
+        self.records.store(0, Relaxed);
+    }
+
+    /// Call this after a checkpoint with this many keys was written.
+    pub fn finish(&self, keys: u64) {
+        self.due.store(RECORDS_MIN.max(keys / KEYS_SHARE), Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_larger_store_has_fewer_checkpoints() {
+        let schedule = CheckpointSchedule::default();
+        assert!(!schedule.becomes_due(RECORDS_MIN - 1));
+        assert!(schedule.becomes_due(1));
+        assert!(!schedule.becomes_due(RECORDS_MIN), "already requested");
+        schedule.begin();
+        assert!(!schedule.becomes_due(400_000), "it is being written");
+        schedule.finish(1_000_000);
+        assert!(!schedule.becomes_due(99_999));
+        assert!(schedule.becomes_due(1));
+    }
+}

@@ -1,0 +1,55 @@
+//! The threads of a member, and the hand-overs between them. ARCHITECTURE.md says what runs on which
+//! thread.
+//!
+//! Waking another thread costs a system call, and often a context switch. So work changes threads in
+//! batches, with one wake-up for each batch:
+//!
+//! - [`Queue`] carries work from the client threads to the consensus thread, and from there to the
+//!   apply thread.
+//! - [`wake_together`] wakes the requests that have their results, with one wake-up for each client
+//!   thread.
+//!
+//! [`ClientThreads`] and [`TaskThread`] run async tasks. A [`Pool`] runs work that blocks.
+
+mod clients;
+#[cfg(test)]
+mod interleavings;
+mod own_task;
+mod pool;
+mod queue;
+mod role;
+mod sync;
+mod task_thread;
+mod wake;
+
+pub use clients::{ClientThreads, ConnectionSpawner};
+pub use own_task::run_in_own_task;
+pub use pool::Pool;
+pub use queue::Queue;
+pub use role::assert_not_consensus_thread;
+pub use task_thread::{BLOCKING_THREADS_MAX, TaskThread};
+pub use wake::{client_task, wake_together};
+
+/// The names of threads, as `top -H` and `/proc` show them.
+pub mod names {
+    pub const CLIENT: &str = "client";
+    pub const CONSENSUS: &str = "consensus";
+    pub const APPLY: &str = "apply";
+    /// Large reads for clients.
+    pub const SCAN: &str = "scan";
+    pub const PASSWORDS: &str = "passwords";
+    /// Reads log entries and old values from disk.
+    pub const READER: &str = "reader";
+    /// Runs the work of `tokio::task::spawn_blocking`, mostly on files.
+    pub const BLOCKING: &str = "blocking";
+}
+
+/// The stack size of threads that decode requests. It is that of the main thread on Linux: nested
+/// txns need more than Rust's default of 2 MiB in a development build.
+pub const STACK_BYTES: usize = 8 << 20;
+
+/// The number of cores that this process may use. It respects `taskset` and the CPU limit of a
+/// container.
+pub fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}

@@ -1,0 +1,55 @@
+//! Threads for one kind of blocking work. Each kind has its own pool, so it never waits for another
+//! kind: for example, the log is read even while all threads for passwords are busy.
+
+use std::io;
+
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::task::JoinHandle;
+
+/// The threads start when they are needed, and end after ten idle seconds.
+pub struct Pool {
+    handle: Handle,
+    /// Only its blocking threads are used. `None` while the pool is being dropped.
+    runtime: Option<Runtime>,
+}
+
+impl Pool {
+    /// Creates a pool of at most `threads_max` threads with this name.
+    ///
+    /// # Errors
+    /// If tokio cannot create a runtime.
+    pub fn new(name: &str, threads_max: usize) -> io::Result<Pool> {
+        Pool::with_setup(name, threads_max, || {})
+    }
+
+    /// Like [`Pool::new`]. Each thread calls `setup` when it starts.
+    pub fn with_setup(name: &str, threads_max: usize, setup: fn()) -> io::Result<Pool> {
+        let runtime = Builder::new_current_thread()
+            .thread_name(name)
+            .max_blocking_threads(threads_max)
+            .on_thread_start(setup)
+            .build()?;
+        Ok(Pool {
+            handle: runtime.handle().clone(),
+            runtime: Some(runtime),
+        })
+    }
+
+    /// Runs `work` on one of the threads, even if the returned handle is dropped. The handle returns
+    /// an error if the work panics. The caller must limit the amount of work that waits.
+    pub fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.handle.spawn_blocking(work)
+    }
+}
+
+impl Drop for Pool {
+    /// Does not wait for running work, because an async task may drop the pool and must not block.
+    fn drop(&mut self) {
+        if let Some(runtime) = self.runtime.take() {
+            runtime.shutdown_background();
+        }
+    }
+}

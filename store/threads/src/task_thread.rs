@@ -1,0 +1,68 @@
+//! A thread with its own tokio runtime. Its tasks never move to another thread.
+
+use std::io;
+use std::thread::{self, JoinHandle};
+
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+
+use crate::role::Role;
+use crate::{STACK_BYTES, names};
+
+/// The maximum number of threads for `spawn_blocking` of one runtime. They start when they are needed,
+/// and end after ten idle seconds.
+pub const BLOCKING_THREADS_MAX: usize = 16;
+
+/// Dropping it ends its tasks, and waits until the thread and its blocking work have ended.
+pub struct TaskThread {
+    runtime: Handle,
+    /// The thread ends when this is dropped.
+    running: Option<oneshot::Sender<()>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl TaskThread {
+    /// Starts the consensus thread.
+    ///
+    /// # Errors
+    /// If the process may not start another thread or open another file.
+    pub fn consensus() -> io::Result<TaskThread> {
+        TaskThread::start(names::CONSENSUS, Role::Consensus)
+    }
+
+    pub(crate) fn start(name: &str, role: Role) -> io::Result<TaskThread> {
+        let runtime = Builder::new_current_thread()
+            .enable_all()
+            .thread_name(names::BLOCKING)
+            .max_blocking_threads(BLOCKING_THREADS_MAX)
+            .build()?;
+        let handle = runtime.handle().clone();
+        let (running, stopped) = oneshot::channel();
+        let thread = thread::Builder::new().name(name.to_owned());
+        let thread = thread.stack_size(STACK_BYTES).spawn(move || {
+            role.assign_to_this_thread();
+            drop(runtime.block_on(stopped));
+        })?;
+        Ok(TaskThread {
+            runtime: handle,
+            running: Some(running),
+            thread: Some(thread),
+        })
+    }
+
+    /// The handle that starts tasks on this thread. A tokio socket belongs to the runtime in which it
+    /// was created.
+    pub fn runtime(&self) -> &Handle {
+        &self.runtime
+    }
+}
+
+impl Drop for TaskThread {
+    fn drop(&mut self) {
+        self.running = None;
+        if let Some(thread) = self.thread.take() {
+            // The panic hook has already reported a panic.
+            drop(thread.join());
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Runs workloads against both products, round after round.
+
+use anyhow::Result;
+use xtask::paths;
+
+use crate::product::{Product, RunningCluster};
+use crate::readings::Readings;
+use crate::workloads::{ClusterSetup, Workload};
+
+/// What one run measures.
+pub struct Plan {
+    /// Workloads with the same setup share a cluster, and run in this order.
+    pub workloads: Vec<&'static Workload>,
+    pub rounds: u32,
+    /// The factor for the number of requests.
+    pub scale: f64,
+}
+
+impl Plan {
+    /// Returns the readings of each round. In each element, etcd comes first.
+    pub fn measure(&self) -> Result<Vec<[Readings; 2]>> {
+        let peers = paths::peers()?;
+        let etcd = Product {
+            name: "etcd",
+            program: peers.join("etcd"),
+        };
+        let products = [etcd, Product::mainstay()?];
+        let mut all = Vec::new();
+        for round in 0..self.rounds {
+            let mut readings = [Readings::default(), Readings::default()];
+            for setup in ClusterSetup::ALL {
+                let mut workloads = self.workloads.clone();
+                workloads.retain(|workload| workload.setup == setup);
+                if workloads.is_empty() {
+                    continue;
+                }
+                // Alternate the order, so that a machine that gets slower does not favour one product.
+                for index in if round % 2 == 0 { [0, 1] } else { [1, 0] } {
+                    println!("round {}, {}", round + 1, products[index].name);
+                    RunningCluster::start(&products[index], setup, &peers, self.scale)?
+                        .measure(&workloads, &mut readings[index])?;
+                }
+            }
+            all.push(readings);
+        }
+        Ok(all)
+    }
+}
