@@ -1074,7 +1074,7 @@ spec:
                 default: false
                 description: |-
                   Prevent the deletion of the cluster while this is `true`. Without the admission policy of the chart, a foreground
-                  deletion still interrupts it. Default: `false`.
+                  deletion still stops its pods for a short time. Default: `false`.
                 type: boolean
               disruptionBudget:
                 default:
@@ -3008,7 +3008,7 @@ spec:
                       type: string
                   type: object
                   x-kubernetes-validations:
-                  - message: each of entries needs exactly one of configMap and secret
+                  - message: each item of entries needs exactly one of configMap and secret
                     rule: has(self.configMap) != has(self.secret)
                 maxItems: 32
                 type: array
@@ -3430,7 +3430,7 @@ spec:
                     rule: '[has(self.key), has(self.prefix), has(self.from), has(self.all) && self.all].filter(given, given).size() == 1'
                   - message: from and to must be set together
                     rule: has(self.from) == has(self.to)
-                  - message: to must come after from in byte order
+                  - message: to must be greater than from in byte order
                     rule: '!has(self.from) || !has(self.to) || self.from < self.to'
                 maxItems: 256
                 type: array

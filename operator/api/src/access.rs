@@ -188,7 +188,7 @@ pub struct MainstayRoleSpec {
 #[x_kube(validation = Rule::new("has(self.from) == has(self.to)")
     .message("from and to must be set together"))]
 #[x_kube(validation = Rule::new("!has(self.from) || !has(self.to) || self.from < self.to")
-    .message("to must come after from in byte order"))]
+    .message("to must be greater than from in byte order"))]
 #[serde(rename_all = "camelCase")]
 pub struct PermissionSpec {
     /// Whether the role may read, write or both.

@@ -119,7 +119,7 @@ pub struct MainstayClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance_window: Option<MaintenanceWindow>,
     /// Prevent the deletion of the cluster while this is `true`. Without the admission policy of the chart, a foreground
-    /// deletion still interrupts it. Default: `false`.
+    /// deletion still stops its pods for a short time. Default: `false`.
     #[serde(default)]
     pub deletion_protection: bool,
     /// Stop the operator from changing anything. It still updates the status. Default: `false`.
@@ -165,7 +165,7 @@ pub struct ImageSpec {
 }
 
 /// A Secret of the same namespace with credentials for the registry.
-// Only its schema is used: that of `LocalObjectReference` accepts every text as a name.
+// This type exists only for its schema. The schema of `LocalObjectReference` would accept any text as a name.
 #[derive(JsonSchema)]
 pub struct PullSecret {
     /// Name of the Secret.

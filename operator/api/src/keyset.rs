@@ -149,7 +149,7 @@ pub struct Entry {
 /// All entries of a ConfigMap or Secret. Set exactly one of `configMap` and `secret`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.configMap) != has(self.secret)")
-    .message("each of entries needs exactly one of configMap and secret"))]
+    .message("each item of entries needs exactly one of configMap and secret"))]
 #[serde(rename_all = "camelCase")]
 pub struct Entries {
     /// Name of a ConfigMap in the same namespace.

@@ -28,8 +28,8 @@ const KINDS_WITH_DATA: [&str; 2] = ["PersistentVolumeClaim ", "StatefulSet "];
 /// What to do if an object already has a name that the operator needs. `what` is the kind and name of the object, `needed_by` the
 /// resource that needs the name, such as `MainstayCluster db`, and `rename` says how to use another name.
 ///
-/// The advice is never to delete data, because there may be no other copy, or an object of another Mainstay resource. For
-/// example, the clusters `db` and `db-peer` both need the Secret `db-peer-ca`.
+/// Never advises to delete data, because there may be no other copy. Never advises to delete an object of another Mainstay
+/// resource either. For example, the clusters `db` and `db-peer` both need the Secret `db-peer-ca`.
 pub fn foreign_object_advice(
     what: &str,
     object: &ObjectMeta,

@@ -17,6 +17,7 @@ use crate::keysets::Budget;
 use crate::labels;
 use crate::lease::Leadership;
 use crate::metrics::{Metrics, ObjectName};
+use crate::roles::Roles;
 use crate::sessions::Sessions;
 use crate::upgrade_lock::UpgradeLock;
 
@@ -27,6 +28,8 @@ pub struct Context {
     pub applied_objects: AppliedObjects,
     pub metrics: Arc<Metrics>,
     pub recorder: Recorder,
+    /// Updates the role labels of pods.
+    pub roles: Roles,
     /// Clients for the keys and users of clusters.
     pub sessions: Sessions,
     /// The memory budget for all key sets.
@@ -54,6 +57,7 @@ impl Context {
         };
         Context {
             recorder: Recorder::new(client.clone(), reporter),
+            roles: Roles::new(client.clone()),
             client,
             settings,
             leadership,

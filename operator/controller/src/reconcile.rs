@@ -15,7 +15,9 @@ use mainstay_operator_api::{MainstayCluster, MainstayClusterSpec};
 use mainstay_operator_observe::{Observation, Route, Source, observe};
 use mainstay_operator_plan::observed::{Leaf, MemberView, Observed, Plane, Problem, RestoreView};
 use mainstay_operator_plan::step::{ObjectGroup, Part, Plan, Step};
-use mainstay_operator_plan::{StepResults, is_operator_upgrade, is_rolling_out};
+use mainstay_operator_plan::{
+    StepResults, is_operator_upgrade, is_rolling_out, pod_to_replace_after,
+};
 
 use crate::context::Context;
 use crate::metrics::{ObjectName, StepLabel};
@@ -224,6 +226,9 @@ async fn act(
     // The Lease may have been lost since this reconcile began.
     if !context.leadership.holds() {
         return Ok(RETRY);
+    }
+    if let Some(pod) = pod_to_replace_after(observed, step) {
+        context.roles.freeze_label(&pod.uid);
     }
     let executor = Executor {
         client: &context.client,

@@ -32,6 +32,8 @@ const RETRY: Duration = Duration::from_millis(250);
 /// become the leader as soon as it is back.
 const SLOW_RETRY: Duration = Duration::from_secs(2);
 const STARTUP_TIME: Duration = Duration::from_secs(60);
+/// How long [`Roles::freeze_label`] keeps a label. One reconcile takes much less time.
+const FREEZE_TIME: Duration = Duration::from_secs(1);
 
 /// The tasks that follow the roles of pods.
 #[derive(Clone)]
@@ -41,11 +43,20 @@ type LeaderSender = watch::Sender<Option<Leader>>;
 
 struct Shared {
     client: Client,
-    /// The address and the task of each pod, by uid.
-    tasks: Mutex<HashMap<String, (IpAddr, AbortHandle)>>,
+    /// The task of each pod, by uid.
+    tasks: Mutex<HashMap<String, PodTask>>,
     /// The leader of each cluster, by namespace and name.
     leaders: Mutex<HashMap<(String, String), LeaderSender>>,
 }
+
+struct PodTask {
+    address: IpAddr,
+    handle: AbortHandle,
+    frozen_at: FrozenAt,
+}
+
+/// When the label of a pod was last frozen.
+type FrozenAt = Arc<Mutex<Option<Instant>>>;
 
 /// The pod that gets the label `leader`. Another pod replaces it only with a higher term. But a new cluster with the same name,
 /// or one with restored volumes, starts in a lower term. So the pod is forgotten when it no longer leads or has ended.
@@ -64,9 +75,15 @@ struct WatchedPod {
     socket: SocketAddr,
     /// The leader of the pod's cluster.
     leader: watch::Sender<Option<Leader>>,
+    frozen_at: FrozenAt,
 }
 
 impl WatchedPod {
+    fn is_label_frozen(&self) -> bool {
+        let frozen_at = *self.frozen_at.lock();
+        frozen_at.is_some_and(|frozen_at| frozen_at.elapsed() < FREEZE_TIME)
+    }
+
     /// Updates the leader of the cluster after the pod has sent `info`, or has stopped answering.
     fn update_leader(&self, info: Option<&MemberInfo>) {
         self.leader
@@ -105,6 +122,16 @@ impl Roles {
         }
     }
 
+    /// Keeps the label of a pod that the operator is about to delete, until its member stops or [`FREEZE_TIME`] has passed.
+    ///
+    /// After each change of a pod, the kubelet waits for its next list of containers before it handles another change. It
+    /// lists them once a second. A leader that steps down changes its role twice, which delays SIGTERM by up to two seconds.
+    pub fn freeze_label(&self, uid: &str) {
+        if let Some(task) = self.0.tasks.lock().get(uid) {
+            *task.frozen_at.lock() = Some(Instant::now());
+        }
+    }
+
     /// Starts the task of a running pod, if it has none. Ends the task of a pod that does not run.
     fn update(&self, pod: &Pod) {
         let Some(uid) = pod.uid() else { return };
@@ -119,38 +146,44 @@ impl Roles {
         let mut tasks = self.0.tasks.lock();
         if tasks
             .get(&uid)
-            .is_some_and(|(known, task)| *known == address && !task.is_finished())
+            .is_some_and(|task| task.address == address && !task.handle.is_finished())
         {
             return;
         }
         let namespace = pod.namespace().unwrap_or_default();
         let key = (namespace.clone(), cluster.clone());
         let leader = self.0.leaders.lock().entry(key).or_default().clone();
+        let frozen_at = FrozenAt::default();
         let target = WatchedPod {
             uid: uid.clone(),
             name: pod.name_any(),
             namespace,
             socket: SocketAddr::new(address, labels::METRICS_PORT),
             leader,
+            frozen_at: frozen_at.clone(),
         };
         let label = pod.labels().get(labels::ROLE).cloned();
-        let task = tokio::spawn(follow(self.0.client.clone(), target, label));
-        if let Some((_, old)) = tasks.insert(uid, (address, task.abort_handle())) {
-            old.abort();
+        let task = PodTask {
+            address,
+            handle: tokio::spawn(follow(self.0.client.clone(), target, label)).abort_handle(),
+            frozen_at,
+        };
+        if let Some(old) = tasks.insert(uid, task) {
+            old.handle.abort();
         }
     }
 
     fn forget(&self, uid: &str) {
-        if let Some((_, task)) = self.0.tasks.lock().remove(uid) {
-            task.abort();
+        if let Some(task) = self.0.tasks.lock().remove(uid) {
+            task.handle.abort();
         }
     }
 }
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        for (_, task) in self.tasks.get_mut().values() {
-            task.abort();
+        for task in self.tasks.get_mut().values() {
+            task.handle.abort();
         }
     }
 }
@@ -208,7 +241,7 @@ async fn apply_changes(
         }
         let Some(info) = &last else { continue };
         let role = role(info, leader.borrow_and_update().as_ref(), &pod.uid);
-        is_applied = set_label(api, pod, role, label).await;
+        is_applied = !pod.is_label_frozen() && set_label(api, pod, role, label).await;
     }
 }
 
@@ -322,6 +355,7 @@ mod tests {
             namespace: "default".to_owned(),
             socket: SocketAddr::from(([127, 0, 0, 1], labels::METRICS_PORT)),
             leader: watch::Sender::default(),
+            frozen_at: FrozenAt::default(),
         };
         let leader = pod.leader.subscribe();
         pod.update_leader(Some(&info(Role::Leader, 40)));

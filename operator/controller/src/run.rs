@@ -19,7 +19,6 @@ use crate::lease::{LeaderElector, Leadership};
 use crate::metrics::Metrics;
 use crate::options::{self, Run};
 use crate::probes::{self, State};
-use crate::roles::Roles;
 use crate::{access, backups, clusters, keysets};
 
 /// At shutdown, running reconciles have this time to finish.
@@ -107,7 +106,6 @@ async fn lead(
     }
     let (stop, stopping) = watch::channel(false);
     let mut tasks = JoinSet::new();
-    let roles = Roles::new(context.client.clone());
     for scope in scopes(options) {
         let concurrency = options.concurrency;
         tasks.spawn(clusters::run(
@@ -134,7 +132,7 @@ async fn lead(
             concurrency,
             stopped(stopping.clone()).shared(),
         ));
-        let (roles, pods) = (roles.clone(), context.api(scope.as_deref()));
+        let (roles, pods) = (context.roles.clone(), context.api(scope.as_deref()));
         let stopping = stopping.clone();
         tasks.spawn(async move {
             tokio::select! {

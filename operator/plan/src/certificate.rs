@@ -20,6 +20,10 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         return None;
     }
     let tls = &view.observed.tls;
+    let is_new = view.record().is_none() && tls.cas.is_empty() && tls.leaves.is_empty();
+    if is_new && tls.foreign.is_empty() {
+        return unreported(Step::CreateCertificates);
+    }
     let planes = Plane::ALL
         .iter()
         .filter(|plane| view.can_write_secrets(**plane));

@@ -31,7 +31,8 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
 }
 
 /// People can move the data of members to other volumes while no member runs. These copies are complete, so the members may use
-/// them. `volume_copies::continues_with_copy` only reports volumes that are newer than `since`, so `since` is set to now.
+/// them. This function sets `since` of each voter to the current time. Then `volume_copies::continues_with_copy` does not
+/// report these volumes, because they are older than `since`.
 fn accept_moved_volumes(view: &ClusterView<'_>, record: &mut Record) {
     let members = record.members.values_mut();
     for voter in members.filter(|member| member.phase == MemberPhase::Voter) {
@@ -48,10 +49,12 @@ fn begin(view: &ClusterView<'_>) -> Option<Decision> {
     }
     let doing = |message: &str| activity(Phase::Hibernating, Reason::Hibernating, message);
     if view.confirmed_members().is_none() {
-        let message = "the cluster is hibernated once it has a quorum: the operator must know its members \
+        let message = "hibernation waits for a quorum: the operator must know its members \
                        before they stop";
         return doing(message).stalled(Reason::StateUnknown).wait();
     }
+    // A rule with a lower priority records the new cluster first. Only then does the operator know which claims have data.
+    record.cluster_id.as_ref()?;
     if !volume::with_deleted_claims(view).is_empty() {
         // Rules with a lower priority replace these members. `report_refused` reports those that cannot be replaced.
         return None;

@@ -64,5 +64,6 @@ pub use objects::{is_operator_upgrade, is_rolling_out};
 pub use observed::Observed;
 pub use plan::plan;
 pub use record::Record;
+pub use rollout::pod_to_replace_after;
 pub use step::{Plan, Step};
 pub use step_results::StepResults;

@@ -302,6 +302,11 @@ impl Probe {
         self.has_reason(reason::DATA_LOST)
     }
 
+    /// The data belongs to a member that was removed from the cluster.
+    pub fn was_removed(&self) -> bool {
+        self.has_reason(reason::REMOVED)
+    }
+
     /// The data directory is empty, and the member tries to join a cluster. If it was a voter before, it has lost its
     /// data.
     pub fn looks_for_a_cluster(&self) -> bool {

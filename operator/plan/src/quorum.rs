@@ -9,7 +9,7 @@ use crate::adoption;
 use crate::decision::{Decision, activity};
 use crate::deletion;
 use crate::fault::{Fault, planted};
-use crate::observed::{MemberView, PodPhase};
+use crate::observed::{MemberView, PodPhase, Probe};
 use crate::record::MemberPhase;
 use crate::view::{ClusterView, DEADLINE, quorum_size};
 
@@ -44,6 +44,11 @@ pub(crate) fn state(view: &ClusterView<'_>) -> Quorum {
         return Quorum::NotExpected;
     }
     let voters = voters(view);
+    if voters.is_empty()
+        && let Some(message) = only_removed_members(view)
+    {
+        return Quorum::VolumesLost(message);
+    }
     let with_data = voters
         .iter()
         .filter(|ordinal| !is_data_gone(view, **ordinal))
@@ -86,6 +91,28 @@ pub(crate) fn state(view: &ClusterView<'_>) -> Quorum {
          cluster comes back with its pods. The operator changes nothing",
         voters.len()
     ))
+}
+
+/// The message for a cluster that has adopted only volumes of removed members. `None` if no member was removed.
+fn only_removed_members(view: &ClusterView<'_>) -> Option<String> {
+    let ordinals = view.member_records().into_keys();
+    let names: Vec<String> = ordinals
+        .filter(|ordinal| was_removed(view, *ordinal))
+        .map(|ordinal| view.observed.cluster.member(ordinal))
+        .collect();
+    (!names.is_empty()).then(|| {
+        format!(
+            "the volumes of {} have the data of removed members, which cannot start again, and no voter has a volume. \
+             The operator changes nothing. Restore a backup into a new cluster",
+            names.join(", ")
+        )
+    })
+}
+
+/// Whether the member reports that it was removed from the cluster. The record may not say so yet.
+fn was_removed(view: &ClusterView<'_>, ordinal: u32) -> bool {
+    let probe = view.observed.probes.get(&ordinal);
+    probe.is_some_and(Probe::was_removed)
 }
 
 /// The state of a cluster whose record is lost or cannot be read. Only the status says whether it was formed.
@@ -131,7 +158,7 @@ pub(crate) fn voters(view: &ClusterView<'_>) -> Vec<u32> {
     };
     let voters = records
         .into_iter()
-        .filter(|(_, member)| votes(member.phase));
+        .filter(|(ordinal, member)| votes(member.phase) && !was_removed(view, *ordinal));
     voters.map(|(ordinal, _)| ordinal).collect()
 }
 

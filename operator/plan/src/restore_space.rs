@@ -40,7 +40,10 @@ pub(crate) fn enlarge(view: &ClusterView<'_>) -> Option<Decision> {
     let workload = view.observed.workload.as_ref()?;
     let volume = view
         .volume(ordinal)
-        .filter(|volume| volume.bound && !volume.deleting && !volume.node_gone)?;
+        .filter(|volume| volume.bound && !volume.node_gone)?;
+    if volume.deleting {
+        return release_deleted_claim(view, ordinal, workload.replicas);
+    }
     let desired = volume::desired_size(&view.observed.spec, view.record());
     let has_grown = volume.capacity >= volume.request || volume.awaits_pod;
     if volume.request >= desired && has_grown {
@@ -75,4 +78,19 @@ pub(crate) fn enlarge(view: &ClusterView<'_>) -> Option<Decision> {
          PersistentVolumeClaim data-{name}"
     );
     doing(&text).wait()
+}
+
+/// A deleted claim cannot be enlarged, and Kubernetes keeps it until its pod stops. So the operator stops the pod if the
+/// restore has failed for lack of space. The next pod gets a new claim.
+fn release_deleted_claim(view: &ClusterView<'_>, ordinal: u32, pods: u32) -> Option<Decision> {
+    let name = view.observed.cluster.member(ordinal);
+    let message = format!(
+        "{name}: somebody has deleted PersistentVolumeClaim data-{name}. The restore starts again on a new volume when \
+         the pod has stopped and the claim is gone"
+    );
+    let doing = activity(Phase::Restoring, Reason::Restoring, message);
+    if pods == 0 {
+        return doing.wait();
+    }
+    lacks_space(view, ordinal).then(|| doing.with(Step::ScaleWorkload { replicas: 0 }))?
 }

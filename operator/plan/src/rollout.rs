@@ -11,7 +11,7 @@ use crate::decision::{Activity, Decision, activity};
 use crate::fault::{Fault, planted};
 use crate::leader;
 use crate::maintenance_window;
-use crate::observed::Pod;
+use crate::observed::{Observed, Pod};
 use crate::quorum::{self, Quorum};
 use crate::step::Step;
 use crate::view::{ClusterView, DEADLINE};
@@ -97,6 +97,16 @@ pub(crate) fn why_postponed(view: &ClusterView<'_>) -> Option<String> {
     pods.find(|(_, pod)| view.is_outdated(pod) && !pod.restores)?;
     let why = maintenance_window::why_closed(view)?;
     Some(format!("pods are replaced later: {why}"))
+}
+
+/// If `step` moves the leadership away from a pod so that the next step can replace it, returns this pod.
+pub fn pod_to_replace_after<'a>(observed: &'a Observed, step: &Step) -> Option<&'a Pod> {
+    let Step::MoveLeader { from, .. } = step else {
+        return None;
+    };
+    let view = ClusterView::new(observed);
+    let pod = view.pod(view.ordinal(view.member_by_id(*from)?)?)?;
+    (view.is_outdated(pod) && why_postponed(&view).is_none()).then_some(pod)
 }
 
 /// Waits until the StatefulSet controller has processed a new template. Only then is it known whether pods must be

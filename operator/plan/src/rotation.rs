@@ -277,6 +277,16 @@ fn reissue(
             "letting the next CA sign",
         );
     }
+    if authority.signing.fingerprint == rotation.from {
+        // The next CA is missing, or the Secret was read from an old cache. The old CA still signs, so it must stay.
+        let step = view.update_record(|record| {
+            if let Some(rotation) = record.rotation.get_mut(&plane) {
+                rotation.phase = RotationPhase::Trusting;
+                rotation.since = view.now();
+            }
+        });
+        return Progress::Step(step, "the next CA is missing; beginning again");
+    }
     let all_new = leaves(plane).iter().all(|leaf| {
         let leaf = view.observed.tls.leaves.get(leaf);
         leaf.is_some_and(|leaf| leaf.issuer == authority.signing.fingerprint)

@@ -54,9 +54,9 @@ pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> Main
     }
 }
 
-/// The generation of the spec that the status describes. Keeps the old generation after an unreported step, and while
-/// the StatefulSet controller has not processed the template. Otherwise a changed cluster would look ready before
-/// anything was done.
+/// The generation of the spec that the status describes. Keeps the old generation after a step that the status does
+/// not show (`decision::unreported`), and until the StatefulSet controller has processed the template. Otherwise a
+/// changed cluster would look ready before anything was done.
 pub(crate) fn generation(view: &ClusterView<'_>, decision: Option<&Decision>) -> Option<i64> {
     let is_unreported = decision.is_some_and(|decision| decision.activity.is_none());
     let workload = view.observed.workload.as_ref();

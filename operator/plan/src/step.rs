@@ -86,6 +86,9 @@ pub enum Step {
         key: String,
         value: String,
     },
+    /// Creates all CAs and certificates of a new cluster. Keeps those that exist. If it creates only some of them,
+    /// `ChangeTls` creates the others.
+    CreateCertificates,
     ChangeTls(TlsStep),
     /// Compacts the history up to this revision.
     Compact {
@@ -115,6 +118,7 @@ impl Step {
     pub fn optional_objects(&self) -> Vec<ObjectGroup> {
         match self {
             Step::Apply(parts) => parts.iter().copied().map(ObjectGroup::Part).collect(),
+            Step::CreateCertificates => Plane::ALL.map(ObjectGroup::Secrets).to_vec(),
             // The rotation of a CA waits for each of these steps.
             Step::ChangeTls(TlsStep::StageCa(_) | TlsStep::SwitchCa(_) | TlsStep::DropCa(_)) => {
                 Vec::new()

@@ -342,7 +342,7 @@ spec:
                 default: false
                 description: |-
                   Prevent the deletion of the cluster while this is `true`. Without the admission policy of the chart, a foreground
-                  deletion still interrupts it. Default: `false`.
+                  deletion still stops its pods for a short time. Default: `false`.
                 type: boolean
               disruptionBudget:
                 default:

@@ -91,7 +91,7 @@ spec:
                       type: string
                   type: object
                   x-kubernetes-validations:
-                  - message: each of entries needs exactly one of configMap and secret
+                  - message: each item of entries needs exactly one of configMap and secret
                     rule: has(self.configMap) != has(self.secret)
                 maxItems: 32
                 type: array

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::join_all;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -23,13 +24,10 @@ use crate::render::{budget, workload};
 pub const RECORD: &str = "record.json";
 
 impl Executor<'_> {
-    /// Writes all parts, even if the API server refuses one of them. Returns the first error.
+    /// Writes all parts at the same time, even if the API server refuses one of them. Returns the first error.
     pub(super) async fn apply(&self, desired: &[Part]) -> Result<(), Error> {
-        let mut outcome = Ok(());
-        for part in desired {
-            outcome = outcome.and(self.apply_part(*part).await);
-        }
-        outcome
+        let parts = desired.iter().map(|part| self.apply_part(*part));
+        join_all(parts).await.into_iter().collect()
     }
 
     async fn apply_part(&self, part: Part) -> Result<(), Error> {

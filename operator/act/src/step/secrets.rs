@@ -1,9 +1,10 @@
-//! Steps that write Secrets with CAs and certificates. Each step reads the current state and writes one Secret. The
+//! Steps that write Secrets with CAs and certificates. Each step reads the current state before it writes. The
 //! resource version is a precondition, so two operators never overwrite each other's keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use futures::future::join_all;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::PostParams;
@@ -41,6 +42,27 @@ impl Executor<'_> {
         }
     }
 
+    /// Creates both CAs at the same time, and then the certificates of each. Returns the first error.
+    pub(super) async fn create_certificates(&self) -> Result<(), Error> {
+        let planes = Plane::ALL.map(|plane| self.create_ca_and_leaves(plane));
+        join_all(planes).await.into_iter().collect()
+    }
+
+    async fn create_ca_and_leaves(&self, plane: Plane) -> Result<(), Error> {
+        self.create_ca(plane).await?;
+        let leaves = Leaf::ALL.into_iter().filter(|leaf| leaf.plane() == plane);
+        let leaves = leaves.map(|leaf| self.create_leaf(leaf));
+        join_all(leaves).await.into_iter().collect()
+    }
+
+    async fn create_leaf(&self, leaf: Leaf) -> Result<(), Error> {
+        let found = self.secret(&self.leaf_name(leaf)).await?;
+        if found.is_some_and(|found| found.data.is_some()) {
+            return Ok(());
+        }
+        self.issue_leaf(leaf).await
+    }
+
     async fn create_ca(&self, plane: Plane) -> Result<(), Error> {
         let name = self.ca_name(plane);
         let found = self.secret(&name).await?;
@@ -48,8 +70,8 @@ impl Executor<'_> {
             return Ok(());
         }
         let created = self.new_ca(plane)?;
-        // If an older CA was lost, keep trusting the CAs in the Secrets of the certificates in use.
-        let used = self.used_trust(plane).await?;
+        // The Secret of an older CA may be lost while its certificates are still in use. Keep trusting that CA.
+        let used = self.cas_in_use(plane).await?;
         let trusted = tls::bundle(&[&created.certificate, &used]);
         let data = BTreeMap::from([
             (BUNDLE.to_owned(), bytes(&trusted)),
@@ -126,14 +148,14 @@ impl Executor<'_> {
     }
 
     /// The CAs in the Secrets of the certificates in use.
-    async fn used_trust(&self, plane: Plane) -> Result<String, Error> {
+    async fn cas_in_use(&self, plane: Plane) -> Result<String, Error> {
         let leaves = Leaf::ALL.into_iter().filter(|leaf| leaf.plane() == plane);
         let names: Vec<String> = leaves.map(|leaf| self.leaf_name(leaf)).collect();
         self.trust_of(&names).await
     }
 
     /// The CAs in the Secrets that cert-manager or the user fills.
-    async fn issued_trust(&self, plane: Plane) -> Result<String, Error> {
+    async fn issued_cas(&self, plane: Plane) -> Result<String, Error> {
         let issued = tls::issued_secrets(self.info.name, &self.info.spec.tls).into_iter();
         let names = issued.filter(|(leaf, _)| leaf.plane() == plane);
         let names: Vec<String> = names.map(|(_, name)| name).collect();
@@ -154,7 +176,7 @@ impl Executor<'_> {
     async fn add_used_trust(&self, plane: Plane) -> Result<(), Error> {
         let (name, found) = self.ca(plane).await?;
         let mut data = found.data.clone().unwrap_or_default();
-        let (old, used) = (text(&name, &data, BUNDLE)?, self.used_trust(plane).await?);
+        let (old, used) = (text(&name, &data, BUNDLE)?, self.cas_in_use(plane).await?);
         data.insert(BUNDLE.to_owned(), bytes(&tls::bundle(&[&old, &used])));
         self.store(&name, Some(&found), "Opaque", data).await
     }
@@ -173,7 +195,7 @@ impl Executor<'_> {
         let found = self.secret(&name).await?;
         let before = found.as_ref().and_then(|found| found.data.as_ref());
         let before = before.and_then(|data| text(&name, data, BUNDLE).ok());
-        let mut trusted = self.issued_trust(leaf.plane()).await?;
+        let mut trusted = self.issued_cas(leaf.plane()).await?;
         if let Some(before) = before {
             // Members trust only the CAs that existed when the step was planned. They must trust a newer CA before it is
             // used.
@@ -201,7 +223,7 @@ impl Executor<'_> {
     /// already in this Secret stay. Otherwise they are removed, and the step fails if a new certificate has been issued since it
     /// was planned.
     async fn change_trust(&self, leaf: Leaf, keep_old_cas: bool) -> Result<(), Error> {
-        let mut trusted = self.issued_trust(leaf.plane()).await?;
+        let mut trusted = self.issued_cas(leaf.plane()).await?;
         if trusted.is_empty() {
             return Ok(());
         }
@@ -273,8 +295,8 @@ impl Executor<'_> {
         }
     }
 
-    /// Reads a Secret. The result has no data if a backup tool has restored a Secret that only the operator may write. Such a
-    /// Secret has no owner, so anybody could have created it, and its CAs must not be trusted.
+    /// Reads a Secret. If a backup tool has restored one of the operator's own Secrets, returns it without its data. A restored
+    /// Secret has no owner, so anybody could have created it. Its CAs must not be trusted.
     async fn secret(&self, name: &str) -> Result<Option<Secret>, Error> {
         let found = self.api::<Secret>().get_opt(name).await;
         let mut found = found.map_err(Error::api(format!("Secret {name}")))?;

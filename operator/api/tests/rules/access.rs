@@ -94,7 +94,7 @@ fn a_permission_has_one_range() {
     assert_rejected(violations(json!({ "from": "a" })), "must be set together");
     for (from, to) in [("b", "a"), ("a", "a")] {
         let empty = json!({ "from": from, "to": to });
-        assert_rejected(violations(empty), "to must come after from");
+        assert_rejected(violations(empty), "to must be greater than from");
     }
     assert_rejected(
         violations(json!({ "key": "a", "to": "b" })),

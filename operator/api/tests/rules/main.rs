@@ -381,7 +381,7 @@ fn a_key_has_one_value_and_a_key_set_keeps_its_cluster_and_prefix() {
     );
     assert_rejected(
         messages(json!({ "entries": [{ "under": "x/" }] })),
-        "each of entries needs exactly one",
+        "each item of entries needs exactly one",
     );
     assert_rejected(
         messages(json!({ "variables": [{ "name": "a" }] })),

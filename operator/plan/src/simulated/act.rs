@@ -86,6 +86,7 @@ impl World {
                 key,
                 value,
             } => self.annotate_pods(&ordinals, &key, &value),
+            Step::CreateCertificates => self.create_certificates(),
             Step::ChangeTls(step) if self.can_change(ObjectGroup::Secrets(step.plane())) => {
                 self.change_tls(step);
             }
@@ -308,6 +309,20 @@ impl World {
         CaCertificate {
             fingerprint: format!("ca-{number}"),
             not_after: self.later(i64::from(self.spec.tls.ca_days) * DAY),
+        }
+    }
+
+    fn create_certificates(&mut self) {
+        for plane in Plane::ALL {
+            if self.can_change(ObjectGroup::Secrets(plane)) {
+                self.change_tls(TlsStep::CreateCa(plane));
+            }
+        }
+        for leaf in Leaf::ALL {
+            let is_missing = !self.tls.leaves.contains_key(&leaf);
+            if is_missing && self.can_change(ObjectGroup::Secrets(leaf.plane())) {
+                self.change_tls(TlsStep::IssueLeaf(leaf));
+            }
         }
     }
 

@@ -104,6 +104,7 @@ impl World {
             | Step::RecreateWorkload { .. }
             | Step::StopWorkload { .. }
             | Step::DeleteWorkload { .. } => has_foreign_workload,
+            Step::CreateCertificates => !observed.tls.foreign.is_empty(),
             Step::ChangeTls(step) => observed.tls.foreign.contains(&step.plane()),
             Step::WriteRecord(written) => {
                 let record = observed.record.as_ref().map(|stored| &stored.record);

@@ -212,6 +212,7 @@ impl World {
             Step::DeleteVolume { ordinal, .. } => format!("delete volume {ordinal}"),
             Step::GrowVolume { ordinal, .. } => format!("grow volume {ordinal}"),
             Step::AnnotatePods { ordinals, .. } => format!("refresh pods {ordinals:?}"),
+            Step::CreateCertificates => "create the certificates".to_owned(),
             Step::ChangeTls(TlsStep::CreateCa(plane)) => format!("create the {plane:?} CA"),
             Step::ChangeTls(step) => format!("{step:?}"),
             Step::Compact { .. } => "compact".to_owned(),

@@ -229,12 +229,25 @@ impl History {
             } else {
                 0
             };
+            if idle > 0 {
+                self.follow_advice();
+            }
             if idle > 40 {
                 self.world.now = self.world.later(60);
             }
             if idle > 0 || before.is_multiple_of(3) {
                 self.tick();
             }
+        }
+    }
+
+    /// The operator cannot replace the only member after somebody has deleted its claim. A person adds members, but only if
+    /// the status says so.
+    fn follow_advice(&mut self) {
+        let world = &mut self.world;
+        let is_advised = world.message("Degraded").contains("set replicas to 3");
+        if is_advised && world.spec.replicas == 1 && world.has_quorum() {
+            world.spec.replicas = 3;
         }
     }
 

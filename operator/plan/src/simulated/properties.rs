@@ -6,6 +6,7 @@ use proptest::prelude::*;
 use proptest::test_runner::{RngSeed, TestError, TestRunner};
 
 use crate::fault::{Fault, PLANTED};
+use crate::simulated::disturbances::Disturbance;
 use crate::simulated::history::History;
 use crate::simulated::random_events::{SimEvent, event};
 
@@ -74,6 +75,89 @@ proptest! {
     fn guarantees_hold_for_a_restored_cluster((replicas, events) in histories(), is_large in any::<bool>()) {
         check_history(History::new(replicas).with_backup(is_large), &events)?;
     }
+}
+
+/// Reconciles with caches that are up to date. Each bit of `acts` says whether a step is carried out.
+fn reconcile(times: u8, acts: u8) -> SimEvent {
+    let age = 0;
+    SimEvent::Reconcile { times, age, acts }
+}
+
+#[test]
+fn a_restored_cluster_recovers_after_its_only_claim_was_deleted() {
+    let events = [
+        reconcile(1, 0),
+        reconcile(2, 19),
+        reconcile(3, 1),
+        reconcile(3, 29),
+        SimEvent::DeleteClaim(0),
+    ];
+    // The small backup is restored before the deletion. The large one does not fit on the volume.
+    for is_large in [false, true] {
+        check_history(History::new(1).with_backup(is_large), &events).unwrap();
+    }
+}
+
+#[test]
+fn a_loss_is_reported_if_only_the_volume_of_a_removed_member_is_left() {
+    let events = [
+        SimEvent::Replace(0),
+        reconcile(3, 169),
+        reconcile(1, 0),
+        SimEvent::Reconcile {
+            times: 6,
+            age: 2,
+            acts: 33,
+        },
+        SimEvent::FillDisk(0, false),
+        SimEvent::Disturb(Disturbance::SilenceNode(0)),
+        reconcile(6, 63),
+        SimEvent::LoseRecord,
+        SimEvent::LoseVolume(2),
+        SimEvent::LoseVolume(1),
+    ];
+    check_history(History::new(3), &events).unwrap();
+}
+
+#[test]
+fn a_new_cluster_is_not_hibernated_while_a_claim_is_deleted() {
+    let events = [
+        SimEvent::Reconcile {
+            times: 6,
+            age: 1,
+            acts: 73,
+        },
+        SimEvent::Reconcile {
+            times: 5,
+            age: 1,
+            acts: 149,
+        },
+        SimEvent::Hibernated(true),
+        SimEvent::DeleteClaim(0),
+        SimEvent::Wait(16),
+        reconcile(2, 87),
+    ];
+    check_history(History::new(2), &events).unwrap();
+}
+
+#[test]
+fn a_rotation_ends_although_an_old_cache_lacks_the_next_ca() {
+    let cached = |times, age, acts| SimEvent::Reconcile { times, age, acts };
+    let events = [
+        reconcile(1, 89),
+        reconcile(2, 21),
+        cached(3, 2, 28),
+        SimEvent::Hibernated(true),
+        SimEvent::ExpireCa(true),
+        cached(3, 1, 6),
+        reconcile(5, 112),
+        reconcile(2, 27),
+        reconcile(2, 48),
+        reconcile(2, 143),
+        reconcile(2, 51),
+        cached(1, 3, 13),
+    ];
+    check_history(History::new(1), &events).unwrap();
 }
 
 /// Plants a fault and expects a failure whose message contains `expected`.

@@ -84,7 +84,7 @@ impl World {
         }
         data.removed = true;
         self.store(ordinal, Some(data));
-        Err("this member was removed from its cluster".to_owned())
+        Err(reason::REMOVED.to_owned())
     }
 
     fn initial_members(intent: &Intent) -> Vec<(String, String)> {

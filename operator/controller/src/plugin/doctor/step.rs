@@ -38,6 +38,7 @@ pub fn describe(step: &Step, observed: &Observed) -> String {
                 names.join(", ")
             )
         }
+        Step::CreateCertificates => "creates the CAs and the certificates".into(),
         Step::ChangeTls(step) => certificates(step),
         Step::Compact { revision } => format!("compacts the history up to revision {revision}"),
         Step::Disarm(alarm) => {

@@ -105,6 +105,27 @@ fn volumes_of_removed_members_are_not_adopted() {
     assert_ready(&world);
 }
 
+/// A removed member never starts again, so the status must not say that the cluster comes back with its pods.
+#[test]
+fn a_removed_member_does_not_count_for_the_quorum() {
+    for (lost, expected) in [
+        (&[1, 2][..], "db-0 have the data of removed members"),
+        (&[1][..], "1 of 2 voters have their data"),
+    ] {
+        let mut world = running_cluster(3);
+        let id = world.active_member(0).unwrap();
+        let raft = world.raft.as_mut().unwrap();
+        raft.list.retain(|member| member.id != id);
+        world.create_again();
+        world.volumes.retain(|ordinal, _| !lost.contains(ordinal));
+        world.silent_members.insert(2);
+        world.settle();
+        assert_eq!(world.condition("QuorumLost"), "True VolumesLost");
+        let message = world.message("QuorumLost");
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
 #[test]
 fn volumes_of_two_clusters_are_not_mixed() {
     let mut world = running_cluster(3);

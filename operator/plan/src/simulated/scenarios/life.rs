@@ -11,12 +11,7 @@ use crate::simulated::world::World;
 /// The steps of every new cluster before the operator writes the record.
 const FIRST_STEPS: &[&str] = &[
     "add the finalizer",
-    "create the Client CA",
-    "create the Peer CA",
-    "IssueLeaf(Server)",
-    "IssueLeaf(Peer)",
-    "IssueLeaf(Client)",
-    "IssueLeaf(Operator)",
+    "create the certificates",
     "apply 4 objects",
 ];
 

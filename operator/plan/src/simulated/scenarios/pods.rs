@@ -5,7 +5,7 @@ use mainstay_operator_api::MainstayClusterSpec;
 use super::{assert_ready, assert_steps};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
-use crate::{Step, plan};
+use crate::{Step, plan, pod_to_replace_after};
 
 #[test]
 fn pods_are_replaced_from_the_last_follower_to_the_leader() {
@@ -28,6 +28,20 @@ fn pods_are_replaced_from_the_last_follower_to_the_leader() {
         world.status.clone().unwrap().version.as_deref(),
         Some("0.1.9")
     );
+}
+
+#[test]
+fn only_a_leader_with_an_old_template_is_replaced_after_a_transfer() {
+    let world = running_cluster(3);
+    let step = Step::MoveLeader {
+        from: world.active_member(0).unwrap(),
+        to: world.active_member(2).unwrap(),
+    };
+    let mut observed = world.observe(&world);
+    assert!(pod_to_replace_after(&observed, &step).is_none());
+    observed.pods.get_mut(&0).unwrap().revision = "old".to_owned();
+    let pod = pod_to_replace_after(&observed, &step).unwrap();
+    assert_eq!(pod.uid, observed.pods[&0].uid);
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Objects that the operator cannot write: a policy refuses them, or another controller changes them back. The operator
 //! continues with its other work.
 
+use mainstay_operator_api::MainstayClusterSpec;
+
 use crate::is_rolling_out;
 use crate::observed::{Leaf, Plane};
 use crate::step::{ObjectGroup, Part};
@@ -96,6 +98,20 @@ fn members_are_replaced_while_certificates_are_refused() {
     world.settle();
     assert_ready(&world);
     assert!(expiry(&world, Leaf::Server) > soon);
+}
+
+#[test]
+fn a_new_cluster_gets_the_certificates_that_were_refused_at_first() {
+    let mut world = World::new(MainstayClusterSpec::default());
+    let secrets = ObjectGroup::Secrets(Plane::Peer);
+    world.interference.refused.insert(secrets);
+    let steps = world.run_for(60);
+    assert_eq!(steps[1], "create the certificates", "{steps:#?}");
+    assert!(world.stored_record.is_none());
+    world.interference.refused.clear();
+    let steps = world.settle();
+    assert_eq!(steps[..2], ["create the Peer CA", "IssueLeaf(Peer)"]);
+    assert_ready(&world);
 }
 
 /// The spec has a name that is never found in the certificate.

@@ -118,6 +118,18 @@ fn a_restore_starts_again_on_a_larger_volume() {
 }
 
 #[test]
+fn a_restore_starts_again_if_its_small_claim_was_deleted() {
+    let mut world = restoring_cluster(12);
+    world.settle();
+    world.volumes.get_mut(&0).unwrap().deleting = true;
+    assert_steps(&mut world, &["scale to 0 pods", "scale to 1 pods"]);
+    assert_eq!(world.condition("Degraded"), "True VolumeFull");
+    world.spec.storage.size = "16Gi".to_owned();
+    world.settle();
+    assert_ready(&world);
+}
+
+#[test]
 fn volumes_grow_automatically_until_the_backup_can_be_restored() {
     let mut world = restoring_cluster(20);
     world.spec.storage.max_size = Some("100Gi".to_owned());

@@ -94,9 +94,9 @@ pub fn check_corrections(cluster: &Cluster) -> Result<()> {
     let _guard = runtime.enter();
     let client = client(cluster, &etcdctl)?;
     let changes = runtime.block_on(measure(&client, false))?;
-    times::record_percentiles("key changed by another client to corrected", changes);
+    times::record_percentiles("correction of a changed key", changes);
     let deletions = runtime.block_on(measure(&client, true))?;
-    times::record_percentiles("key deleted by another client to corrected", deletions);
+    times::record_percentiles("correction of a deleted key", deletions);
     etcdctl.put("many/k00", "by etcdctl")?;
     etcdctl.wait_value("many/k00", Some("declared"))?;
     etcdctl.run(&["del", "many/", "--prefix"])?;

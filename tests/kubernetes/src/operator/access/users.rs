@@ -113,7 +113,7 @@ fn check_invalid_specs(cluster: &Cluster) -> Result<()> {
     cluster.role("bad").expect_rejected(json!([
         [both, "exactly one of key, prefix"],
         [neither, "exactly one of key, prefix"],
-        [reversed, "to must come after from"],
+        [reversed, "to must be greater than from"],
         [{"roleName": "root"}, "the role root always has all permissions"],
     ]))
 }

@@ -93,9 +93,10 @@ impl<'a> TrustMonitor<'a> {
         Ok(are_copied.then_some(expected))
     }
 
-    /// Compares an observation with the previous one, because the members do not respond at the same
-    /// time. All members must trust a new CA before the first member uses a certificate from it. They
-    /// must trust an old CA until no member uses a certificate from it.
+    /// All members must trust a new CA before the first member uses a certificate from it. They must
+    /// trust an old CA until no member uses a certificate from it. One observation cannot prove this,
+    /// because the members respond at different times. So this function compares two consecutive
+    /// observations.
     fn check(&self, now: &CertificatesByPod) -> Result<()> {
         for ca in self.cas_of(&self.previous) {
             if !self.old_cas.contains(ca) {
