@@ -39,7 +39,7 @@ enum Role {
         #[arg(long)]
         lease: String,
     },
-    /// Show the kinds, their workers and recent events.
+    /// Show the kinds of workers, the workers, and recent events.
     Table,
     /// Stop all workers.
     Stop,

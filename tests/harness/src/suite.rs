@@ -148,7 +148,8 @@ fn trial<P: Send + Sync + 'static>(case: Case<P>, programs: Arc<P>) -> Trial {
         }
         let begin = Instant::now();
         let result = run(&programs);
-        // libtest-mimic has already printed the name of the case on this line. Its result follows the time.
+        // libtest-mimic has already printed the name of the case on this line. It adds the result after our
+        // text.
         print!("({:.1} s) ", begin.elapsed().as_secs_f64());
         std::io::stdout().flush()?;
         result.map_err(|error| format!("{error:#}").into())

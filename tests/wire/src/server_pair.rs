@@ -277,7 +277,8 @@ impl ServerPair {
         response.ok_or_else(|| Difference::unexpected(context, "no response"))
     }
 
-    /// Waits until every watcher has caught up, also those without an event to wait for.
+    /// Waits until every watcher has caught up. Unlike `settle`, also waits for watchers that expect no
+    /// event.
     async fn catch_up(&mut self) -> Result<(), Difference> {
         self.settle().await?;
         let mut behind = Vec::new();
@@ -311,7 +312,7 @@ impl ServerPair {
             witness.wait_until(EVENT_WAIT, done).await;
             witness.with_log(|log| (is_complete(log), log.end_reason.clone()))
         };
-        let context = format!("witness reached revision {revision}, reason if its stream ended");
+        let context = format!("the witness has revision {revision}; end of its stream");
         let found = self.compare(&context, receive).await?;
         if found != (true, None) {
             return Err(Difference::unexpected(context, found));
@@ -347,7 +348,7 @@ impl ServerPair {
             };
             let received = self.compare(&context, receive).await?;
             if received.2.len() != count || !received.0.is_empty() {
-                let context = format!("{context}: expected {count} and no broken rule");
+                let context = format!("{context}: expected {count} events and no violation");
                 return Err(Difference::unexpected(context, received));
             }
         }

@@ -9,7 +9,7 @@ use crate::options::Options;
 use crate::snapshot::Product;
 
 /// The user who makes the call of a step.
-enum Caller {
+enum Credentials {
     Anonymous,
     /// The user who logged in last, usually root.
     LastLogin,
@@ -46,10 +46,11 @@ pub async fn run(options: &Options) -> Result<()> {
         sides.push(Fixture::without_users(&plan).await?);
     }
     let mut texts = Vec::new();
-    for (at, (caller, step)) in script().into_iter().enumerate() {
+    for (at, (credentials, step)) in script().into_iter().enumerate() {
         let mut found = Vec::new();
         for side in &mut sides {
-            let token = matches!(caller, Caller::LastLogin).then(|| side.root_token.clone());
+            let token =
+                matches!(credentials, Credentials::LastLogin).then(|| side.root_token.clone());
             let response = side.call(token.as_deref(), &step).await?;
             if step.path.ends_with("/Authenticate") && response.body.len() > 1 {
                 side.root_token = pb::AuthenticateResponse::decode(response.body.clone())?.token;
@@ -81,9 +82,11 @@ pub fn describe_body(path: &str, body: bytes::Bytes) -> Result<String> {
     })
 }
 
-fn script() -> Vec<(Caller, Call)> {
+fn script() -> Vec<(Credentials, Call)> {
     let anonymous = without_auth().into_iter().chain(passwords());
-    let mut script: Vec<_> = anonymous.map(|step| (Caller::Anonymous, step)).collect();
+    let mut script: Vec<_> = anonymous
+        .map(|step| (Credentials::Anonymous, step))
+        .collect();
     script.extend(while_enabled());
     script
 }
@@ -168,8 +171,8 @@ fn passwords() -> Vec<Call> {
     ]
 }
 
-fn while_enabled() -> Vec<(Caller, Call)> {
-    let mut steps: Vec<(Caller, Call)> = vec![
+fn while_enabled() -> Vec<(Credentials, Call)> {
+    let mut steps: Vec<(Credentials, Call)> = vec![
         fixture::user_delete("root"),
         fixture::revoke_role("root", "root"),
         fixture::role_delete("root"),
@@ -187,26 +190,32 @@ fn while_enabled() -> Vec<(Caller, Call)> {
         fixture::user_list(),
     ]
     .into_iter()
-    .map(|step| (Caller::LastLogin, step))
+    .map(|step| (Credentials::LastLogin, step))
     .collect();
     // Nobody can log in with an empty password.
-    steps.push((Caller::Anonymous, authenticate("empty", "")));
-    steps.push((Caller::LastLogin, rpc::put("k")));
-    steps.push((Caller::Anonymous, authenticate("empty", "x")));
-    steps.push((Caller::Anonymous, authenticate("long", &"x".repeat(72))));
+    steps.push((Credentials::Anonymous, authenticate("empty", "")));
+    steps.push((Credentials::LastLogin, rpc::put("k")));
+    steps.push((Credentials::Anonymous, authenticate("empty", "x")));
+    steps.push((
+        Credentials::Anonymous,
+        authenticate("long", &"x".repeat(72)),
+    ));
     // From here on, the last login is that of `long`, who has no role.
-    steps.push((Caller::LastLogin, rpc::put("k")));
-    steps.push((Caller::LastLogin, fixture::user_list()));
-    steps.push((Caller::Anonymous, authenticate("root", "pw")));
-    steps.push((Caller::LastLogin, fixture::change_password("root", "other")));
+    steps.push((Credentials::LastLogin, rpc::put("k")));
+    steps.push((Credentials::LastLogin, fixture::user_list()));
+    steps.push((Credentials::Anonymous, authenticate("root", "pw")));
+    steps.push((
+        Credentials::LastLogin,
+        fixture::change_password("root", "other"),
+    ));
     // The change of the password invalidated the token.
-    steps.push((Caller::LastLogin, fixture::user_list()));
-    steps.push((Caller::Anonymous, authenticate("root", "pw")));
-    steps.push((Caller::Anonymous, authenticate("root", "other")));
-    steps.push((Caller::LastLogin, fixture::disable()));
-    steps.push((Caller::Anonymous, authenticate("root", "other")));
-    steps.push((Caller::Anonymous, fixture::enable()));
+    steps.push((Credentials::LastLogin, fixture::user_list()));
+    steps.push((Credentials::Anonymous, authenticate("root", "pw")));
+    steps.push((Credentials::Anonymous, authenticate("root", "other")));
+    steps.push((Credentials::LastLogin, fixture::disable()));
+    steps.push((Credentials::Anonymous, authenticate("root", "other")));
+    steps.push((Credentials::Anonymous, fixture::enable()));
     // Disabling authentication invalidated the token.
-    steps.push((Caller::LastLogin, fixture::user_list()));
+    steps.push((Credentials::LastLogin, fixture::user_list()));
     steps
 }

@@ -229,8 +229,8 @@ async fn invalid(gateways: &Gateways) -> Result<()> {
     Ok(())
 }
 
-/// A stream as the response to a normal request. Its bytes differ between the servers, and the
-/// subject may not have it.
+/// A snapshot is one request with a stream of responses. The bytes differ between the servers, so
+/// they are not compared. The subject is allowed to answer `Unimplemented`.
 async fn snapshot(gateways: &Gateways) -> Result<()> {
     for (side, required) in gateways.sides.iter().zip([true, false]) {
         let mut exchange =
