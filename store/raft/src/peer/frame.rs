@@ -12,6 +12,7 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::task::yield_now;
 
 /// Must be increased when an older member would misread the new format.
 pub const VERSION: u8 = 1;
@@ -20,6 +21,8 @@ pub const VERSION: u8 = 1;
 pub const FRAME_BYTES_MAX: usize = 256 << 20;
 /// Memory is reserved for at most this many bytes in advance; more only as data arrives.
 const RESERVE_BYTES_MAX: usize = 1 << 20;
+/// Longer frames are read and written in parts of this size. Heartbeats can run between the parts.
+const PART_BYTES: usize = 256 << 10;
 const MAGIC: &[u8; 4] = b"MSTY";
 const PREAMBLE_BYTES: usize = 30;
 const HEADER_BYTES: usize = 9;
@@ -157,7 +160,12 @@ pub async fn read_preamble<R: AsyncRead + Unpin>(from: &mut R) -> io::Result<Pre
 /// Writes and flushes frames. Without the flush, TLS may keep a part in its buffer until the next
 /// write, while the other side waits for it.
 pub async fn send<W: AsyncWrite + Unpin>(to: &mut W, frames: &[u8]) -> io::Result<()> {
-    to.write_all(frames).await?;
+    for (number, part) in frames.chunks(PART_BYTES).enumerate() {
+        if number > 0 {
+            yield_now().await;
+        }
+        to.write_all(part).await?;
+    }
     to.flush().await
 }
 
@@ -190,11 +198,15 @@ pub async fn read_frame<R: AsyncRead + Unpin>(from: &mut R) -> io::Result<Option
     let mut left = length - HEADER_BYTES;
     let mut payload = BytesMut::with_capacity(left.min(RESERVE_BYTES_MAX));
     while left > 0 {
-        let read = from.take(left as u64).read_buf(&mut payload).await?;
+        let part = left.min(PART_BYTES) as u64;
+        let read = from.take(part).read_buf(&mut payload).await?;
         if read == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         left -= read;
+        if payload.len() >= PART_BYTES {
+            yield_now().await;
+        }
     }
     Ok(Some(Frame {
         kind,
