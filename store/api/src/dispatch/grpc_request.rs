@@ -53,8 +53,9 @@ async fn admit_and_authorize(
     Ok(metadata)
 }
 
-/// While authentication is off, a connection need not wait for a successful response to count as
-/// authenticated. Without a quorum there is none, and its requests would be read too slowly to fail in time.
+/// While authentication is off, a connection counts as authenticated from its first RPC that would need
+/// credentials. It must not wait for a successful response, because no write succeeds without a quorum. The
+/// server reads unauthenticated connections slowly, so their clients would get the errors too late.
 fn mark_if_auth_is_off(context: &Context, rpc: &Rpc, connection: &ConnectionState) {
     if !connection.is_authenticated()
         && rpc.right != Right::Public

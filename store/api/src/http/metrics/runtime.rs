@@ -1,7 +1,7 @@
 //! Metrics of the Go runtime. etcd's dashboards and tests query them. The metrics for threads and
 //! memory have real values. The others, for example those of the garbage collector, are zero.
 
-use std::thread;
+use mainstay_threads::cores;
 
 use super::process;
 use crate::context::Context;
@@ -64,5 +64,5 @@ pub fn write(text: &mut MetricsText, context: &Context) {
         "go_sched_gomaxprocs_threads",
         "Cores that the process may use.",
     )
-    .value(thread::available_parallelism().map_or(1, usize::from));
+    .value(cores());
 }
