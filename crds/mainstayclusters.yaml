@@ -1674,7 +1674,7 @@ spec:
                     default:
                       type: ClusterIP
                     description: |-
-                      The Service `<cluster>-leader`. It selects the leader. All members accept writes, but a write to another member than
+                      The Service `<cluster>-leader`. It selects the leader. All members accept writes, but a write to a member that is not
                       the leader needs one more network hop.
                     properties:
                       annotations:
@@ -1894,7 +1894,7 @@ spec:
                     default: 30
                     description: |-
                       Certificates are renewed this many days before they expire: 1 to 365, and at most half of `certificateDays`.
-                      For CAs, the time is three times as long. Default: 30.
+                      CAs are renewed three times as many days before they expire, but at most a third of `caDays`. Default: 30.
                     format: int32
                     maximum: 365.0
                     minimum: 1.0
@@ -2128,7 +2128,7 @@ spec:
                 nullable: true
                 type: string
               ready:
-                description: Voting members that serve clients and the number in the spec, such as `2/3`.
+                description: Number of voting members that serve clients, and `spec.replicas`, such as `2/3`.
                 nullable: true
                 type: string
               readyReplicas:

@@ -49,6 +49,11 @@ jobs:
       - name: Install the build dependencies of RocksDB
         run: sudo apt-get update && sudo apt-get install --yes libclang-dev g++ make protobuf-compiler
       - run: cargo xtask dist build ${{ matrix.architecture }}
+      - name: Check that each program starts on this architecture
+        run: |
+          for program in mainstay mainstay-operator kubectl-mainstay; do
+            "dist/${{ matrix.architecture }}/$program" --version
+          done
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: ${{ matrix.architecture }}

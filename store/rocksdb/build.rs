@@ -65,8 +65,9 @@ fn main() -> Result<()> {
     copy(&library, &output.join("librocksdb.a"))?;
     copy(&static_cpp_library(&build)?, &output.join("libstdc++.a"))?;
     println!("cargo::rustc-link-search=native={}", output.display());
-    // `librocksdb-sys` puts the libraries behind all others. But GNU ld, which Rust uses on ARM, searches each library only
-    // once, for symbols that are missing at that point. So the libraries must also be in front of lz4, zstd and the C library.
+    // `librocksdb-sys` passes the two libraries to the linker last. But GNU ld, which Rust uses on ARM, searches each library
+    // only once, for symbols that are missing at that point. So the libraries must also come before lz4, zstd and the C
+    // library.
     println!("cargo::rustc-link-lib=static:+whole-archive,-bundle=rocksdb");
     println!("cargo::rustc-link-lib=static:-bundle=stdc++");
     Ok(())
@@ -109,7 +110,7 @@ fn add_processor_options(build: &mut Build) {
             }
         }
         Ok("aarch64") => {
-            // Without a processor, the options of RocksDB's own build. RocksDB checks at run time which of these
+            // If no processor is set, use the options of RocksDB's own build. RocksDB checks at run time which of these
             // instructions it can use.
             let flag = match processor {
                 Some(name) => format!("-mcpu={name}"),

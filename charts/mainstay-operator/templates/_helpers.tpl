@@ -49,7 +49,8 @@ helm.sh/chart: {{ printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace 
 
 {{- /* There is no default: Mainstay publishes no images. If somebody else registered the default name later, their image would get the operator's permissions. */ -}}
 {{- define "operator.withoutImages" -}}
-Mainstay publishes no images. Build them with `cargo xtask image`, push them to your registry, and set:
+Mainstay publishes no images. Build and push them with `cargo xtask dist build amd64`, `cargo xtask dist pack` and
+`cargo xtask dist push REGISTRY`. Then set:
 --set image.repository=REGISTRY/mainstay-operator --set server.repository=REGISTRY/mainstay
 {{- end -}}
 

@@ -626,8 +626,8 @@ spec:
               suspend:
                 default: false
                 description: |-
-                  Start no further backups and no restore drills. If backups were due in the meantime, one starts when this is
-                  `false` again. Default: `false`.
+                  Start no further backups and no restore drills. If backups were due in the meantime, one backup starts when you
+                  set this field to `false` again. Default: `false`.
                 type: boolean
             required:
             - cluster
@@ -2406,7 +2406,7 @@ spec:
                     default:
                       type: ClusterIP
                     description: |-
-                      The Service `<cluster>-leader`. It selects the leader. All members accept writes, but a write to another member than
+                      The Service `<cluster>-leader`. It selects the leader. All members accept writes, but a write to a member that is not
                       the leader needs one more network hop.
                     properties:
                       annotations:
@@ -2626,7 +2626,7 @@ spec:
                     default: 30
                     description: |-
                       Certificates are renewed this many days before they expire: 1 to 365, and at most half of `certificateDays`.
-                      For CAs, the time is three times as long. Default: 30.
+                      CAs are renewed three times as many days before they expire, but at most a third of `caDays`. Default: 30.
                     format: int32
                     maximum: 365
                     minimum: 1
@@ -2860,7 +2860,7 @@ spec:
                 nullable: true
                 type: string
               ready:
-                description: Voting members that serve clients and the number in the spec, such as `2/3`.
+                description: Number of voting members that serve clients, and `spec.replicas`, such as `2/3`.
                 nullable: true
                 type: string
               readyReplicas:
@@ -3015,9 +3015,9 @@ spec:
               keys:
                 description: |-
                   The keys and their values. At most 1,000 keys, including those of `entries`. Keys, values and the ConfigMaps and
-                  Secrets that they come from may have 4 MiB in total, and the keys and values of all `MainstayKeySet`s in a
-                  namespace 8 MiB. Beyond these limits the condition `Ready` has the reason `TooLarge`, and the operator does not
-                  change the keys.
+                  Secrets that they come from may have 4 MiB in total. The keys and values of all `MainstayKeySet`s in a
+                  namespace may have 8 MiB. Beyond these limits the condition `Ready` has the reason `TooLarge`, and the operator does
+                  not change the keys.
                 items:
                   description: A key and its value. Set exactly one of `value`, `base64`, `template` and `from`.
                   properties:
@@ -3110,7 +3110,9 @@ spec:
                 type: string
               prune:
                 default: false
-                description: 'Delete keys under the prefix that no `MainstayKeySet` declares. Default: `false`, so such keys stay.'
+                description: |-
+                  Delete keys under the prefix that neither this nor an older `MainstayKeySet` declares. Default: `false`, so such keys
+                  stay.
                 type: boolean
               suspend:
                 default: false

@@ -125,7 +125,7 @@ pub struct Drift {
     pub parts: Vec<Part>,
     /// Messages about existing objects that do not belong to the cluster.
     pub foreign: Vec<String>,
-    /// Why the API server does not let the operator read some of the objects. These are not compared.
+    /// Why the API server does not let the operator read some of the objects. Such objects are not compared.
     pub unreadable: Vec<String>,
 }
 

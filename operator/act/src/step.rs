@@ -1,5 +1,5 @@
-//! Executes a step: one change that the planner has decided on. Only the status of a cluster and the role labels of its pods
-//! are written elsewhere.
+//! Executes a step: one change that the planner has decided on. All changes of a cluster are steps, except those of its
+//! status and of the role labels of its pods.
 
 mod cluster;
 mod membership;

@@ -1,7 +1,7 @@
 //! Annotations on a `MainstayCluster` that request an action.
 //!
-//! The value of the first three is any text. The operator acts when the text differs from the last one
-//! that it handled.
+//! The value of `ROTATE_CA`, `ROTATE_CERTIFICATES` and `RESTART` is any text. The operator acts when the text differs from the
+//! last one that it handled.
 
 use jiff::Timestamp;
 

@@ -68,9 +68,9 @@ pub struct MainstayKeySetSpec {
     #[schemars(with = "Option<NameSchema>")]
     pub user: Option<String>,
     /// The keys and their values. At most 1,000 keys, including those of `entries`. Keys, values and the ConfigMaps and
-    /// Secrets that they come from may have 4 MiB in total, and the keys and values of all `MainstayKeySet`s in a
-    /// namespace 8 MiB. Beyond these limits the condition `Ready` has the reason `TooLarge`, and the operator does not
-    /// change the keys.
+    /// Secrets that they come from may have 4 MiB in total. The keys and values of all `MainstayKeySet`s in a
+    /// namespace may have 8 MiB. Beyond these limits the condition `Ready` has the reason `TooLarge`, and the operator does
+    /// not change the keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1000), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["key"]))]
     pub keys: Vec<DeclaredKey>,
@@ -83,7 +83,8 @@ pub struct MainstayKeySetSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     pub variables: Vec<Variable>,
-    /// Delete keys under the prefix that no `MainstayKeySet` declares. Default: `false`, so such keys stay.
+    /// Delete keys under the prefix that neither this nor an older `MainstayKeySet` declares. Default: `false`, so such keys
+    /// stay.
     #[serde(default)]
     pub prune: bool,
     /// What happens to the keys when this resource is deleted. Default: `Delete`.

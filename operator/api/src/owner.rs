@@ -40,7 +40,7 @@ pub fn foreign_object_advice(
     let ours = owners.filter(|owner| owner.api_version.split('/').next() == Some(GROUP));
     let mut names = ours.map(|owner| format!("{} {}", owner.kind, owner.name));
     let has_data = KINDS_WITH_DATA.iter().any(|kind| what.starts_with(kind));
-    // An owner with the same name is a former resource, which no longer exists.
+    // An owner with the name `needed_by` is an earlier resource of that name, which no longer exists.
     match names.find(|name| name != needed_by) {
         Some(owner) => format!("{owner} needs it, so {rename}"),
         None if has_data => rename.to_owned(),

@@ -13,7 +13,7 @@ pub struct ServicesSpec {
     /// The Service `<cluster>-client`. It selects all ready members.
     #[serde(default)]
     pub client: ServiceSpec,
-    /// The Service `<cluster>-leader`. It selects the leader. All members accept writes, but a write to another member than
+    /// The Service `<cluster>-leader`. It selects the leader. All members accept writes, but a write to a member that is not
     /// the leader needs one more network hop.
     #[serde(default)]
     pub leader: ServiceSpec,

@@ -16,7 +16,7 @@ pub struct MainstayClusterStatus {
     /// Summary for people. Programs should read `conditions`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<Phase>,
-    /// Voting members that serve clients and the number in the spec, such as `2/3`.
+    /// Number of voting members that serve clients, and `spec.replicas`, such as `2/3`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready: Option<String>,
     /// Number of members, including learners.

@@ -42,7 +42,7 @@ pub struct TlsSpec {
     #[schemars(range(min = 30, max = 36500))]
     pub ca_days: u32,
     /// Certificates are renewed this many days before they expire: 1 to 365, and at most half of `certificateDays`.
-    /// For CAs, the time is three times as long. Default: 30.
+    /// CAs are renewed three times as many days before they expire, but at most a third of `caDays`. Default: 30.
     #[serde(default = "default_renew_before")]
     #[schemars(range(min = 1, max = 365))]
     pub renew_before_days: u32,

@@ -134,7 +134,8 @@ pub async fn run(
     tokio::join!(roles, users);
 }
 
-/// Removes the metric of a resource that was deleted without a finalizer, and so without a last reconcile.
+/// Removes the metric of a resource that was deleted without a finalizer. Such a resource has no last reconcile that could
+/// remove the metric.
 fn forget<K: AuthResource, T, E>(
     controller: &ControllerContext<K>,
     ended: &Result<T, ControllerError<Error, E>>,

@@ -31,7 +31,7 @@ const DEBOUNCE: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Steps follow each other without a delay for this long. Then other clusters get their turn, and a shutdown can begin.
-const TIME_IN_A_ROW: Duration = Duration::from_secs(2);
+const CONSECUTIVE_STEPS_LIMIT: Duration = Duration::from_secs(2);
 
 type GuardedCluster = DeserializeGuard<MainstayCluster>;
 
@@ -117,8 +117,9 @@ async fn run_reconcile(
     context: Arc<Context>,
 ) -> Result<Action, Error> {
     let object_name = name(&object);
-    // If the resource is invalid, no reconcile ever succeeds. An alert reports that, and needs this metric.
-    context.metrics.expect_success(&object_name);
+    // If the resource is invalid, no reconcile ever succeeds. The alert for stale clusters reports that, but only if
+    // this metric exists.
+    context.metrics.init_last_success(&object_name);
     if let Err(invalid) = &object.0 {
         tracing::warn!(
             object = object_name.name,
@@ -137,7 +138,7 @@ async fn run_reconcile(
     let delay = loop {
         let delay = reconcile_once(&context, &object_name).await?;
         context.backoff.record_success(&(KIND, object_name.clone()));
-        let continues = delay == Some(Duration::ZERO) && begin.elapsed() < TIME_IN_A_ROW;
+        let continues = delay == Some(Duration::ZERO) && begin.elapsed() < CONSECUTIVE_STEPS_LIMIT;
         if !continues || !context.leadership.holds() {
             break delay;
         }

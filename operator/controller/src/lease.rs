@@ -1,8 +1,9 @@
 //! Leader election: of several operator processes, only the one that holds the Lease is active.
 //!
 //! The holder renews the Lease every few seconds. If all renewals fail, the holder stops before another process may take the
-//! Lease. Each process measures the time with its own monotonic clock, so the clocks of the nodes do not need to agree: the
-//! holder since its last renewal ([`Leadership::holds`]), the others since they last saw a change of the Lease.
+//! Lease. Each process measures the time with its own monotonic clock, so the clocks of the nodes do not need to agree. The
+//! holder measures the time since its last renewal ([`Leadership::holds`]). The others measure the time since they last saw a
+//! change of the Lease.
 
 use std::time::{Duration, Instant};
 

@@ -138,7 +138,7 @@ impl Metrics {
 
     /// If a cluster has no successful reconcile yet, uses the current time as the last success. So the alert for stale clusters
     /// fires even if no reconcile ever succeeds.
-    pub fn expect_success(&self, cluster: &ObjectName) {
+    pub fn init_last_success(&self, cluster: &ObjectName) {
         let last = self.success.get_or_create(cluster);
         if last.get() <= 0.0 {
             last.set(jiff::Timestamp::now().as_second() as f64);
@@ -226,10 +226,10 @@ mod tests {
     fn a_cluster_without_any_successful_reconcile_can_become_stale() {
         let (metrics, cluster) = (Metrics::default(), object());
         let last = || metrics.success.get_or_create(&cluster).get();
-        metrics.expect_success(&cluster);
+        metrics.init_last_success(&cluster);
         assert!(last() > 0.0);
         metrics.success.get_or_create(&cluster).set(5.0);
-        metrics.expect_success(&cluster);
+        metrics.init_last_success(&cluster);
         assert_eq!(last(), 5.0);
     }
 

@@ -53,8 +53,8 @@ pub struct Run {
     /// deleted. It must exist in the namespace of the backup.
     #[arg(long = "image-pull-secret")]
     pub image_pull_secrets: Vec<String>,
-    /// Taint that the jobs for a backup tolerate if the cluster was deleted; can be repeated. As in a pod, but in JSON:
-    /// `{"key":"dedicated","operator":"Exists"}`.
+    /// Taint that the jobs for a backup tolerate if the cluster was deleted; can be repeated. The value is a toleration in
+    /// JSON: `{"key":"dedicated","operator":"Exists"}`.
     #[arg(long = "job-toleration", value_parser = toleration)]
     pub job_tolerations: Vec<Toleration>,
     /// Create pods without a user id, because the platform assigns one. Always active on OpenShift.

@@ -84,7 +84,7 @@ enum Command {
         /// File for the YAML documents. Default: standard output.
         #[arg(long)]
         out: Option<PathBuf>,
-        /// Number of lines of each log, also of the log before the last restart. 0 for no logs.
+        /// Number of lines to collect from each log, including the log from before the last restart. 0 collects no logs.
         #[arg(long, default_value_t = 1000)]
         log_lines: u32,
     },

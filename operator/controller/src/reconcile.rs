@@ -52,8 +52,8 @@ pub enum Error {
     Status(Box<kube::Error>),
 }
 
-/// Returns the time until the next reconcile. `None` if the cluster no longer exists. Zero after a successful step, unless the same
-/// step is repeated: the next reconcile sees the result, because it reads no cache.
+/// Returns the time until the next reconcile. `None` if the cluster no longer exists. The time is zero after a successful step,
+/// unless the same step is repeated. No delay is needed: the next reconcile reads no cache, so it sees the result.
 pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<Duration>, Error> {
     let api = context.api::<MainstayCluster>(Some(&object_name.namespace));
     let found = api.get_opt(&object_name.name).await;
@@ -101,7 +101,8 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
     if starts_upgrade && !context.upgrade_lock.acquire(object_name) {
         return Ok(Some(RETRY));
     }
-    // The status is written before the step, so a crash of the operator cannot lose the lock.
+    // The status records that this cluster holds the lock. It is written before the step, so the operator finds the holder
+    // again after a crash.
     plan.status.operator_upgrade = context.upgrade_lock.is_held_by(object_name);
     update_metrics(context, object_name, &observation.observed, &plan);
     status::write(context, object_name, &cluster, &plan.status)

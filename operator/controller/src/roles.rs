@@ -125,7 +125,8 @@ impl Roles {
     /// Keeps the label of a pod that the operator is about to delete, until its member stops or [`FREEZE_TIME`] has passed.
     ///
     /// After each change of a pod, the kubelet waits for its next list of containers before it handles another change. It
-    /// lists them once a second. A leader that steps down changes its role twice, which delays SIGTERM by up to two seconds.
+    /// lists them once a second. A leader that steps down changes its role twice. Two patches of its label would delay SIGTERM
+    /// by up to two seconds.
     pub fn freeze_label(&self, uid: &str) {
         if let Some(task) = self.0.tasks.lock().get(uid) {
             *task.frozen_at.lock() = Some(Instant::now());
@@ -246,8 +247,8 @@ async fn apply_changes(
 }
 
 /// Updates the leader of a cluster after one of its pods has sent `info`, or has stopped answering. Only a pod with a higher
-/// term replaces the leader. A pod that does not replace it now can do so soon, because members repeat their state every ten
-/// seconds. Returns true if the leader has changed.
+/// term replaces the leader. If a pod is ignored now, it can still become the leader after the old leader is forgotten, because
+/// members send their state again every ten seconds. Returns true if the leader has changed.
 fn update_leader(leader: &mut Option<Leader>, uid: &str, info: Option<&MemberInfo>) -> bool {
     let leads = info.filter(|info| info.role == Role::Leader);
     let new = match (leads, leader.as_ref()) {

@@ -26,8 +26,8 @@ const FILES: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
 /// The largest response that is accepted from a cluster, in bytes. Tenants control the values, and possibly the server.
 const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// The reason for users, roles and key sets of a hibernated cluster. Like the cluster itself, they count as ready while they
-/// wait.
+/// The reason in the conditions of users, roles and key sets of a hibernated cluster. Like the cluster itself, they count as
+/// ready while they wait.
 pub const HIBERNATED: &str = "ClusterHibernated";
 
 /// The user with which a controller connects.

@@ -39,8 +39,8 @@ pub async fn report(
     }
 }
 
-/// The conditions that become `Unknown`. The others keep their last state, because the members probably still serve. Backups,
-/// users and key sets use the condition `Available`.
+/// The conditions that become `Unknown`. The others keep their last state, because the members probably still serve. This
+/// matters for `Available`: backups, users and key sets wait until it is `True`.
 const UNKNOWN: [ConditionType; 2] = [ConditionType::Degraded, ConditionType::Ready];
 
 fn with_error(cluster: &MainstayCluster, error: &str) -> MainstayClusterStatus {

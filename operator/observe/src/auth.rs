@@ -30,10 +30,12 @@ pub async fn read(
         return (AuthView::Unknown, None);
     }
     let enabled = spec.filter(|spec| spec.enabled);
-    let responding = responses
-        .values()
-        .filter(|response| response.status.is_ok());
-    let members = responding.filter_map(|response| response.member.as_ref().ok());
+    let responding = responses.values();
+    let mut responding: Vec<_> = responding.filter(|found| found.status.is_ok()).collect();
+    // A pod that is being deleted may stop answering, so it is asked last.
+    responding.sort_by_key(|response| response.is_stopping);
+    let members = responding.into_iter();
+    let members = members.filter_map(|response| response.member.as_ref().ok());
     for member in members {
         match member.auth_enabled().await {
             Ok(true) => {

@@ -2,12 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryFutureExt};
 use mainstay_operator_member::member_info::{self, MemberInfo};
 use mainstay_operator_member::metrics::{self, Metrics};
 use mainstay_operator_member::pb::{MemberListResponse, StatusResponse};
 use mainstay_operator_member::{Address, Credentials, Error, Member, probe_port};
+
+/// The time limit of requests to a pod that is being deleted. Its IP address can disappear at any moment, and then nothing
+/// answers. With the usual time limits, the operator would notice the new pod seconds later.
+const STOPPING_POD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A pod that may run a member.
 #[derive(Clone, Debug)]
@@ -19,6 +26,8 @@ pub struct MemberPod {
     pub probe_address: SocketAddr,
     /// The name that the member's certificate must have.
     pub host: String,
+    /// Whether the pod is being deleted.
+    pub is_stopping: bool,
 }
 
 /// The responses of one pod. Each request can fail independently of the others.
@@ -27,10 +36,13 @@ pub struct MemberResponses {
     /// The connection to the member.
     pub member: Result<Member, String>,
     pub status: Result<StatusResponse, String>,
-    pub info: Result<MemberInfo, String>,
+    /// `Ok(None)` if the pod has answered that it has no member.
+    pub info: Result<Option<MemberInfo>, String>,
     /// `Ok(None)` if the member is ready, or `Ok` with the reason why it is not.
     pub unready_reason: Result<Option<String>, String>,
     pub metrics: Result<Metrics, String>,
+    /// Whether the pod is being deleted.
+    pub is_stopping: bool,
 }
 
 /// Asks all pods in parallel.
@@ -39,44 +51,63 @@ pub async fn ask(
     credentials: Option<&Credentials>,
 ) -> BTreeMap<u32, MemberResponses> {
     let responses = pods.iter().map(|pod| async move {
+        let (probe, is_stopping) = (pod.probe_address, pod.is_stopping);
         let (connection, info, unready_reason, metrics) = tokio::join!(
-            connect(pod, credentials),
-            member_info::read(pod.probe_address),
-            readiness(pod.probe_address),
-            metrics::read(pod.probe_address),
+            limit(is_stopping, connect(pod, credentials)),
+            limit(is_stopping, read_info(probe)),
+            limit(is_stopping, readiness(probe)),
+            limit(is_stopping, metrics::read(probe).map_err(to_text)),
         );
-        let (member, status) = connection;
+        let (member, status) = match connection {
+            Ok((member, status)) => (Ok(member), status),
+            Err(reason) => (Err(reason.clone()), Err(reason)),
+        };
         let response = MemberResponses {
             member,
             status,
-            info: info.map_err(to_text),
+            info,
             unready_reason,
-            metrics: metrics.map_err(to_text),
+            metrics,
+            is_stopping,
         };
         (pod.ordinal, response)
     });
     join_all(responses).await.into_iter().collect()
 }
 
+/// Runs a request. For a pod that is being deleted, it fails after [`STOPPING_POD_TIMEOUT`].
+async fn limit<T>(
+    is_stopping: bool,
+    request: impl Future<Output = Result<T, String>>,
+) -> Result<T, String> {
+    if !is_stopping {
+        return request.await;
+    }
+    let response = tokio::time::timeout(STOPPING_POD_TIMEOUT, request).await;
+    response.map_err(|_| "the pod is being deleted and does not respond".to_owned())?
+}
+
 /// Connects to the member and reads its status.
 async fn connect(
     pod: &MemberPod,
     credentials: Option<&Credentials>,
-) -> (Result<Member, String>, Result<StatusResponse, String>) {
-    let Some(credentials) = credentials else {
-        let reason = "the operator has no client certificate yet";
-        return (Err(reason.to_owned()), Err(reason.to_owned()));
-    };
+) -> Result<(Member, Result<StatusResponse, String>), String> {
+    let credentials = credentials.ok_or("the operator has no client certificate yet")?;
     let address = Address {
         socket: pod.client_address,
         host: pod.host.clone(),
     };
-    match Member::connect(&address, credentials).await {
-        Ok(member) => {
-            let status = member.status().await.map_err(to_text);
-            (Ok(member), status)
-        }
-        Err(error) => (Err(error.to_string()), Err(error.to_string())),
+    let member = Member::connect(&address, credentials).await;
+    let member = member.map_err(to_text)?;
+    let status = member.status().await.map_err(to_text);
+    Ok((member, status))
+}
+
+async fn read_info(address: SocketAddr) -> Result<Option<MemberInfo>, String> {
+    match member_info::read(address).await {
+        Ok(info) => Ok(Some(info)),
+        Err(Error::Status { status: 503, .. }) => Ok(None),
+        Err(error) => Err(error.to_string()),
     }
 }
 
@@ -93,28 +124,29 @@ pub async fn list(
     is_quorum_lost: bool,
 ) -> Result<(MemberListResponse, bool), String> {
     let mut reason = connection_error(responses);
-    let connected: Vec<&Member> = responses
-        .values()
-        .filter(|response| response.status.is_ok())
-        .filter_map(|response| response.member.as_ref().ok())
-        .collect();
-    let asked: Vec<&Member> = responses
-        .values()
-        .filter(|response| may_confirm(response, is_quorum_lost))
-        .filter_map(|response| response.member.as_ref().ok())
-        .collect();
-    // Ask all in parallel: a member without a quorum responds only after its timeout.
-    let confirmed = join_all(asked.iter().map(|member| member.members(true))).await;
-    for outcome in confirmed {
+    let member_list = |response: &MemberResponses, linearizable: bool| {
+        let member = response.member.clone();
+        limit(response.is_stopping, async move {
+            member?.members(linearizable).await.map_err(to_text)
+        })
+    };
+    // Ask all in parallel and use the first list: a member without a quorum responds only after its timeout.
+    let asked = responses.values();
+    let asked = asked.filter(|response| may_confirm(response, is_quorum_lost));
+    let mut confirmed: FuturesUnordered<_> =
+        asked.map(|response| member_list(response, true)).collect();
+    while let Some(outcome) = confirmed.next().await {
         match outcome {
             Ok(list) => return Ok((list, true)),
-            Err(error) => reason = error.to_string(),
+            Err(error) => reason = error,
         }
     }
-    for member in connected {
-        match member.members(false).await {
-            Ok(list) => return Ok((list, false)),
-            Err(error) => reason = error.to_string(),
+    for response in responses.values() {
+        if response.status.is_ok() {
+            match member_list(response, false).await {
+                Ok(list) => return Ok((list, false)),
+                Err(error) => reason = error,
+            }
         }
     }
     Err(reason)
@@ -171,9 +203,31 @@ mod tests {
             info: Err(String::new()),
             unready_reason: Ok(None),
             metrics: Err(String::new()),
+            is_stopping: false,
         };
         let responses = BTreeMap::from([(0, failed("wrong name")), (1, failed("refused"))]);
         assert_eq!(list(&responses, false).await.unwrap_err(), "wrong name");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_operator_waits_only_shortly_for_a_pod_that_is_being_deleted() {
+        // It accepts connections and never responds.
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = silent.local_addr().unwrap();
+        let time_to_ask = async |is_stopping| {
+            let pod = MemberPod {
+                ordinal: 0,
+                client_address: address,
+                probe_address: address,
+                host: "db-0".to_owned(),
+                is_stopping,
+            };
+            let begin = tokio::time::Instant::now();
+            assert!(ask(&[pod], None).await[&0].info.is_err());
+            begin.elapsed()
+        };
+        assert_eq!(time_to_ask(true).await, STOPPING_POD_TIMEOUT);
+        assert!(time_to_ask(false).await > STOPPING_POD_TIMEOUT);
     }
 
     #[test]
@@ -187,6 +241,7 @@ mod tests {
             info: Err(String::new()),
             unready_reason: Ok(None),
             metrics: Err(String::new()),
+            is_stopping: false,
         };
         assert!(!may_confirm(&with_leader(0), true));
         assert!(may_confirm(&with_leader(7), true));

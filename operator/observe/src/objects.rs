@@ -112,8 +112,8 @@ where
     Ok(api.list(&params).map_err(read_error).await?.items)
 }
 
-/// The ordinal in the name of a pod or claim. `None` if Kubernetes gives no member this name. For example, the name of the second
-/// member is `db-1`, not `db-01`.
+/// The ordinal in the name of a pod or claim. `None` if a StatefulSet would never create this name: for example, it creates
+/// `db-1`, but never `db-01`.
 pub fn ordinal(name: &str, prefix: &str) -> Option<u32> {
     let text = name.strip_prefix(prefix)?;
     let ordinal: u32 = text.parse().ok()?;

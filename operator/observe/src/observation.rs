@@ -51,7 +51,7 @@ impl Source<'_> {
     }
 
     /// Removes restored Secrets from `objects` if only the operator may write them. Anybody could have created them, so their
-    /// CAs must not be trusted. Without them in `objects`, the operator writes them again.
+    /// CAs must not be trusted. The operator then treats these Secrets as missing and writes them again.
     fn drop_restored_secrets(&self, objects: &mut Objects) {
         for name in self.leaves.values().chain(self.authorities.values()) {
             let found = objects.secrets.get(name);
@@ -270,6 +270,7 @@ fn member_pods(
             client_address: client,
             probe_address: probes,
             host: format!("{name}-{ordinal}.{name}-peer.{namespace}.svc"),
+            is_stopping: pod.metadata.deletion_timestamp.is_some(),
         })
     });
     with_address.collect()
@@ -368,10 +369,11 @@ fn leader(responses: &BTreeMap<u32, MemberResponses>) -> Option<u64> {
 fn probes(responses: &BTreeMap<u32, MemberResponses>, objects: &Objects) -> BTreeMap<u32, Probe> {
     let mut probes = BTreeMap::new();
     for (ordinal, response) in responses {
-        let Ok(unready_reason) = &response.unready_reason else {
+        // Without the member's information, a held member would look like one with an empty volume.
+        let (Ok(unready_reason), Ok(info)) = (&response.unready_reason, &response.info) else {
             continue;
         };
-        let info = response.info.as_ref().ok();
+        let info = info.as_ref();
         let role = info.and_then(|info| info.role.label()).unwrap_or("none");
         let pod = objects.pods.get(ordinal);
         let probe = Probe {
@@ -409,4 +411,27 @@ fn disk(response: &MemberResponses) -> Option<Disk> {
 fn connection(response: MemberResponses) -> Option<(u64, Connection)> {
     let id = response.status.ok()?.header?.member_id;
     Some((id, response.member.ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pod_that_answers_only_some_requests_does_not_look_empty() {
+        let has_probe = |info| {
+            let response = MemberResponses {
+                member: Err(String::new()),
+                status: Err(String::new()),
+                info,
+                unready_reason: Ok(Some("held".to_owned())),
+                metrics: Err(String::new()),
+                is_stopping: false,
+            };
+            let responses = BTreeMap::from([(0, response)]);
+            !probes(&responses, &Objects::default()).is_empty()
+        };
+        assert!(has_probe(Ok(None)));
+        assert!(!has_probe(Err("timeout".to_owned())));
+    }
 }

@@ -143,7 +143,8 @@ mod tests {
         assert_eq!(deletion.step, Some(Step::RemoveFinalizer));
     }
 
-    /// Otherwise the operator would try to write its record again and again, and the conditions would change each time.
+    /// Without this report, the operator would try to write its record again and again, and the conditions would change each
+    /// time.
     #[tokio::test]
     async fn a_config_map_of_another_owner_is_reported() {
         let cluster = cluster();

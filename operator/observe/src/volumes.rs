@@ -91,7 +91,7 @@ pub async fn find_unlabelled(
 }
 
 /// Whether a claim without the labels of the operator belongs to something else: it has an owner, or a label names another
-/// application. If a person creates a claim to move a volume, it has neither.
+/// application. A claim that a person creates to move a volume has no owner and no such label.
 fn is_foreign(claim: &PersistentVolumeClaim) -> bool {
     let labels = claim.labels();
     let has_other_application = match labels.get("app.kubernetes.io/name") {

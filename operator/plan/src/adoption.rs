@@ -8,9 +8,8 @@
 //! operator, and an old StatefulSet can exist. If its pods run and are members, they keep running.
 //!
 //! A member only continues with its data if its intent contains the incarnation of that data. The operator asks the
-//! members for it: with the intent `hold`, a member reports what its volume contains. Then the members start and
-//! find each other, as after any restart. When they have a quorum, the operator compares the record with the member
-//! list.
+//! members for this incarnation: with the intent `hold`, a member reports what its volume contains. Then the members start and
+//! find each other, as after any restart. When they have a quorum, the operator compares the record with the member list.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +24,7 @@ use crate::record::{
     Bootstrap, FIRST_INCARNATION, MemberPhase, MemberRecord, Origin, Record, Release,
 };
 use crate::step::Step;
-use crate::view::{ClusterView, DEADLINE};
+use crate::view::{ClusterView, STALL_TIMEOUT};
 use crate::{bootstrap, deletion, recovery, volume_copies};
 
 /// The ordinals of all members are below this number. No cluster can have that many members.
@@ -291,7 +290,7 @@ fn agree_on_cluster(
         .filter(|ordinal| contents(view, **ordinal).is_none())
         .map(|ordinal| view.observed.cluster.member(*ordinal))
         .collect();
-    let is_late = view.time_since(record.bootstrap.at) > DEADLINE;
+    let is_late = view.time_since(record.bootstrap.at) > STALL_TIMEOUT;
     if !silent.is_empty() && (!is_late || found.is_empty()) {
         let activity = adopting(format!(
             "waiting for {} to report what their volumes contain",
@@ -326,7 +325,7 @@ fn several_clusters(view: &ClusterView<'_>, found: &BTreeMap<u32, (u64, DataIden
 }
 
 /// Whether a person has created the claim of a member whose data is not identified. The claim may belong to another
-/// application, and its volume may have the only copy of the data there.
+/// application, and its volume may have the only copy of that application's data.
 fn may_have_other_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let volume = view.volume(ordinal);
     let exists = volume.filter(|volume| !volume.lost && !volume.node_gone);
@@ -392,7 +391,7 @@ pub(crate) fn compare(view: &ClusterView<'_>) -> Option<Decision> {
         return Some(refused);
     }
     let since = record.members.get(&ordinal)?.since;
-    let is_late = view.time_since(since) > DEADLINE;
+    let is_late = view.time_since(since) > STALL_TIMEOUT;
     if contents(view, ordinal).is_none() && (!is_late || may_have_other_data(view, ordinal)) {
         let message = format!("waiting for {name} to report what its volume contains");
         return match is_late {

@@ -9,7 +9,7 @@ use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::recovery::Repair;
 use mainstay_operator_api::status::Phase;
 
-use crate::decision::{Decision, activity, unreported};
+use crate::decision::{Decision, activity, step_without_status};
 use crate::observed::{Alarm, AlarmKind, MemberStatus};
 use crate::record::Compaction;
 use crate::step::Step;
@@ -32,7 +32,7 @@ fn disarm_obsolete(view: &ClusterView<'_>) -> Option<Decision> {
         alarm.kind == AlarmKind::Corrupt && (is_removed || list.len() == 1)
     };
     let alarm = view.alarms().iter().find(is_obsolete)?;
-    unreported(Step::Disarm(*alarm))
+    step_without_status(Step::Disarm(*alarm))
 }
 
 fn free_space(view: &ClusterView<'_>) -> Option<Decision> {

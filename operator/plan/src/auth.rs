@@ -4,7 +4,7 @@
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
 
-use crate::decision::{Decision, activity, unreported};
+use crate::decision::{Decision, activity, step_without_status};
 use crate::observed::AuthView;
 use crate::step::Step;
 use crate::view::ClusterView;
@@ -21,7 +21,7 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
             doing("disabling authentication").with(Step::DisableAuth)
         }
         (AuthView::Disabled, false) if is_managed(view) => {
-            unreported(view.update_record(|record| {
+            step_without_status(view.update_record(|record| {
                 record.handled.remove(ROOT_SECRET);
             }))
         }
@@ -77,7 +77,7 @@ fn update_password(view: &ClusterView<'_>) -> Option<Decision> {
     let login = view.observed.password.as_ref()?;
     if login.is_valid {
         let version = login.version.clone();
-        return unreported(view.update_record(|record| {
+        return step_without_status(view.update_record(|record| {
             record.handled.insert(ROOT_SECRET.to_owned(), version);
         }));
     }

@@ -7,13 +7,13 @@
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
 
-use crate::decision::{Decision, activity, unreported};
+use crate::decision::{Decision, activity, step_without_status};
 use crate::observed::{MemberView, RestoreView};
 use crate::record::{
     Bootstrap, FIRST_INCARNATION, MemberPhase, MemberRecord, Origin, Record, Release,
 };
 use crate::step::Step;
-use crate::view::{ClusterView, DEADLINE};
+use crate::view::{ClusterView, STALL_TIMEOUT};
 use crate::{adoption, deletion, volume};
 
 /// The problem if the cluster needs a name that an object of somebody else already has.
@@ -181,7 +181,7 @@ pub(crate) fn confirm_formed(view: &ClusterView<'_>) -> Option<Decision> {
         let activity = doing(record, progress_message(view, record));
         // Restoring a large backup takes long. `finding.rs` reports problems with it.
         let is_late =
-            record.restoring().is_none() && view.time_since(record.bootstrap.at) > DEADLINE;
+            record.restoring().is_none() && view.time_since(record.bootstrap.at) > STALL_TIMEOUT;
         return if is_late {
             activity.stalled(Reason::MemberStalled).wait()
         } else {
@@ -236,7 +236,7 @@ pub(crate) fn confirm_late_members(view: &ClusterView<'_>) -> Option<Decision> {
     }
     (updated != *record)
         .then(|| Step::WriteRecord(Box::new(updated)))
-        .and_then(unreported)
+        .and_then(step_without_status)
 }
 
 fn progress_message(view: &ClusterView<'_>, record: &Record) -> String {

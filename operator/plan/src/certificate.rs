@@ -7,7 +7,7 @@ use std::time::Duration;
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::tls::TlsSource;
 
-use crate::decision::{Decision, unreported};
+use crate::decision::{Decision, step_without_status};
 use crate::observed::{Certificate, Leaf, Plane};
 use crate::record::RotationPhase;
 use crate::step::{Step, TlsStep};
@@ -22,7 +22,7 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let tls = &view.observed.tls;
     let is_new = view.record().is_none() && tls.cas.is_empty() && tls.leaves.is_empty();
     if is_new && tls.foreign.is_empty() {
-        return unreported(Step::CreateCertificates);
+        return step_without_status(Step::CreateCertificates);
     }
     let planes = Plane::ALL
         .iter()
@@ -31,10 +31,10 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         .into_iter()
         .find(|plane| !tls.cas.contains_key(plane));
     if let Some(plane) = missing {
-        return unreported(Step::ChangeTls(TlsStep::CreateCa(*plane)));
+        return step_without_status(Step::ChangeTls(TlsStep::CreateCa(*plane)));
     }
-    // After a change of `tls.source`, another CA has signed the certificates in use. It stays trusted until `rotation`
-    // has replaced them.
+    // If `tls.source` has changed, the certificates in use are still those that the previous CA signed. That CA stays trusted
+    // until `rotation` has replaced these certificates.
     let mut used = tls
         .leaves
         .iter()
@@ -45,13 +45,13 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         !issuer.is_empty() && !authority.bundle.contains(issuer)
     });
     if let Some((leaf, _)) = distrusted {
-        return unreported(Step::ChangeTls(TlsStep::AddUsedTrust(leaf.plane())));
+        return step_without_status(Step::ChangeTls(TlsStep::TrustCasInUse(leaf.plane())));
     }
     Leaf::ALL
         .iter()
         .filter(|leaf| view.can_write_secrets(leaf.plane()))
         .find_map(|leaf| renewal(view, *leaf))
-        .and_then(|step| unreported(Step::ChangeTls(step)))
+        .and_then(|step| step_without_status(Step::ChangeTls(step)))
 }
 
 /// What must be done for a certificate, if anything.
@@ -62,7 +62,7 @@ fn renewal(view: &ClusterView<'_>, leaf: Leaf) -> Option<TlsStep> {
     };
     let has_other_ca = certificate.issuer != authority.signing.fingerprint;
     let is_needed = match has_other_ca && !can_replace(view, leaf, certificate) {
-        // Members could not connect to each other with a certificate that some of them do not trust yet. `rotation` replaces
+        // Wait if possible: members that do not trust the current CA yet would refuse a new certificate. `rotation` replaces
         // the old certificate when all members trust the current CA.
         true => cannot_wait(view, certificate),
         false => has_other_ca || expires_soon(view, certificate) || certificate.missing_names,
@@ -76,16 +76,18 @@ fn renewal(view: &ClusterView<'_>, leaf: Leaf) -> Option<TlsStep> {
 /// Whether a certificate of another CA can be replaced now: all members trust the current CA, or nobody trusts the
 /// old certificate.
 fn can_replace(view: &ClusterView<'_>, leaf: Leaf, certificate: &Certificate) -> bool {
-    let is_untrusted = !certificate.bundle.contains(&certificate.issuer);
+    let old_certificate_is_untrusted = !certificate.bundle.contains(&certificate.issuer);
     let rotation = view
         .record()
         .and_then(|record| record.rotation.get(&leaf.plane()));
-    let is_trusted = rotation.is_some_and(|rotation| rotation.phase != RotationPhase::Trusting);
-    is_untrusted || is_trusted
+    let current_ca_is_trusted =
+        rotation.is_some_and(|rotation| rotation.phase != RotationPhase::Trusting);
+    old_certificate_is_untrusted || current_ca_is_trusted
 }
 
-/// Whether a certificate of another CA must be replaced before all members trust the current CA: it expires, or the operator
-/// reaches no quorum and a missing name may be the reason.
+/// Whether a certificate of another CA must be replaced before all members trust the current CA. True if it expires within a
+/// day. Also true if a required host name is missing from it and the operator cannot confirm that the cluster has a quorum.
+/// The connections may be failing because of the missing name.
 fn cannot_wait(view: &ClusterView<'_>, certificate: &Certificate) -> bool {
     let is_unreachable = certificate.missing_names && view.confirmed_members().is_none();
     is_unreachable || view.time_until(certificate.not_after) <= DAY
@@ -122,7 +124,7 @@ pub(crate) fn reissue_on_request(view: &ClusterView<'_>) -> Option<Decision> {
         let leaves = view.observed.tls.leaves.values();
         let fingerprints = leaves.map(|certificate| certificate.fingerprint.as_str());
         let fingerprints = fingerprints.collect::<Vec<&str>>().join(",");
-        return unreported(view.update_record(|record| {
+        return step_without_status(view.update_record(|record| {
             record.handled.insert(key, fingerprints);
         }));
     };
@@ -132,10 +134,10 @@ pub(crate) fn reissue_on_request(view: &ClusterView<'_>) -> Option<Decision> {
             .is_some_and(|certificate| former.split(',').any(|old| old == certificate.fingerprint))
     });
     if let Some(leaf) = old {
-        return unreported(Step::ChangeTls(TlsStep::IssueLeaf(*leaf)));
+        return step_without_status(Step::ChangeTls(TlsStep::IssueLeaf(*leaf)));
     }
     let text = text.clone();
-    unreported(view.update_record(|record| {
+    step_without_status(view.update_record(|record| {
         record.handled.remove(&key);
         record
             .handled

@@ -3,7 +3,7 @@
 //! Older versions of the operator wrote `whenDeleted: Delete` into the StatefulSet. Then its controller makes the StatefulSet
 //! an owner of the claims. After a change to `Retain`, the controller corrects only claims whose pods exist.
 
-use crate::decision::{Decision, unreported};
+use crate::decision::{Decision, step_without_status};
 use crate::step::{Part, Step};
 use crate::view::ClusterView;
 
@@ -25,5 +25,5 @@ pub(crate) fn remove(view: &ClusterView<'_>) -> Option<Decision> {
         .then(|| Step::RecreateWorkload {
             uid: workload.uid.clone(),
         })
-        .and_then(unreported)
+        .and_then(step_without_status)
 }

@@ -59,21 +59,21 @@ pub(crate) fn all(
     let generation = generation(view, decision);
     rows.drain(..)
         .map(|(kind, state)| row(view, kind, state, generation))
-        .map(|row| keep_during_unreported_step(view, decision, row))
+        .map(|row| keep_during_step_without_status(view, decision, row))
         .collect()
 }
 
-/// After an unreported step, keeps the old condition if the new one would say that all work is done. Often several steps
+/// After a step without a status, keeps the old condition if the new one would say that all work is done. Often several steps
 /// belong together, and the cluster must not become ready between them.
 ///
 /// Also keeps the old reason why there is no quorum, for example a recovery. Without an activity, the new condition would say
 /// that the cluster has not been formed yet.
-fn keep_during_unreported_step(
+fn keep_during_step_without_status(
     view: &ClusterView<'_>,
     decision: Option<&Decision>,
     row: Condition,
 ) -> Condition {
-    let is_unreported = decision.is_some_and(|decision| decision.activity.is_none());
+    let has_no_status = decision.is_some_and(|decision| decision.activity.is_none());
     let says_done = match row.type_.as_str() {
         "Ready" => row.status == "True",
         "Reconciling" | "Stalled" => row.status == "False",
@@ -82,7 +82,7 @@ fn keep_during_unreported_step(
     let says_not_formed =
         row.reason == Reason::Bootstrapping.to_string() && view.record().is_some();
     let former = view.observed.status.as_ref();
-    let former = former.filter(|_| is_unreported && (says_done || says_not_formed));
+    let former = former.filter(|_| has_no_status && (says_done || says_not_formed));
     let mut former = former.into_iter().flat_map(|status| &status.conditions);
     let same = former.find(|condition| condition.type_ == row.type_);
     same.cloned().unwrap_or(row)
@@ -105,8 +105,8 @@ fn row(
         .find(|condition| condition.type_ == kind.to_string());
     let same = former.filter(|condition| condition.status == state.status);
     let since = match (kind, same) {
-        // For `QuorumLost`, the time also changes with the reason: an automatic recovery begins some time after the reason
-        // has become `VolumesLost`.
+        // For `QuorumLost`, the time also changes with the reason: the delay before an automatic recovery is counted from the
+        // time at which the reason became `VolumesLost`.
         (ConditionType::QuorumLost, Some(condition))
             if condition.reason != state.reason.to_string() =>
         {
@@ -133,7 +133,8 @@ fn available(
         Quorum::Present => state(
             "True",
             Reason::QuorumServes,
-            // The number can be smaller than a quorum, because members may answer before their pods are ready in Kubernetes.
+            // The number of ready voters can be smaller than a quorum, because members may answer before their pods are ready
+            // in Kubernetes.
             format!(
                 "the cluster has a quorum, {} of {} voters are ready",
                 view.serving(),

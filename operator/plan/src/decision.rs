@@ -54,7 +54,7 @@ impl Activity {
 }
 
 /// A step that does not appear in the status, because it is only a small part of a change.
-pub(crate) fn unreported(step: Step) -> Option<Decision> {
+pub(crate) fn step_without_status(step: Step) -> Option<Decision> {
     Some(Decision {
         step: Some(step),
         activity: None,

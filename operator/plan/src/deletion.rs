@@ -76,8 +76,9 @@ pub(crate) fn is_refused(view: &ClusterView<'_>) -> bool {
     cluster.deleting && cluster.finalizer && spec.deletion_protection
 }
 
-/// In a foreground deletion, Kubernetes deletes the objects of a cluster although deletion protection refuses that. It would
-/// also delete new ones, so the operator waits until Kubernetes has finished. Then `adoption` continues with the volumes.
+/// In a foreground deletion, Kubernetes deletes the objects of a cluster even if the cluster has deletion protection.
+/// Kubernetes would also delete new objects, so the operator waits until Kubernetes has finished. Then `adoption` continues
+/// with the volumes.
 pub(crate) fn wait_for_kubernetes(view: &ClusterView<'_>) -> Option<Decision> {
     if !is_refused(view) || !view.observed.cluster.foreground {
         return None;

@@ -22,7 +22,7 @@ use mainstay_operator_api::annotation;
 use mainstay_operator_api::tls::TlsSource;
 
 use crate::certificate::DAY;
-use crate::decision::{Decision, unreported};
+use crate::decision::{Decision, step_without_status};
 use crate::fault::{Fault, planted};
 use crate::observed::{Certificate, Leaf, LoadedCertificate, Plane};
 use crate::record::ClientCaChange;
@@ -43,7 +43,7 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         .record()
         .is_some_and(|record| !record.rotation.is_empty())
     {
-        return unreported(view.update_record(|record| record.rotation.clear()));
+        return step_without_status(view.update_record(|record| record.rotation.clear()));
     }
     let mut planes = Plane::ALL
         .iter()
@@ -64,7 +64,7 @@ fn finish_request(view: &ClusterView<'_>) -> Option<Decision> {
             record.handled.insert(key, text.clone());
         })
     });
-    unreported(step?)
+    step_without_status(step?)
 }
 
 fn are_replaced(view: &ClusterView<'_>, plane: Plane) -> bool {
@@ -111,7 +111,7 @@ fn replace_certificates(view: &ClusterView<'_>, plane: Plane) -> Option<Decision
     let mut used = Vec::new();
     for (leaf, new) in &issued {
         match view.observed.tls.leaves.get(leaf) {
-            None => return unreported(Step::ChangeTls(TlsStep::CopyLeaf(*leaf))),
+            None => return step_without_status(Step::ChangeTls(TlsStep::CopyLeaf(*leaf))),
             Some(current) => used.push((*leaf, *new, current)),
         }
     }
@@ -119,7 +119,7 @@ fn replace_certificates(view: &ClusterView<'_>, plane: Plane) -> Option<Decision
         .iter()
         .find(|(_, _, current)| !trusted.is_subset(&current.bundle));
     if let Some((leaf, _, _)) = distrusting {
-        return unreported(Step::ChangeTls(TlsStep::AddTrust(*leaf)));
+        return step_without_status(Step::ChangeTls(TlsStep::AddTrust(*leaf)));
     }
     // Replace the server certificate last, because that may wait for clients. It is the first in the list, so search from the
     // end.
@@ -127,7 +127,7 @@ fn replace_certificates(view: &ClusterView<'_>, plane: Plane) -> Option<Decision
         .iter()
         .rfind(|(_, new, current)| new.fingerprint != current.fingerprint);
     if let Some((leaf, new, current)) = old {
-        let copy = unreported(Step::ChangeTls(TlsStep::CopyLeaf(*leaf)));
+        let copy = step_without_status(Step::ChangeTls(TlsStep::CopyLeaf(*leaf)));
         // If the old certificate is about to expire, do not wait for a member that does not answer.
         let expires = view.time_until(current.not_after) <= DAY;
         if expires || planted(Fault::CopyUntrusted) {
@@ -155,7 +155,7 @@ fn replace_certificates(view: &ClusterView<'_>, plane: Plane) -> Option<Decision
 
 /// Removes old CAs from the Secret of a leaf, if clients had time to load their new certificates.
 fn drop_trust(view: &ClusterView<'_>, leaf: Leaf, old_cas: BTreeSet<String>) -> Option<Decision> {
-    let drop = unreported(Step::ChangeTls(TlsStep::DropTrust(leaf)));
+    let drop = step_without_status(Step::ChangeTls(TlsStep::DropTrust(leaf)));
     match leaf.plane() {
         Plane::Client => {
             let time = rotation::time_for_clients(&view.observed.spec.tls);
@@ -187,7 +187,7 @@ fn after_client_update(
                 fingerprints: cas,
                 until: view.now().checked_add(time).unwrap_or(view.now()),
             };
-            unreported(view.update_record(|record| record.client_ca_change = Some(change)))
+            step_without_status(view.update_record(|record| record.client_ca_change = Some(change)))
         }
     }
 }
@@ -203,8 +203,8 @@ fn usable<'a>(view: &ClusterView<'a>, leaf: Leaf) -> Option<&'a Certificate> {
     issued.filter(|new| !new.missing_names || current.is_some_and(may_replace))
 }
 
-/// Returns `step` when `is_done` is true for every member. Until then, makes the other members load the new files. While they
-/// do so, it returns `None`, so that the planner continues with its other rules.
+/// Returns `step` when `is_done` is true for every member. Until then, makes the remaining members load the new files. While
+/// they do so, this function returns `None`, so that the planner continues with its other rules.
 fn confirm(
     view: &ClusterView<'_>,
     plane: Plane,
@@ -221,7 +221,7 @@ fn confirm(
         return None;
     }
     let key = annotation::POD_REFRESH.to_owned();
-    unreported(Step::AnnotatePods {
+    step_without_status(Step::AnnotatePods {
         ordinals,
         key,
         value,

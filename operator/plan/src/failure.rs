@@ -1,9 +1,9 @@
 //! Detects failed members and replaces them.
 //!
 //! A member that has lost its volume has failed. A member that has lost only its pod has not failed: the StatefulSet
-//! creates the pod again. Members are replaced one at a time, while the others are a quorum, and only a few per hour: if
-//! members fail one after another, a person must find the cause. A failed member that still serves is replaced only when all
-//! others are voters.
+//! creates the pod again. Members are replaced one at a time, and only while the others are a quorum. Only a few are replaced
+//! per hour: if members fail one after another, a person must find the cause. A failed member that still serves is replaced
+//! only when all others are voters.
 
 use std::time::Duration;
 
@@ -146,7 +146,7 @@ fn removed_member(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
     let record = view.record().filter(|record| !record.adopting)?;
     let id = record.members.get(&ordinal)?.id()?;
     view.confirmed_members()?;
-    // If another member has its URL, a person must remove that one first.
+    // If another member has the peer URL of this ordinal, a person must first remove that other member.
     let is_listed = view.member_by_id(id).is_some() || view.member_at(ordinal).is_some();
     (!is_listed).then(|| Failure {
         ordinal,

@@ -1,6 +1,6 @@
 //! Members in phase `Held` are added again one by one, as learners.
 
-use crate::decision::{Decision, unreported};
+use crate::decision::{Decision, step_without_status};
 use crate::membership_change;
 use crate::record::MemberPhase;
 use crate::view::ClusterView;
@@ -15,5 +15,5 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         .iter()
         .filter(|(_, member)| member.phase == MemberPhase::Held);
     let (ordinal, _) = held.next()?;
-    unreported(membership_change::begin_incarnation(view, *ordinal))
+    step_without_status(membership_change::begin_incarnation(view, *ordinal))
 }

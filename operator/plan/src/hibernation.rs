@@ -40,7 +40,7 @@ fn accept_moved_volumes(view: &ClusterView<'_>, record: &mut Record) {
     }
 }
 
-/// First completes a membership change that is in progress. But it does not wait for a learner that is down.
+/// Begins the hibernation. A membership change that is in progress must end first, unless its learner is stuck.
 fn begin(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
     let is_changing = record.in_flight().is_some() || !view.learners().is_empty();

@@ -6,7 +6,7 @@
 use mainstay_intent::Mode;
 use mainstay_operator_api::annotation;
 
-use crate::decision::{Decision, unreported};
+use crate::decision::{Decision, step_without_status};
 use crate::record::MemberPhase;
 use crate::rotation;
 use crate::step::Step;
@@ -25,14 +25,14 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let probes = view.observed.probes.iter();
     let held = probes.filter(|(ordinal, probe)| probe.is_held() && may_run(**ordinal));
     let held: Vec<u32> = held.map(|(ordinal, _)| *ordinal).collect();
-    // Each version of the record has its own intents.
+    // The intents can change with each version of the record, so the value of the annotation contains this version.
     let version = view.observed.record.as_ref()?.version.as_str();
     let value = format!("intent-{version}");
     let ordinals = rotation::without_refresh(view, &held, &value);
     if ordinals.is_empty() {
         return None;
     }
-    unreported(Step::AnnotatePods {
+    step_without_status(Step::AnnotatePods {
         ordinals,
         key: annotation::POD_REFRESH.to_owned(),
         value,

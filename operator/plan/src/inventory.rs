@@ -1,7 +1,7 @@
 //! While the cluster is healthy, records the volume of each member and the version that all members run. This
 //! is needed later, for example to detect a lost volume.
 
-use crate::decision::{Decision, unreported};
+use crate::decision::{Decision, step_without_status};
 use crate::failure;
 use crate::record::MemberPhase;
 use crate::step::Step;
@@ -35,7 +35,7 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     }
     (updated != *record)
         .then(|| Step::WriteRecord(Box::new(updated)))
-        .and_then(unreported)
+        .and_then(step_without_status)
 }
 
 /// Whether all pods have the newest template, and that template matches the spec.

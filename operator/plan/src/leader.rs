@@ -4,7 +4,7 @@ use mainstay_operator_api::annotation;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
 
-use crate::decision::{Decision, activity, unreported};
+use crate::decision::{Decision, activity, step_without_status};
 use crate::step::Step;
 use crate::view::ClusterView;
 
@@ -43,7 +43,7 @@ pub(crate) fn move_on_request(view: &ClusterView<'_>) -> Option<Decision> {
     let name = text.split('/').next().unwrap_or_default();
     let done = || {
         let (key, text) = (annotation::MOVE_LEADER.to_owned(), text.clone());
-        unreported(view.update_record(|record| {
+        step_without_status(view.update_record(|record| {
             record.handled.insert(key, text);
         }))
     };

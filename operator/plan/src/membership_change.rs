@@ -11,7 +11,7 @@ use crate::fault::{Fault, planted};
 use crate::observed::{Pod, Volume};
 use crate::record::{MemberPhase, MemberRecord, Origin};
 use crate::step::Step;
-use crate::view::{ClusterView, DEADLINE, is_created_after, quorum_size};
+use crate::view::{ClusterView, STALL_TIMEOUT, is_created_after, quorum_size};
 use crate::{failure, leader};
 
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
@@ -49,7 +49,7 @@ fn advance(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Optio
 fn growing(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord, text: &str) -> Activity {
     let name = view.observed.cluster.member(ordinal);
     let message = format!("{name}: {text}");
-    let is_late = view.time_since(member.since) > DEADLINE;
+    let is_late = view.time_since(member.since) > STALL_TIMEOUT;
     let growing = if member.is_replacement {
         activity(Phase::Repairing, Reason::Replacing, message)
     } else {
@@ -65,7 +65,7 @@ fn growing(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord, text: &s
 fn shrinking(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord, text: &str) -> Activity {
     let message = format!("{}: {text}", view.observed.cluster.member(ordinal));
     let shrinking = activity(Phase::ScalingDown, Reason::ScalingDown, message);
-    let is_late = view.time_since(member.since) > DEADLINE;
+    let is_late = view.time_since(member.since) > STALL_TIMEOUT;
     if is_late {
         shrinking.stalled(Reason::MemberStalled)
     } else {
@@ -204,7 +204,8 @@ fn join(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<D
 /// gone before the new member is added.
 ///
 /// Kubernetes never has two pods with the same name. So if the record names a former pod, each other pod is newer and has
-/// the new intent. Without this, the operator would also delete the next pod if Kubernetes creates it within a few seconds.
+/// the new intent. The creation time alone is not precise enough: the operator would also delete the next pod if Kubernetes
+/// creates it within a few seconds.
 fn former_pod<'a>(view: &ClusterView<'a>, ordinal: u32, member: &MemberRecord) -> Option<&'a Pod> {
     let pod = view.pod(ordinal)?;
     let former = member.former_pod.as_ref();
@@ -327,7 +328,7 @@ fn record_id(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Opt
 fn leave(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<Decision> {
     let doing = |text: &str| shrinking(view, ordinal, member, text);
     if let Some(step) = record_id(view, ordinal, member) {
-        return doing("writing down its id").with(step);
+        return doing("recording its id").with(step);
     }
     match removal(view, member) {
         Err(why) => match cancel_removal(view, ordinal, member) {
@@ -384,7 +385,7 @@ fn replace(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Optio
     let doing = |text: &str| {
         let message = format!("{}: {text}", view.observed.cluster.member(ordinal));
         let replacing = activity(Phase::Repairing, Reason::Replacing, message);
-        let is_late = view.time_since(member.since) > DEADLINE;
+        let is_late = view.time_since(member.since) > STALL_TIMEOUT;
         if is_late {
             replacing.stalled(Reason::MemberStalled)
         } else {

@@ -5,7 +5,7 @@ use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::owner;
 use mainstay_operator_api::status::Phase;
 
-use crate::decision::{Decision, activity, unreported};
+use crate::decision::{Decision, activity, step_without_status};
 use crate::observed::Observed;
 use crate::record::MemberPhase;
 use crate::step::{ObjectGroup, Part, Step};
@@ -16,7 +16,7 @@ pub(crate) fn add_finalizer(view: &ClusterView<'_>) -> Option<Decision> {
     if view.observed.cluster.finalizer {
         return None;
     }
-    unreported(Step::AddFinalizer)
+    step_without_status(Step::AddFinalizer)
 }
 
 /// Writes objects that are missing or differ, except the StatefulSet. Pods must not start before their
@@ -27,7 +27,7 @@ pub(crate) fn apply_objects(view: &ClusterView<'_>) -> Option<Decision> {
     parts.dedup();
     parts.retain(|part| *part != Part::Workload && !view.is_postponed(ObjectGroup::Part(*part)));
     if !parts.is_empty() {
-        return unreported(Step::Apply(parts));
+        return step_without_status(Step::Apply(parts));
     }
     None
 }
@@ -41,7 +41,7 @@ pub(crate) fn apply_workload(view: &ClusterView<'_>) -> Option<Decision> {
         .as_ref()
         .is_some_and(|set| set.foreign)
     {
-        // Another cluster never needs a StatefulSet with this name, so its owner does not matter.
+        // No other MainstayCluster can need a StatefulSet with this name, so the message does not need to name an owner.
         let name = &view.observed.cluster.name;
         let what = format!("StatefulSet {name}");
         let blocked = activity(
@@ -70,9 +70,9 @@ pub(crate) fn apply_workload(view: &ClusterView<'_>) -> Option<Decision> {
         return None;
     }
     if let Some(step) = version::record_release(view) {
-        return unreported(step);
+        return step_without_status(step);
     }
-    unreported(Step::Apply(vec![Part::Workload]))
+    step_without_status(Step::Apply(vec![Part::Workload]))
 }
 
 /// Whether the StatefulSet differs although the spec has not changed. Usually a newer version of the operator
@@ -121,7 +121,7 @@ pub(crate) fn scale_workload(view: &ClusterView<'_>) -> Option<Decision> {
     let workload = view.observed.workload.as_ref()?;
     let desired = record.pod_count();
     if workload.replicas < desired {
-        return unreported(Step::ScaleWorkload { replicas: desired });
+        return step_without_status(Step::ScaleWorkload { replicas: desired });
     }
     if workload.replicas == desired || record.hibernated {
         return None;
@@ -139,5 +139,5 @@ pub(crate) fn scale_workload(view: &ClusterView<'_>) -> Option<Decision> {
     {
         return None;
     }
-    unreported(Step::ScaleWorkload { replicas: desired })
+    step_without_status(Step::ScaleWorkload { replicas: desired })
 }

@@ -104,7 +104,7 @@ pub struct Workload {
     pub deleting: bool,
     /// Whether it has the name of this cluster's StatefulSet but belongs to something else.
     pub foreign: bool,
-    /// Whether it has no owner, because a backup tool has restored it, and the cluster takes it over.
+    /// Whether a backup tool has restored it without an owner, and the cluster takes it over.
     pub restored: bool,
 }
 

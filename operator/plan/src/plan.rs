@@ -14,6 +14,8 @@ use crate::{event, rules, status};
 
 /// While the planner waits for something.
 const WAITING: Duration = Duration::from_secs(3);
+/// While members must load new TLS files. They check their files once a second, and no watch reports that they have loaded them.
+const ROTATING: Duration = Duration::from_secs(1);
 /// While a person must act first.
 const STALLED: Duration = Duration::from_secs(15);
 /// While there is nothing to do. No watch reports an expiring certificate, a failing member or a full store, so the operator
@@ -44,6 +46,7 @@ fn requeue(decision: Option<&Decision>) -> Duration {
         Some(activity) if activity.phase == Phase::Hibernated => HIBERNATED,
         Some(activity) if activity.phase == Phase::Paused => IDLE,
         Some(activity) if activity.stalled => STALLED,
+        Some(activity) if activity.phase == Phase::Rotating => ROTATING,
         _ => WAITING,
     }
 }

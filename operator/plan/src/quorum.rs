@@ -11,7 +11,7 @@ use crate::deletion;
 use crate::fault::{Fault, planted};
 use crate::observed::{MemberView, PodPhase, Probe};
 use crate::record::MemberPhase;
-use crate::view::{ClusterView, DEADLINE, quorum_size};
+use crate::view::{ClusterView, STALL_TIMEOUT, quorum_size};
 
 /// An automatic recovery begins this long after a majority of the volumes was lost.
 pub(crate) const AUTOMATIC_RECOVERY_DELAY: Duration = Duration::from_secs(300);
@@ -209,7 +209,7 @@ fn never_joined(view: &ClusterView<'_>, ordinal: u32) -> bool {
         .pod(ordinal)
         .is_some_and(|pod| pod.phase == PodPhase::Running && !pod.is_down() && !pod.ready);
     let answers = member.id().is_some_and(|id| view.status(id).is_some());
-    runs && !answers && view.time_since(member.since) > DEADLINE
+    runs && !answers && view.time_since(member.since) > STALL_TIMEOUT
 }
 
 /// Without a quorum, the reconcile ends here.

@@ -74,8 +74,8 @@ pub struct Record {
     /// The last compaction that was made because the store was full.
     #[serde(rename = "freed", default, skip_serializing_if = "Option::is_none")]
     pub last_compaction: Option<Compaction>,
-    /// What the operator has already done, so that it does not repeat it. If an annotation requested it: the annotation and
-    /// its value. `auth.rs` and `certificate.rs` have other keys.
+    /// What the operator has already done, so that it does not repeat it. For a request by an annotation, the entry has the key
+    /// and the value of that annotation. `auth.rs` and `certificate.rs` also add entries with other keys.
     #[serde(rename = "obeyed", default)]
     pub handled: BTreeMap<String, String>,
 }
@@ -162,7 +162,7 @@ pub enum MemberPhase {
     Leaving,
     /// Removed from the member list. Ends when its pod is gone, and also its volume if the spec says so.
     Removed,
-    /// Must be removed and added again. Ends when it is not in the member list and its pod and volume are gone.
+    /// Must be removed and added again. Ends when it is not in the member list and its old volume is gone or being deleted.
     Replacing,
     /// Not in the member list, and must not start. Ends when it can be added again.
     Held,
@@ -264,7 +264,7 @@ impl Record {
     /// The intent of each member, by ordinal. The member reads it from the file `<cluster>-<ordinal>.json`.
     ///
     /// A running server restarts when the incarnation or the cluster id in its intent changes. So only members that
-    /// join get a cluster id, because they know it from the start.
+    /// were added as learners get a cluster id: for them, the id is known before they start.
     pub fn intents(&self, cluster: &Cluster) -> BTreeMap<u32, Intent> {
         let listed = self.members.iter().filter(|(_, member)| member.is_listed());
         let listed = list(cluster, listed.map(|(ordinal, _)| *ordinal));
@@ -280,7 +280,7 @@ impl Record {
         rows.collect()
     }
 
-    /// Members with the intent `hold` get no initial cluster: the server refuses a list that does not contain itself.
+    /// Members with the intent `hold` get no initial cluster: a server refuses a list that lacks its own member.
     fn intent(&self, ordinal: u32, member: &MemberRecord, initial_cluster: &str) -> Intent {
         let mode = self.mode(ordinal, member);
         let joins = member.origin == Origin::Join && mode == Mode::Join;

@@ -10,12 +10,12 @@ use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::recovery::Repair;
 use mainstay_operator_api::status::Phase;
 
-use crate::decision::{Activity, Decision, activity, unreported};
+use crate::decision::{Activity, Decision, activity, step_without_status};
 use crate::observed::{LogEnd, Pod};
 use crate::quorum::{self, Quorum};
 use crate::record::{MemberPhase, Origin, Record, Recovery, RecoveryPhase};
 use crate::step::Step;
-use crate::view::{ClusterView, DEADLINE};
+use crate::view::{ClusterView, STALL_TIMEOUT};
 use crate::{objects, rollout, volume};
 
 fn doing(message: impl Into<String>) -> Activity {
@@ -188,7 +188,7 @@ fn change_survivor(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decisi
 pub(crate) fn discard_request(view: &ClusterView<'_>) -> Option<Decision> {
     view.confirmed_members()?;
     requested_survivor(view)?.ok()?;
-    unreported(view.update_record(|record| record.recoveries += 1))
+    step_without_status(view.update_record(|record| record.recoveries += 1))
 }
 
 /// Continues a recovery that has begun.
@@ -258,7 +258,7 @@ fn fence(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decision> {
         let names: Vec<String> = members
             .map(|ordinal| view.observed.cluster.member(*ordinal))
             .collect();
-        let mut message = format!("waiting until {} have stopped", names.join(", "));
+        let mut message = format!("waiting for {} to stop", names.join(", "));
         if not_held.iter().all(|ordinal| is_crashing(view, *ordinal)) {
             let advice = survivor_advice(view);
             message += &format!(". They crash: to continue without them, {advice}");
@@ -295,7 +295,7 @@ fn is_crashing(view: &ClusterView<'_>, ordinal: u32) -> bool {
 /// Whether the recovery can continue without a member that crashes. By the deadline, its pod has the intent `hold`, so the
 /// server cannot return to the old cluster. The member may have the newest log, so a person must have named another survivor.
 fn may_ignore(view: &ClusterView<'_>, recovery: &Recovery, ordinal: u32) -> bool {
-    let is_late = view.time_since(recovery.since) > DEADLINE;
+    let is_late = view.time_since(recovery.since) > STALL_TIMEOUT;
     let other_is_named = recovery.survivor.is_some_and(|named| named != ordinal);
     is_late && other_is_named && is_crashing(view, ordinal)
 }
@@ -394,7 +394,7 @@ fn wait_for(
         let activity = doing(format!("{message}: {advice}"));
         return activity.stalled(Reason::MemberUnavailable).wait();
     }
-    match view.time_since(recovery.since) > DEADLINE {
+    match view.time_since(recovery.since) > STALL_TIMEOUT {
         true => doing(message).stalled(Reason::MemberStalled).wait(),
         false => doing(message).wait(),
     }

@@ -55,7 +55,8 @@ pub(crate) fn enlarge(view: &ClusterView<'_>) -> Option<Decision> {
         activity(Phase::Restoring, Reason::Resizing, message)
     };
     if workload.replicas > 0 {
-        // Without a failure, the restore continues while the volume grows.
+        // Stop the pod only if the restore has failed for lack of space. Otherwise the restore continues while the volume
+        // grows.
         return lacks_space(view, ordinal)
             .then(|| {
                 doing("its volume is too small for the backup; stopping the pod to enlarge it")

@@ -14,11 +14,11 @@ use crate::maintenance_window;
 use crate::observed::{Observed, Pod};
 use crate::quorum::{self, Quorum};
 use crate::step::Step;
-use crate::view::{ClusterView, DEADLINE};
+use crate::view::{ClusterView, STALL_TIMEOUT};
 use crate::volume;
 
-/// Replaces pods with an old template in which no process runs. This is always safe, and necessary when a user has
-/// corrected a template with which pods could not start, or crashed. Without a quorum no other rule would replace them.
+/// Replaces pods with an old template in which no process runs. This is always safe. It is necessary if pods crashed or could
+/// not start with a template, and a user has corrected it. Without a quorum no other rule would replace these pods.
 pub(crate) fn replace_stuck_pods(view: &ClusterView<'_>) -> Option<Decision> {
     // If enough pods are ready but no member answers, the operator may be wrong about a pod that crashed.
     let is_known = !matches!(quorum::state(view), Quorum::Unknown(_));
@@ -49,7 +49,7 @@ fn loses_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
 }
 
 /// Replaces the next pod with an old template. A pod that restored a snapshot does not wait for the maintenance window,
-/// because it can still read the backups.
+/// because it has access to the backups until it is replaced.
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let outdated: Vec<(u32, &Pod)> = member_pods(view)
         .filter(|(_, pod)| view.is_outdated(pod))
@@ -179,7 +179,7 @@ fn replace_pod(view: &ClusterView<'_>, ordinal: u32, pod: &Pod, id: u64) -> Opti
 fn wait_for_new_pod(view: &ClusterView<'_>, ordinal: u32, pod: &Pod) -> Option<Decision> {
     let name = view.observed.cluster.member(ordinal);
     let since = pod.unready_since.or(pod.created);
-    let is_late = since.is_some_and(|since| view.time_since(since) > DEADLINE);
+    let is_late = since.is_some_and(|since| view.time_since(since) > STALL_TIMEOUT);
     if is_late {
         let message = format!(
             "the new pod of {name} has not become healthy, so no other pod is replaced. Correct the \
@@ -202,8 +202,8 @@ fn delete(ordinal: u32, pod: &Pod) -> Step {
     }
 }
 
-/// The pods of the members in the record, with two exceptions: the pod of a learner that does not run, because no other pod
-/// waits for it, and pods that must not stop, because somebody has deleted their claims.
+/// The pods of the members in the record, with two exceptions. The pod of a learner that does not run is omitted, so that no
+/// other pod waits for it. Pods whose claims somebody has deleted are omitted, because they must not stop.
 fn member_pods<'a>(view: &ClusterView<'a>) -> impl Iterator<Item = (u32, &'a Pod)> {
     let mut members = view.member_records();
     if let Some((ordinal, _)) = view.stuck_learner() {

@@ -14,12 +14,12 @@ use mainstay_operator_api::status::Phase;
 use mainstay_operator_api::tls::{TlsSource, TlsSpec};
 
 use crate::certificate::DAY;
-use crate::decision::{Activity, Decision, activity, unreported};
+use crate::decision::{Activity, Decision, activity, step_without_status};
 use crate::maintenance_window;
 use crate::observed::{Authority, Leaf, LoadedCertificate, Plane, Pod};
 use crate::record::{Rotation, RotationPhase};
 use crate::step::{Step, TlsStep};
-use crate::view::{ClusterView, DEADLINE};
+use crate::view::{ClusterView, STALL_TIMEOUT};
 
 /// A certificate is replaced `tls.renewBeforeDays` before it expires, and a CA three times as many days before. But a CA is used
 /// for at least two thirds of its validity: otherwise a short-lived CA would be replaced all the time.
@@ -31,11 +31,14 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     {
         return None;
     }
-    let mut rotations = record.rotation.iter();
-    let resumed = rotations.find_map(|(plane, rotation)| {
+    let resumed = record.rotation.iter().filter_map(|(plane, rotation)| {
         let authority = view.observed.tls.cas.get(plane)?;
-        resume(view, *plane, rotation, authority)
+        Some((*plane, resume(view, *plane, rotation, authority)?))
     });
+    // A CA whose Secrets cannot be written comes last, so that it does not delay the other one.
+    let resumed =
+        resumed.min_by_key(|(plane, decision)| (!view.can_write_secrets(*plane), order(decision)));
+    let resumed = resumed.map(|(_, decision)| decision);
     if resumed.is_some() || !can_begin(view) {
         return resumed;
     }
@@ -50,6 +53,16 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         .filter(|plane| !record.rotation.contains_key(plane));
     let due = idle.find(|plane| is_due(view, **plane) && !waits_for_window(view, **plane))?;
     begin(view, &[*due], None)
+}
+
+/// If both CAs are being replaced, the operator changes the Secrets of both before it makes the members load them. So it waits
+/// for the members once in each phase, instead of once for each CA.
+fn order(decision: &Decision) -> u8 {
+    match decision.step {
+        Some(Step::AnnotatePods { .. }) => 1,
+        Some(_) => 0,
+        None => 2,
+    }
 }
 
 /// The value of the annotation that requests new CAs. `None` if the request is already handled. For the operator's own CAs,
@@ -70,7 +83,7 @@ fn stop_waiting_for_clients(view: &ClusterView<'_>) -> Option<Decision> {
             rotations.for_each(|rotation| rotation.requested = true);
         })
     });
-    unreported(step?)
+    step_without_status(step?)
 }
 
 /// The time that clients get to load new files. It is the same as after the renewal of a certificate. When a rotation begins, the
@@ -224,7 +237,7 @@ fn resume(
         Progress::Wait(_) | Progress::Done if age < min_duration => None,
         Progress::Wait(text) => {
             let activity = doing(text);
-            let is_late = age > min_duration + DEADLINE;
+            let is_late = age > min_duration + STALL_TIMEOUT;
             if is_late {
                 activity.stalled(Reason::MemberStalled).wait()
             } else {
@@ -410,7 +423,7 @@ fn begin_next_phase(view: &ClusterView<'_>, plane: Plane, rotation: &Rotation) -
         RotationPhase::Reissuing => Some(RotationPhase::Dropping),
         RotationPhase::Dropping => None,
     };
-    unreported(view.update_record(|record| match following {
+    step_without_status(view.update_record(|record| match following {
         Some(phase) => {
             let next = Rotation {
                 phase,

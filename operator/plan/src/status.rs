@@ -55,14 +55,14 @@ pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> Main
 }
 
 /// The generation of the spec that the status describes. Keeps the old generation after a step that the status does
-/// not show (`decision::unreported`), and until the StatefulSet controller has processed the template. Otherwise a
+/// not show (`decision::step_without_status`), and until the StatefulSet controller has processed the template. Otherwise a
 /// changed cluster would look ready before anything was done.
 pub(crate) fn generation(view: &ClusterView<'_>, decision: Option<&Decision>) -> Option<i64> {
-    let is_unreported = decision.is_some_and(|decision| decision.activity.is_none());
+    let has_no_status = decision.is_some_and(|decision| decision.activity.is_none());
     let workload = view.observed.workload.as_ref();
     let is_unprocessed = workload.is_some_and(|workload| workload.update_revision.is_empty());
     let old = view.observed.status.as_ref();
-    match is_unreported || is_unprocessed {
+    match has_no_status || is_unprocessed {
         true => old.and_then(|status| status.observed_generation),
         false => Some(view.observed.cluster.generation),
     }
@@ -79,7 +79,7 @@ fn phase(
     quorum: &Quorum,
 ) -> Phase {
     let activity = decision.and_then(|decision| decision.activity.as_ref());
-    // After an unreported step, the old phase stays. See `condition::keep_during_unreported_step`.
+    // After a step without a status, the old phase stays. See `condition::keep_during_step_without_status`.
     let old_status = view.observed.status.as_ref();
     let old_phase = old_status.and_then(|status| status.phase);
     match (activity, quorum) {

@@ -34,7 +34,7 @@ pub enum Step {
     /// Writes the record and the intents that follow from it into one ConfigMap. Fails if somebody has changed or
     /// created the ConfigMap since it was observed.
     WriteRecord(Box<Record>),
-    /// Patches `spec.replicas` of the StatefulSet.
+    /// Sets `spec.replicas` of the StatefulSet. Also applies the rest of the StatefulSet, if the API server accepts it.
     ScaleWorkload {
         replicas: u32,
     },
@@ -119,7 +119,7 @@ impl Step {
         match self {
             Step::Apply(parts) => parts.iter().copied().map(ObjectGroup::Part).collect(),
             Step::CreateCertificates => Plane::ALL.map(ObjectGroup::Secrets).to_vec(),
-            // The rotation of a CA waits for each of these steps.
+            // These steps are not optional: the rotation of a CA waits for each of them.
             Step::ChangeTls(TlsStep::StageCa(_) | TlsStep::SwitchCa(_) | TlsStep::DropCa(_)) => {
                 Vec::new()
             }
@@ -183,7 +183,7 @@ pub enum TlsStep {
     DropCa(Plane),
     /// Adds CAs to the bundle of the operator's CA: all those in the Secrets whose certificates are in use. Needed after
     /// `tls.source` has changed, because another CA has signed these certificates.
-    AddUsedTrust(Plane),
+    TrustCasInUse(Plane),
     /// Copies a certificate that cert-manager or a user has issued into the Secret that members use. The bundle
     /// there does not change.
     CopyLeaf(Leaf),
@@ -202,7 +202,7 @@ impl TlsStep {
             | TlsStep::StageCa(plane)
             | TlsStep::SwitchCa(plane)
             | TlsStep::DropCa(plane)
-            | TlsStep::AddUsedTrust(plane) => plane,
+            | TlsStep::TrustCasInUse(plane) => plane,
             TlsStep::IssueLeaf(leaf)
             | TlsStep::Distribute(leaf)
             | TlsStep::CopyLeaf(leaf)

@@ -17,7 +17,7 @@ use crate::record::{MemberPhase, MemberRecord, Record};
 use crate::step::{ObjectGroup, Part, Step};
 
 /// A pod or a member that needs longer than this to start is reported.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(600);
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The largest expected difference between the clocks of the operator and the API server.
 const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(5);
@@ -294,11 +294,11 @@ impl<'a> ClusterView<'a> {
             && members.list.iter().all(fits)
     }
 
-    /// The learner that has been down for longer than [`DEADLINE`]. Other work does not wait for it. A learner that runs may
+    /// The learner that has been down for longer than [`STALL_TIMEOUT`]. Other work does not wait for it. A learner that runs may
     /// need hours to catch up, so it does not count.
     pub fn stuck_learner(&self) -> Option<(u32, &'a MemberRecord)> {
         let (ordinal, member) = self.record()?.in_flight()?;
-        let is_late = |since: Timestamp| self.time_since(since) > DEADLINE;
+        let is_late = |since: Timestamp| self.time_since(since) > STALL_TIMEOUT;
         let is_down = self.pod(ordinal).is_none_or(|pod| {
             let is_old = pod.created.is_none_or(is_late);
             let does_not_run = pod.is_down() || pod.silent_node.is_some();

@@ -13,17 +13,17 @@ use mainstay_operator_api::quantity::Bytes;
 use mainstay_operator_api::status::Phase;
 use mainstay_operator_api::storage::Retention;
 
-use crate::decision::{Activity, Decision, activity, unreported};
+use crate::decision::{Activity, Decision, activity, step_without_status};
 use crate::observed::Volume;
 use crate::record::{MemberPhase, Record, VolumeGrowth};
 use crate::step::{ObjectGroup, Part, Step};
 use crate::view::ClusterView;
 use crate::{restore_space, volume_copies};
 
-/// Volumes are enlarged automatically when less than `1 / GROWS_BELOW` of one is free.
-const GROWS_BELOW: u64 = 5;
-/// The status reports a full volume when less than `1 / FULL_BELOW` of it is free.
-const FULL_BELOW: u64 = 10;
+/// Volumes are enlarged automatically when less than `1 / GROW_FREE_DIVISOR` of one is free.
+const GROW_FREE_DIVISOR: u64 = 5;
+/// The status reports a full volume when less than `1 / FULL_FREE_DIVISOR` of it is free.
+const FULL_FREE_DIVISOR: u64 = 10;
 /// The smallest automatic enlargement, in bytes.
 const MIN_GROWTH: u64 = 1 << 30;
 
@@ -77,7 +77,7 @@ pub(crate) fn next_size(current: u64) -> u64 {
 pub(crate) fn grow_full_volumes(view: &ClusterView<'_>) -> Option<Decision> {
     let (spec, record) = (&view.observed.spec, view.record()?);
     if let Some(step) = complete_growth(view) {
-        return unreported(step);
+        return step_without_status(step);
     }
     let (current, limit) = (desired_size(spec, Some(record)), spec.storage.max_bytes());
     if current >= limit {
@@ -85,7 +85,7 @@ pub(crate) fn grow_full_volumes(view: &ClusterView<'_>) -> Option<Decision> {
     }
     let mut ordinals = record.members.keys().copied();
     let is_too_small = |ordinal: &u32| {
-        has_desired_size(view, *ordinal) && is_nearly_full(view, *ordinal, GROWS_BELOW)
+        has_desired_size(view, *ordinal) && is_nearly_full(view, *ordinal, GROW_FREE_DIVISOR)
     };
     let ordinal = restore_space::member_without_space(view);
     let ordinal = ordinal.or_else(|| ordinals.find(is_too_small))?;
@@ -114,8 +114,8 @@ fn is_growth_in_progress(view: &ClusterView<'_>) -> bool {
     growth.is_some_and(|growth| growth.completed.is_none())
 }
 
-/// Records when an enlargement is complete. If a member stopped before that because its disk was full, this must not cause
-/// another enlargement.
+/// Records when an enlargement is complete. A member that stopped on a full disk before this time must not cause another
+/// enlargement.
 fn complete_growth(view: &ClusterView<'_>) -> Option<Step> {
     let desired = desired_size(&view.observed.spec, view.record());
     let mut volumes = growable_volumes(view).into_values();
@@ -161,7 +161,7 @@ pub(crate) fn foreign_claim(view: &ClusterView<'_>, mut ordinals: Range<u32>) ->
 pub(crate) fn nearly_full(view: &ClusterView<'_>) -> Vec<u32> {
     let members = view.member_records().into_keys();
     members
-        .filter(|ordinal| is_nearly_full(view, *ordinal, FULL_BELOW))
+        .filter(|ordinal| is_nearly_full(view, *ordinal, FULL_FREE_DIVISOR))
         .collect()
 }
 
@@ -280,7 +280,8 @@ pub(crate) fn grow_template(view: &ClusterView<'_>) -> Option<Decision> {
     let desired = desired_size(&view.observed.spec, view.record());
     let is_healthy = view.is_settled() && view.all_serve();
     let is_too_small = workload.storage_request < desired && !workload.deleting;
-    // The new StatefulSet would probably be refused too, and then there would be none.
+    // If the API server refuses changes to the StatefulSet, it would probably refuse a new one too. Then the cluster would have
+    // no StatefulSet.
     let is_refused = view.is_postponed(ObjectGroup::Part(Part::Workload));
     (is_healthy && is_too_small && !is_refused && grow_next_claim(view).is_none())
         .then(|| resizing("updating the volume size in the StatefulSet".to_owned()))?
@@ -308,7 +309,7 @@ pub(crate) fn label_claims(view: &ClusterView<'_>) -> Option<Decision> {
         is_used && !desired(**ordinal, volume).iter().all(has)
     });
     let (ordinal, volume) = unlabelled.next()?;
-    unreported(Step::LabelVolume {
+    step_without_status(Step::LabelVolume {
         ordinal: *ordinal,
         uid: volume.uid.clone(),
         labels: desired(*ordinal, volume),
@@ -328,7 +329,7 @@ pub(crate) fn delete_orphan(view: &ClusterView<'_>) -> Option<Decision> {
         is_ours && is_free && !record.members.contains_key(ordinal) && !volume.deleting
     });
     let (ordinal, volume) = orphans.next()?;
-    unreported(Step::DeleteVolume {
+    step_without_status(Step::DeleteVolume {
         ordinal: *ordinal,
         uid: volume.uid.clone(),
     })

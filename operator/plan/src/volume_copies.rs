@@ -3,7 +3,7 @@
 //!
 //! Raft relies on confirmed entries. Members without them could elect a leader that writes other entries at the same
 //! positions, while another member keeps the old entries. So only the member with the newest log continues with its data, and
-//! the others get copies of it.
+//! the others get the data from this member.
 //!
 //! A person can also replace the volume of one member by an older copy while the others run. Then the others have everything,
 //! and the operator replaces this member.
@@ -31,8 +31,8 @@ fn is_checked(volume: &Volume) -> bool {
     volume.labels.get(CHECKED_LABEL) == Some(&volume.uid)
 }
 
-/// Whether only one of these members may continue with its data: their volumes may be copies from different times. Without
-/// a quorum of volumes, a person must decide about a recovery.
+/// Whether only one of these members may continue with its data: their volumes may be copies from different times. False if
+/// these members are not a quorum: then a person must decide about a recovery.
 pub(crate) fn only_one_may_continue(view: &ClusterView<'_>, ordinals: &[u32]) -> bool {
     let is_copy = |ordinal: &u32| view.volume(*ordinal).is_some_and(may_be_copy);
     let log_end = |ordinal: &u32| view.observed.probes.get(ordinal)?.log;

@@ -24,7 +24,7 @@ pub const INLINE_RESPONSE_BYTES: usize = 256 * 1024;
 /// Responses up to this size are compressed on the client thread, in about 1 ms.
 pub const INLINE_COMPRESSED_BYTES: usize = 64 * 1024;
 
-/// Backups that run at the same time, each with a file on the disk. Others wait.
+/// The maximum number of backups that are being written, or sent from memory. Others wait.
 pub const CONCURRENT_BACKUPS: usize = 2;
 
 /// Bytes of a backup in one message, as in etcd.
@@ -74,13 +74,13 @@ pub const TRACE_HEADER_BYTES: usize = 512;
 /// Errors quote at most this many bytes of a text that a client has sent.
 pub const QUOTED_BYTES: usize = 1024;
 
-/// Pairs of user and address whose failed logins are counted.
+/// The maximum number of pairs of user and address whose failed logins are counted.
 pub const THROTTLED_USERS: usize = 10_000;
 
-/// Addresses from which failed logins of untrusted users are counted.
+/// The maximum number of addresses from which failed logins of untrusted users are counted.
 pub const THROTTLED_NETWORKS: usize = 10_000;
 
-/// Pairs of user and address that count as trusted after a successful login.
+/// The maximum number of pairs of user and address that count as trusted after a successful login.
 pub const TRUSTED_USERS: usize = 10_000;
 
 /// Keys in the first chunk of a RangeStream, as in etcd.
@@ -102,7 +102,7 @@ pub const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 pub const SEND_BUFFER_BYTES: usize = 512 * 1024;
 
 /// Streams of one connection that can be reset before they are accepted. More of them close the
-/// connection (CVE-2023-44487). The default of h2 is 20, which is too low: clients give up many
+/// connection (CVE-2023-44487). The default of h2 is 20, which is too low: clients cancel many
 /// calls while a member is paused.
 pub const PENDING_RESETS: usize = 1024;
 
@@ -158,7 +158,7 @@ pub const UNAUTHENTICATED_BYTES: usize = 32 * MIB;
 pub const UNREAD_CALL_BYTES: usize = 2 * 1024;
 
 /// Unauthenticated connections get 1/`UNAUTHENTICATED_CPU_DIVISOR` of the time of one client thread.
-/// They can use `UNAUTHENTICATED_CPU_BURST` before they have to wait.
+/// Each wait is shortened by `UNAUTHENTICATED_CPU_BURST`, so a short burst of work causes no wait.
 pub const UNAUTHENTICATED_CPU_DIVISOR: u32 = 4;
 pub const UNAUTHENTICATED_CPU_BURST: Duration = Duration::from_millis(8);
 
@@ -201,10 +201,11 @@ pub const LARGE_RESPONSE_BYTES: usize = MIB;
 pub const UNREAD_BYTES: usize = 64 * MIB;
 pub const UNREAD_CONNECTION_BYTES: usize = 32 * MIB;
 
-/// A client that has read nothing of this many bytes gets no further response until it reads.
-/// `PAUSE_BYTES_SHORT` applies while all unread responses exceed `UNREAD_BYTES`.
+/// If a client reads nothing while this many bytes of responses are added for it, its next requests
+/// wait until it reads.
+/// `PAUSE_BYTES_UNDER_PRESSURE` applies while all unread responses exceed `UNREAD_BYTES`.
 pub const PAUSE_BYTES: usize = 4 * MIB;
-pub const PAUSE_BYTES_SHORT: usize = MIB / 4;
+pub const PAUSE_BYTES_UNDER_PRESSURE: usize = MIB / 4;
 
 /// A client must read `UNREAD_PROGRESS_BYTES` within this time, or its connection is closed.
 pub const UNREAD_TIME: Duration = Duration::from_secs(30);

@@ -116,7 +116,7 @@ impl Logins {
     }
 
     /// Like [`Logins::identify`], and also returns the users and roles at that moment. Check
-    /// permissions with these: a later registry can refuse the caller because of its old revision.
+    /// permissions with this registry: a later one can refuse the caller, whose auth revision is then old.
     pub async fn identify_with_registry(
         &self,
         credentials: &Credentials,
@@ -178,7 +178,7 @@ impl Logins {
                             .await
                             .ok()?;
                     }
-                    // Also without a wait: apply may have added the token after the first lookup.
+                    // Look again even if there was no wait: apply may have added the token after the first lookup.
                     user = tokens.user(&hash);
                 }
                 let name = user?.as_ref().to_owned();
@@ -291,7 +291,7 @@ fn hash(secret: &str) -> TokenHash {
     Sha256::digest(secret.as_bytes()).into()
 }
 
-/// Removes a password from a request and overwrites the original.
+/// Moves a password out of a request. The password is overwritten when the result is dropped.
 pub fn take_password(password: &mut String) -> Zeroizing<String> {
     let taken = Zeroizing::new(std::mem::take(password));
     password.zeroize();

@@ -11,7 +11,7 @@ use mainstay_threads::{assert_not_consensus_thread, wake_together};
 use mainstay_watch::Hub;
 
 use crate::{
-    AppliedEntry, AppliedPosition, AppliedState, Error, LogPosition, Outcome, Reply, Waiters,
+    AppliedPosition, AppliedState, CommittedEntry, Error, LogPosition, Outcome, Reply, Waiters,
     alarm::{self, Alarms},
     auth,
     authorize::PermissionCheck,
@@ -28,8 +28,8 @@ use crate::{
     txn,
 };
 
-/// To find out whether the old values of a batch are in memory, only every this many are checked. A check
-/// costs as much as reading a value from memory.
+/// To find out whether the old values of a batch are in memory, only every `CACHE_CHECK_STEP`-th key is
+/// checked. A check costs as much as reading a value from memory.
 const CACHE_CHECK_STEP: usize = 8;
 
 /// Options of an [`Applier`].
@@ -96,13 +96,13 @@ impl Applier {
     /// Applies entries in log order. They share one commit, but a long delete has its own, and a change
     /// of users or roles ends a commit. When it returns, the effects can be read and the requests of this
     /// member have their replies.
-    pub fn apply(&mut self, entries: &[AppliedEntry]) -> Result<RequestCounts, Error> {
+    pub fn apply(&mut self, entries: &[CommittedEntry]) -> Result<RequestCounts, Error> {
         self.apply_decoded(DecodedEntries::of(entries)?)
     }
 
     /// The keys whose old values these entries need, if some of these values are not in memory. Other
-    /// threads can read them at the same time ([`Store::read_ahead`]); apply alone would wait for the
-    /// disk once for each.
+    /// threads can read these values in parallel ([`Store::read_ahead`]); apply alone would wait for the
+    /// disk once for each value.
     pub fn keys_to_read_ahead(&self, decoded: &DecodedEntries) -> Vec<Bytes> {
         let keys = decoded.value_reads(self.hub.wants_prev());
         let store = self.applied_state.store();
@@ -127,7 +127,8 @@ impl Applier {
                 }
             }
             // Readers see the keys of a commit a moment before its users and roles. In that moment, a
-            // user who has lost a permission must not see a later write.
+            // user who has lost a permission must not see a later write. So later entries go into the
+            // next commit.
             let ends_commit = entry.changes_permissions();
             batch.push(entry);
             if ends_commit {

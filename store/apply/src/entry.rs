@@ -20,7 +20,7 @@ pub const FORMAT: u32 = 1;
 
 /// One committed entry of the log.
 #[derive(Debug, Clone)]
-pub struct AppliedEntry {
+pub struct CommittedEntry {
     pub term: u64,
     pub index: u64,
     pub payload: EntryPayload,
@@ -129,7 +129,7 @@ pub(crate) enum Payload {
 impl DecodedEntries {
     /// # Errors
     /// If an entry cannot be decoded. The member must stop after this error.
-    pub fn of(entries: &[AppliedEntry]) -> Result<DecodedEntries, Error> {
+    pub fn of(entries: &[CommittedEntry]) -> Result<DecodedEntries, Error> {
         let mut decoded = DecodedEntries {
             entries: Vec::with_capacity(entries.len()),
         };

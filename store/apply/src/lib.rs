@@ -43,7 +43,7 @@ pub use applied_state::{AppliedState, Attributes};
 pub use applier::{Applier, ApplyOptions};
 pub use authorize::{LeaseKeys, PermissionCheck};
 pub use entry::{
-    AppliedEntry, DecodedEntries, EntryPayload, FORMAT, TXN_DEPTH_MAX, can_decode, encode,
+    CommittedEntry, DecodedEntries, EntryPayload, FORMAT, TXN_DEPTH_MAX, can_decode, encode,
 };
 pub use error::{ApplyError, Error};
 pub use long_delete::LONG_DELETE_KEYS;

@@ -64,7 +64,8 @@ impl Quota {
     }
 }
 
-/// The quota to write into an entry, where 0 means "no quota in this entry".
+/// The quota to write into an entry. In an entry, 0 means "this entry has no quota of its own", so a
+/// configured 0 is written as the default quota.
 pub(crate) fn for_entry(bytes: i64) -> i64 {
     match bytes {
         0 => QUOTA_DEFAULT,

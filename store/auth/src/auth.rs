@@ -220,8 +220,9 @@ impl AuthUpdate<'_> {
         if !self.registry_changed {
             return change_tokens(&shared.tokens, self.token_changes);
         }
-        // Change the tokens while readers of the registry wait. Otherwise a token from before a
-        // password change could get the new auth revision, and its watches would never end.
+        // Change the tokens while readers of the registry wait. Otherwise a request could see the new
+        // registry together with a token from before a password change. Its credentials would then count
+        // as verified at the new auth revision, and the password change would not end its watches.
         let mut registry = self.registry;
         shared.registry.send_modify(|published| {
             change_tokens(&shared.tokens, self.token_changes);

@@ -19,7 +19,7 @@ pub const CREDENTIALS: &[u8] = b"auth/credentials/";
 /// The auth revision before the first change (as in etcd).
 pub const FIRST_REVISION: u64 = 1;
 
-/// First byte of the encoded state. A byte for `enabled` and the revision in big-endian follow.
+/// First byte of the encoded state. Then come `enabled` (1 byte) and the revision (8 bytes, big-endian).
 const VERSION: u8 = 1;
 
 /// Whether authentication is enabled, and the auth revision.

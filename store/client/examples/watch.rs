@@ -1,4 +1,4 @@
-//! A watch that starts at the revision of a read, and a second watch that continues where the first
+//! A watch that starts after the revision of a read, and a second watch that continues where the first
 //! one stopped. Each change arrives exactly once, even after a reconnect or a restart of the program.
 
 use mainstay_client::watch::{Watch, WatchUpdate};
@@ -36,7 +36,7 @@ async fn main() -> Result<(), Error> {
 }
 
 /// Returns the next changes. After `Error::Compacted` a program must read the keys again and start a
-/// new watch at the revision of that read. A reflector does both.
+/// new watch after the revision of that read. A reflector does both.
 async fn next(watch: &mut Watch) -> Result<Vec<String>, Error> {
     while let Some(update) = watch.next().await.transpose()? {
         match update {

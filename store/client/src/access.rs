@@ -100,7 +100,7 @@ impl Access {
     ///
     /// # Errors
     /// [`Refusal::RootUserMissing`] and [`Refusal::RootRoleMissing`]: without root nobody could disable
-    /// it again.
+    /// authentication again.
     pub async fn enable(&self) -> Result<(), Error> {
         let send = |channel| async move { auth(channel).auth_enable(AuthEnableRequest {}).await };
         self.call("AuthEnable", CallKind::Write, send)

@@ -15,8 +15,8 @@ const TOKEN_TEXTS: [&str; 3] = [
     // The request had no token, because authentication was disabled when the client tried to log in.
     "etcdserver: user name is empty",
 ];
-/// Errors that a retry cannot solve. etcd returns them with the gRPC code `Unknown`, which alone would
-/// not show this.
+/// Errors that a retry cannot solve. They must be recognised by their text, because etcd returns them
+/// with the gRPC code `Unknown`.
 const REFUSED_TEXTS: [&str; 2] = [
     "password was given for no password user",
     "bcrypt: password length exceeds",

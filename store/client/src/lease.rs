@@ -1,8 +1,9 @@
 //! Leases that are renewed in the background and that report when they are lost.
 //!
 //! The client counts the time to live from the moment when it *sent* the last successful renewal. The
-//! member starts to count later, so the lease cannot expire there first. If no renewal succeeds in this
-//! time, the client reports the lease as lost, even if the cluster still has it.
+//! member starts to count later, when it receives that renewal. So the lease cannot expire on the member
+//! first. If no renewal succeeds within the time to live, the client reports the lease as lost, even if
+//! the cluster still has it.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/lease.rs")]
@@ -30,7 +31,7 @@ use crate::error_class::ErrorClass;
 /// Back-off between attempts to renew when no member responds.
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
-/// The number of renewals per time to live: two of them may fail.
+/// The number of renewals per time to live. If one gets no response, there is still time to ask another member.
 const RENEWALS_PER_TTL: u32 = 3;
 
 /// A lease that a background task renews. If the handle is dropped, the renewal stops and the lease
@@ -59,8 +60,8 @@ impl Lease {
         let send = |channel| async move { LeaseClient::new(channel).lease_grant(request).await };
         let calls = client.calls();
         let within = client.deadline();
-        // Like every write, this is sent once. If the response is lost, it fails, and the lease may exist until
-        // its TTL ends.
+        // Like every write, the grant is sent once. If the response is lost, the call fails, but the
+        // lease may exist until its TTL ends.
         let granted = calls
             .call("LeaseGrant", CallKind::Write, within, send)
             .await?;
@@ -96,14 +97,18 @@ impl Lease {
 
     fn start_renewing(client: &Client, id: i64, ttl: Duration, safe_until: Instant) -> Lease {
         let (report_loss, lost) = watch::channel(None);
-        let renewer = Renewer {
+        let (safe_until, deadline) = watch::channel(safe_until);
+        let mut renewer = Renewer {
             client: client.clone(),
             id,
             ttl,
             safe_until,
+            last_failure: "no member responds".to_owned(),
         };
         let renewing = tokio::spawn(async move {
-            let reason = renewer.run().await;
+            let reason = until_deadline(deadline, renewer.run()).await;
+            let reason = reason
+                .unwrap_or_else(|| format!("not renewed within {ttl:?}: {}", renewer.last_failure));
             tracing::warn!(lease = format!("{id:016x}"), reason, "lease lost");
             report_loss.send_replace(Some(reason));
         });
@@ -171,13 +176,32 @@ fn ttl_from_seconds(seconds: i64) -> Duration {
     Duration::from_secs(u64::try_from(seconds).unwrap_or(0).max(1))
 }
 
+/// Runs `renewing`, which moves the deadline. Returns `None` as soon as the deadline has passed, whatever
+/// `renewing` waits for at that time.
+async fn until_deadline<T>(
+    deadline: watch::Receiver<Instant>,
+    renewing: impl Future<Output = T>,
+) -> Option<T> {
+    let mut renewing = std::pin::pin!(renewing);
+    loop {
+        let until = *deadline.borrow();
+        if until <= Instant::now() {
+            return None;
+        }
+        if let Ok(result) = tokio::time::timeout_at(until, renewing.as_mut()).await {
+            return Some(result);
+        }
+    }
+}
+
 /// Renews one lease until it is lost.
 struct Renewer {
     client: Client,
     id: i64,
     ttl: Duration,
     /// The lease cannot expire before this time.
-    safe_until: Instant,
+    safe_until: watch::Sender<Instant>,
+    last_failure: String,
 }
 
 /// A stream of renewals to one member.
@@ -190,26 +214,18 @@ struct RenewalStream {
 }
 
 impl Renewer {
-    /// Returns the reason why the lease is lost.
-    async fn run(mut self) -> String {
+    /// Returns only if a member says that the lease does not exist.
+    async fn run(&mut self) -> String {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
-        let mut last_failure = "no member responds".to_owned();
         loop {
-            let opened = tokio::time::timeout_at(self.safe_until, self.open()).await;
-            match opened {
-                Ok(Ok(stream)) => match self.renew_on(stream, &mut backoff).await {
+            self.last_failure = match self.open().await {
+                Ok(stream) => match self.renew_on(stream, &mut backoff).await {
                     StreamEnd::Lost(reason) => return reason,
-                    StreamEnd::Broken(reason) => last_failure = reason,
+                    StreamEnd::Broken(reason) => reason,
                 },
-                Ok(Err(reason)) => last_failure = reason,
-                Err(_) => {}
-            }
-            let wait = backoff.next();
-            if Instant::now() + wait >= self.safe_until {
-                tokio::time::sleep_until(self.safe_until).await;
-                return format!("not renewed within {:?}: {last_failure}", self.ttl);
-            }
-            tokio::time::sleep(wait).await;
+                Err(reason) => reason,
+            };
+            tokio::time::sleep(backoff.next()).await;
         }
     }
 
@@ -274,7 +290,7 @@ impl Renewer {
                     Ok(Some(response)) if response.ttl > 0 => {
                         response_pending = false;
                         backoff.reset();
-                        self.safe_until = last_sent + self.ttl;
+                        self.safe_until.send_replace(last_sent + self.ttl);
                     }
                     Ok(Some(_)) => return StreamEnd::Lost("it has expired or was revoked".to_owned()),
                     Ok(None) => return StreamEnd::Broken("the member ended the stream".to_owned()),
@@ -294,4 +310,22 @@ enum StreamEnd {
     Lost(String),
     /// Renewal can continue on another stream.
     Broken(String),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_is_lost_at_its_last_deadline_even_if_the_renewal_hangs() {
+        let (begin, seconds) = (Instant::now(), Duration::from_secs);
+        let (safe_until, deadline) = watch::channel(begin + seconds(3));
+        let renewing = async {
+            tokio::time::sleep(seconds(2)).await;
+            safe_until.send_replace(begin + seconds(5));
+            std::future::pending::<()>().await;
+        };
+        assert_eq!(until_deadline(deadline, renewing).await, None);
+        assert_eq!(begin.elapsed(), seconds(5));
+    }
 }

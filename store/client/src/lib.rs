@@ -13,8 +13,8 @@
 //! MAINSTAY_ENDPOINTS=db-0:2379,db-1:2379,db-2:2379 cargo run -p mainstay-client --example watch
 //! ```
 //!
-//! To use them in your own crate, add `tokio` with the features `macros` and `rt-multi-thread`, and for
-//! typed objects `serde` with the feature `derive`.
+//! To use these programs in your own crate, add `tokio` with the features `macros` and `rt-multi-thread`,
+//! and for typed objects `serde` with the feature `derive`.
 //!
 //! The parts, each of which you can use alone:
 //!

@@ -65,9 +65,9 @@ struct Table {
 
 struct LeaseTimer {
     granted_seconds: i64,
-    /// Valid only if `promotion` is the current one. After a later promotion, the deadline is
-    /// computed from the time of that promotion, because an update of a million leases would delay
-    /// the new leader.
+    /// Valid only if `promotion` equals `State::promotion`. Otherwise this member has become leader since
+    /// the deadline was set, and the real deadline is computed from `State::leader_since`. A new leader
+    /// does not update this field in all leases, because that would take too long with a million leases.
     deadline: Duration,
     promotion: u64,
     due: Duration,
@@ -104,8 +104,8 @@ impl Timers {
     /// Gives the lease its full TTL again, unless it has expired.
     pub fn renew(&self, id: i64) -> Renewal {
         let mut state = self.state.lock();
-        // Read the clock under the lock. With an earlier time, this could renew a lease that
-        // `expired` has just returned on another thread.
+        // Read the clock under the lock. A time from before the lock was taken could be too old: this
+        // call could then renew a lease that `expired` has just returned on another thread.
         let now = (self.now)();
         if !state.leading {
             return Renewal::NotLeader;

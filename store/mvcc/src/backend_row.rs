@@ -34,7 +34,7 @@ impl BackendRow {
                     ..KeyValue::default()
                 }
             }
-            // No request can write an empty key. A record with an empty key stands for the row
+            // No request can write an empty key. A record with an empty key represents the row
             // without a value that etcd writes when a restore raises the revision.
             false if record.key.is_empty() => return,
             false => record.into_kv(),

@@ -3,9 +3,9 @@
 //! A compaction takes effect when its batch is committed; this module only frees the space. It
 //! walks once over the records of the main revisions since the last compaction. Each record links
 //! to the record that it supersedes. So the cost depends on what was written since then, not on the
-//! size of the store. After a new index checkpoint, the records since the previous checkpoint are
-//! read once more, because their tombstones had to wait for it. Every step may be repeated: after a
-//! crash, removal resumes from the progress row.
+//! size of the store. Tombstones that are newer than the index checkpoint must not be removed. So after a
+//! new checkpoint, the records since the previous one are read once more, to remove their tombstones.
+//! Every step may be repeated: after a crash, removal resumes from the progress row.
 //!
 //! Every record of the compact revision itself stays until the next compaction, tombstones
 //! included, so that a watch from that revision still sees them.
@@ -31,8 +31,8 @@ use crate::{
     store::{CompactionObserver, Inner},
 };
 
-/// Records read in one step, which removes at most twice as many. A writer waits for at most one
-/// step.
+/// Number of records that one step reads. A step removes at most twice as many. A writer waits for at
+/// most one step.
 const STEP_RECORDS: usize = 512;
 /// Index entries that are changed each time the index lock is taken.
 const STEP_INDEX: usize = 64;
@@ -327,7 +327,8 @@ pub(crate) fn run(inner: &Inner, on_compaction: &CompactionObserver) {
     }
 }
 
-/// Writes an index checkpoint, then removes the tombstones that had to wait for it.
+/// Writes an index checkpoint, then removes the compacted tombstones that only the previous checkpoint
+/// needed.
 fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
     let Some(database) = &inner.compactor.database else {
         return Ok(true);
@@ -390,7 +391,8 @@ fn remove(inner: &Inner, target: i64) -> Result<bool, Error> {
 }
 
 enum Removal {
-    /// A record that superseded an older one, and the revision of the older one, which is removed.
+    /// A superseded record is removed. The fields are the newer record and the revision of the removed
+    /// one.
     Version(Record, Revision),
     Tombstone(Record),
 }

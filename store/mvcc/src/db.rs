@@ -82,8 +82,8 @@ impl Db {
     /// Opens a database read-only. No other process may have it open.
     pub fn open_read_only(dir: &Path) -> Result<Db, Error> {
         let mut options = RocksOptions::default();
-        // By default an iterator skips the old versions of a row that was often overwritten, and
-        // with them blocks that [`Db::verify_checksums`] has to read.
+        // By default an iterator skips the old versions of a row that was often overwritten. It would
+        // then also skip some blocks, but [`Db::verify_checksums`] has to read all blocks.
         options.set_max_sequential_skip_in_iterations(u64::MAX);
         let rocks = DB::open_for_read_only(&options, dir, false)?;
         Ok(Db::new(rocks, options, WriteOptions::default()))

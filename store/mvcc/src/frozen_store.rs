@@ -58,8 +58,8 @@ impl<'a> FrozenStore<'a> {
         Ok(frozen)
     }
 
-    /// The revisions of all records that are superseded by a record after `main` and up to the compact
-    /// revision.
+    /// The revisions of superseded records. A record counts if the record that supersedes it is after
+    /// `main` and at or below the compact revision.
     fn superseded_after(&self, main: i64) -> Result<Vec<Revision>, Error> {
         let first = Revision::new(main.saturating_add(1).max(0), 0);
         let mut superseded = Vec::new();

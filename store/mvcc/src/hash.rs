@@ -75,8 +75,8 @@ pub(crate) fn of_compaction(
     })
 }
 
-/// Hashes the records up to `main`, without those up to `compact` that are not in `survivors`. The
-/// caller must block removal.
+/// Hashes the records up to `main`. A record at or below `compact` counts only if it is in `survivors`.
+/// The caller must block removal.
 fn digest(inner: &Inner, main: i64, compact: i64, survivors: &[Revision]) -> Result<u32, Error> {
     let mut crc = crc32c::crc32c(SEED);
     if main < 0 {

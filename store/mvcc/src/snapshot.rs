@@ -39,8 +39,9 @@ pub struct SnapshotInfo {
     pub files: Vec<SnapshotFile>,
 }
 
-/// Flushes the store and creates links to its files in `dir`. Reads all files to compute checksums and
-/// to find damage here instead of on the receiver, so do not call it on a thread that other tasks need.
+/// Flushes the store and creates links to its files in `dir`. Reads all files to compute checksums and to
+/// find damage here instead of on the receiver. So do not call this function on a thread that other tasks
+/// need.
 ///
 /// Errors: `Corrupt` if this store is damaged.
 pub(crate) fn snapshot_to(inner: &Inner, dir: &Path) -> Result<SnapshotInfo, Error> {

@@ -99,8 +99,8 @@ pub struct KeyMeta {
     pub lease: i64,
 }
 
-/// Records that are added to the index each time its lock is taken. Every read needs this lock too, and a
-/// large commit would block it for long: adding 100,000 records takes 50 ms.
+/// Records that are added to the index each time its lock is taken. Every read needs this lock too, and
+/// must not wait for the whole of a large commit: adding 100,000 records takes 50 ms.
 pub(crate) const PUBLISH_RECORDS: usize = 256;
 
 /// State that readers and commits share.
@@ -328,7 +328,7 @@ impl Store {
         rows.map(|row| row.map(schema::meta_row)).collect()
     }
 
-    /// Flushes, and copies the files into `dir`, which must not exist; by hard links if possible.
+    /// Flushes, and copies the files into `dir`, which must not exist. Uses hard links if possible.
     pub fn snapshot_to(&self, dir: &Path) -> Result<SnapshotInfo, Error> {
         snapshot::snapshot_to(self.inner(), dir)
     }

@@ -48,10 +48,10 @@ struct SentAppend {
 
 type SentAppends = Arc<Mutex<VecDeque<SentAppend>>>;
 
-/// Opens a stream. Reads the first append before it connects, because after a failure `input` waits
-/// before it returns an append. If this function failed without reading `input`, openraft would
-/// retry without a pause, and one dead member would cost the leader a whole core (measured with
-/// openraft 0.10.0-alpha.37).
+/// Opens a stream. Reads the first append before it connects. The reason is that `input` contains the
+/// back-off: after a failure, `input` waits before it returns an append. If this function failed without
+/// reading `input`, openraft would retry without a pause, and one dead member would cost the leader a
+/// whole core (measured with openraft 0.10.0-alpha.37).
 pub async fn open<'s, S>(
     target: Target,
     traffic: SharedTraffic,
@@ -114,9 +114,9 @@ where
 /// Sends until openraft ends the stream, then keeps the connection open until the task is aborted.
 ///
 /// Closing only the write direction would tell the follower that nothing more comes, but many
-/// proxies then close both directions, and pending responses are lost. openraft opens a stream for
-/// a single append when it searches for the end of a follower's log, so behind such a proxy a new
-/// leader would get no response and nothing would commit.
+/// proxies then close both directions, and pending responses are lost. When openraft searches for the end
+/// of a follower's log, it ends each stream after a single append. So behind such a proxy a new leader
+/// would get no response, and nothing would commit.
 async fn write<W, S>(
     mut writer: W,
     input: S,

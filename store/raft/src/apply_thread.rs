@@ -12,8 +12,8 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures::executor::block_on;
 use futures::future::join_all;
-use mainstay_apply::{AppliedEntry, Applier, DecodedEntries, EntryPayload};
-use mainstay_threads::{Pool, Queue, STACK_BYTES, names};
+use mainstay_apply::{Applier, CommittedEntry, DecodedEntries, EntryPayload};
+use mainstay_threads::{Pool, Queue, STACK_BYTES, names, use_normal_priority};
 use tokio::sync::{oneshot, watch};
 
 use crate::observer::Observer;
@@ -25,7 +25,7 @@ pub const BATCH_ENTRIES_MAX: usize = 1024;
 const READ_AHEAD_THREADS: usize = 4;
 
 enum Job {
-    Apply(Vec<AppliedEntry>, BudgetPermit),
+    Apply(Vec<CommittedEntry>, BudgetPermit),
     Run(Box<dyn FnOnce(&mut Applier) + Send>),
     Stop,
 }
@@ -52,6 +52,7 @@ impl ApplyThread {
         };
         let thread = thread::Builder::new().name(names::APPLY.to_owned());
         let thread = thread.stack_size(STACK_BYTES).spawn(move || {
+            use_normal_priority();
             if let Err(error) = worker.run() {
                 report.send_replace(Some(format!("cannot apply log entries: {error}")));
             }
@@ -65,7 +66,7 @@ impl ApplyThread {
     }
 
     /// Adds entries to the queue. Waits only while the queue is full.
-    pub async fn enqueue(&self, entries: Vec<AppliedEntry>) -> io::Result<()> {
+    pub async fn enqueue(&self, entries: Vec<CommittedEntry>) -> io::Result<()> {
         let sizes = entries.iter().map(|entry| match &entry.payload {
             EntryPayload::Blank => 0,
             EntryPayload::Command(bytes) | EntryPayload::Membership(bytes) => bytes.len(),
@@ -112,7 +113,8 @@ impl ApplyThread {
 
 impl Drop for ApplyThread {
     fn drop(&mut self) {
-        // At shutdown, a request on a client thread may have the last reference.
+        // At shutdown, this may run on a client thread, if a request there had the last reference. That
+        // thread blocks in `join` below, so it could not send a postponed wake-up.
         self.jobs.push_and_wake(Job::Stop);
         if let Some(thread) = self.thread.take() {
             // The panic hook has already reported a panic.
@@ -140,19 +142,19 @@ impl Worker {
         }
     }
 
-    fn apply(&mut self, entries: &[AppliedEntry]) -> Result<(), mainstay_apply::Error> {
+    fn apply(&mut self, entries: &[CommittedEntry]) -> Result<(), mainstay_apply::Error> {
         let began = Instant::now();
         let decoded = DecodedEntries::of(entries)?;
         let reads = self.read_ahead(self.applier.keys_to_read_ahead(&decoded));
         let requests = self.applier.apply_decoded(decoded);
-        // Otherwise the reads of many batches could collect in the pool.
+        // Wait for the reads. Otherwise the reads of many batches could pile up in the pool.
         block_on(join_all(reads));
         self.observer.applied(&requests?, began.elapsed());
         Ok(())
     }
 
-    /// Starts to read the values of these keys. The readers take them in turn, so that the first keys
-    /// are read first.
+    /// Starts to read the values of these keys. The keys are assigned to the reader threads round-robin,
+    /// so that the first keys are read first.
     fn read_ahead(&self, keys: Vec<Bytes>) -> Vec<tokio::task::JoinHandle<()>> {
         let start_reader = |first: usize| {
             let own_keys = keys.iter().skip(first).step_by(READ_AHEAD_THREADS);
@@ -190,7 +192,7 @@ mod tests {
     fn waiting_entries_form_one_batch_up_to_the_next_other_job() {
         let budget = RaftBudget::default();
         let apply = |indices: std::ops::Range<u64>| {
-            let entries = indices.map(|index| AppliedEntry {
+            let entries = indices.map(|index| CommittedEntry {
                 term: 1,
                 index,
                 payload: EntryPayload::Blank,

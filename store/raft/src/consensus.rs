@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use mainstay_apply::AppliedState;
+use mainstay_apply::{AppliedState, Waiters};
+use mainstay_lease::Leases;
 use mainstay_wal::Wal;
 use openraft::{Config, SnapshotPolicy};
 use tokio::sync::Semaphore;
@@ -102,70 +103,35 @@ impl Consensus {
         let committed_at_start = CommittedAtStart::read(&parts.wal, applied, former_vote);
         let committed_at_start = committed_at_start.map_err(StartError::Log)?;
         let raft = open_raft(settings, log, machine, factory).await?;
-        let timeout = settings.election_timeout;
-        let leadership = Arc::new(Leadership::new(member, &raft, peers.clone(), timeout));
-        let members = Arc::new(Members::new(member, &raft));
-        let proposer = Arc::new(Proposer::new(propose::Parts {
-            own_id: member,
-            request_bytes_max: settings.request_bytes_max,
-            quota_bytes: settings.quota_bytes,
-            raft: raft.clone(),
-            leadership: leadership.clone(),
-            members: members.clone(),
-            peers: peers.clone(),
-            waiters: parts.waiters,
-            applied_state: applied_state.clone(),
-        }));
-        let transfer = Arc::new(LeadershipTransfer {
-            raft: raft.clone(),
-            leadership: leadership.clone(),
-            members: members.clone(),
-            election_timeout: timeout,
-        });
-        let changer = Arc::new(MembershipChanger {
-            policy: settings.members,
-            transfer: transfer.clone(),
-            raft: raft.clone(),
-            leadership: leadership.clone(),
-            members: members.clone(),
-            peers: peers.clone(),
-            applied_state: applied_state.clone(),
-            connectivity: Arc::new(Connectivity::default()),
-            removal: parts.removal.clone(),
-            serial: tokio::sync::Mutex::new(()),
-        });
-        let read_index = ReadIndex::new(
-            raft.clone(),
-            leadership.clone(),
-            members.clone(),
-            peers.clone(),
-        );
+        let leadership = Leadership::new(member, &raft, peers.clone(), settings.election_timeout);
+        let shared = Shared {
+            leadership: Arc::new(leadership),
+            members: Arc::new(Members::new(member, &raft)),
+            raft,
+            peers,
+            applied_state,
+        };
+        let changer = shared.membership_changer(settings, parts.removal.clone());
         Ok(Consensus {
-            read_index: Arc::new(read_index),
-            hasher: Arc::new(KeyHasher::new(applied_state.clone())),
+            proposer: Arc::new(shared.proposer(settings, parts.waiters)),
+            read_index: Arc::new(shared.read_index()),
+            local_leases: Arc::new(shared.local_leases(parts.leases)),
+            hasher: Arc::new(KeyHasher::new(shared.applied_state.clone())),
+            transfer: changer.transfer.clone(),
+            changer: Arc::new(changer),
             wal: parts.wal,
-            local_leases: Arc::new(LocalLeases {
-                raft: raft.clone(),
-                leadership: leadership.clone(),
-                leases: parts.leases,
-                listing: Arc::default(),
-                applied_state: applied_state.clone(),
-            }),
             removal: parts.removal,
             former_vote,
             committed_at_start,
             term: parts.term,
             pauses: Arc::default(),
             apply_thread,
-            raft,
             pins,
-            peers,
-            leadership,
-            members,
-            proposer,
-            changer,
-            transfer,
-            applied_state,
+            raft: shared.raft,
+            peers: shared.peers,
+            leadership: shared.leadership,
+            members: shared.members,
+            applied_state: shared.applied_state,
         })
     }
 
@@ -266,6 +232,71 @@ impl Consensus {
             tasks,
             stop,
         }))
+    }
+}
+
+/// What most parts around raft need.
+struct Shared {
+    raft: Raft,
+    leadership: Arc<Leadership>,
+    members: Arc<Members>,
+    peers: Arc<Peers>,
+    applied_state: AppliedState,
+}
+
+impl Shared {
+    fn proposer(&self, settings: &Settings, waiters: Waiters) -> Proposer {
+        Proposer::new(propose::Parts {
+            own_id: settings.identity.member,
+            request_bytes_max: settings.request_bytes_max,
+            quota_bytes: settings.quota_bytes,
+            raft: self.raft.clone(),
+            leadership: self.leadership.clone(),
+            members: self.members.clone(),
+            peers: self.peers.clone(),
+            waiters,
+            applied_state: self.applied_state.clone(),
+        })
+    }
+
+    fn read_index(&self) -> ReadIndex {
+        ReadIndex::new(
+            self.raft.clone(),
+            self.leadership.clone(),
+            self.members.clone(),
+            self.peers.clone(),
+        )
+    }
+
+    fn local_leases(&self, leases: Leases) -> LocalLeases {
+        LocalLeases {
+            raft: self.raft.clone(),
+            leadership: self.leadership.clone(),
+            leases,
+            listing: Arc::default(),
+            applied_state: self.applied_state.clone(),
+        }
+    }
+
+    fn membership_changer(&self, settings: &Settings, removal: Removal) -> MembershipChanger {
+        let transfer = LeadershipTransfer {
+            raft: self.raft.clone(),
+            leadership: self.leadership.clone(),
+            members: self.members.clone(),
+            election_timeout: settings.election_timeout,
+        };
+        MembershipChanger {
+            policy: settings.members,
+            transfer: Arc::new(transfer),
+            raft: self.raft.clone(),
+            leadership: self.leadership.clone(),
+            members: self.members.clone(),
+            peers: self.peers.clone(),
+            applied_state: self.applied_state.clone(),
+            connectivity: Arc::new(Connectivity::default()),
+            removal,
+            serial: tokio::sync::Mutex::new(()),
+        }
     }
 }
 

@@ -1,8 +1,9 @@
 //! The leader that this member followed before its restart.
 //!
-//! A member gives no vote while it hears from its leader, because that leader may answer lease
-//! requests without asking a quorum. After a restart the member does not know when it last heard
-//! from the leader. So before it votes, it asks the former leader whether it still leads.
+//! A leader may answer lease requests without asking a quorum, so no other leader may be elected in the
+//! meantime. For this reason a member gives no vote while it hears from its leader. After a restart the
+//! member does not know when it last heard from the leader. So before it votes, it asks the former leader
+//! whether it still leads.
 
 use std::time::Duration;
 
@@ -13,8 +14,8 @@ use crate::types::Vote;
 pub struct FormerLeader {
     /// `None` if this member followed nobody: it was new, led itself, or had only voted.
     leader: Option<u64>,
-    /// After this time there is nothing to ask: raft has heard from the leader since the start, or
-    /// the leader's lease has ended.
+    /// After this time there is nothing to ask: raft has heard from the leader since the start, or raft's
+    /// leader lease (`lease` in [`FormerLeader::new`]) has ended.
     ask_until: Instant,
 }
 
@@ -30,8 +31,8 @@ impl FormerLeader {
     }
 
     /// Whether the former leader still leads. `ask` asks the member with the given id. A leader that
-    /// is down or has restarted does not confirm it, so restarting a whole cluster takes no extra
-    /// time.
+    /// is down or has restarted does not confirm that it leads, so restarting a whole cluster takes no
+    /// extra time.
     pub async fn still_leads<F: Future<Output = bool>>(&self, ask: impl FnOnce(u64) -> F) -> bool {
         match self.leader {
             Some(leader) if Instant::now() < self.ask_until => {

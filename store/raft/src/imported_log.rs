@@ -5,7 +5,7 @@
 use std::io;
 use std::sync::mpsc::channel;
 
-use mainstay_apply::{AppliedEntry, EntryPayload, LogPosition};
+use mainstay_apply::{CommittedEntry, EntryPayload, LogPosition};
 use mainstay_proto::peer;
 use mainstay_wal::{Entry, EntryId, Wal};
 use prost::Message;
@@ -17,7 +17,7 @@ pub struct ImportedLog<'a> {
     /// The last entry that the store has applied.
     pub applied: LogPosition,
     /// The entries after `applied`, in order and without gaps.
-    pub entries: &'a [AppliedEntry],
+    pub entries: &'a [CommittedEntry],
     /// The latest term, and the member that got this member's vote in that term. Without this record
     /// the member could vote twice in one term.
     pub term: u64,
@@ -55,7 +55,7 @@ impl ImportedLog<'_> {
     }
 }
 
-fn entry(entry: &AppliedEntry) -> Entry {
+fn entry(entry: &CommittedEntry) -> Entry {
     let (kind, payload) = match &entry.payload {
         EntryPayload::Blank => (KIND_BLANK, Default::default()),
         EntryPayload::Command(bytes) => (KIND_COMMAND, bytes.clone()),
@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn an_imported_log_starts_after_its_store_and_is_written_once() {
         let dir = tempfile::tempdir().unwrap();
-        let entry = |term, index| AppliedEntry {
+        let entry = |term, index| CommittedEntry {
             term,
             index,
             payload: EntryPayload::Blank,

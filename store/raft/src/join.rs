@@ -1,5 +1,5 @@
-//! Joins a running cluster: a member without data asks another member for the member list. The entry
-//! with its own peer URLs contains its id.
+//! Joins a running cluster: a member without data asks another member for the member list. It finds
+//! itself in the list by its peer URLs, and so learns its id.
 //!
 //! The rules are etcd's: the members of the cluster must match those of `--initial-cluster`, either
 //! by the text of their URLs or by the addresses that these resolve to. There is one more rule: a

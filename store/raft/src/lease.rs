@@ -28,8 +28,9 @@ const REVOKES_MAX: usize = 1000;
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Timeout of one request to the leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum concurrent lease requests from this member to the leader. Each needs some microseconds on the
-/// consensus threads of both, so a heartbeat waits about a millisecond behind all of them.
+/// Maximum concurrent lease requests from this member to the leader. Each request needs some microseconds
+/// on the consensus threads of both members. So this many requests delay a heartbeat by about a
+/// millisecond.
 pub const FORWARDS_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -15,10 +15,9 @@ use prost::Message;
 use tokio::sync::oneshot;
 
 use crate::codec;
+use crate::peer::frame::BATCH_BYTES_MAX;
 use crate::types::{Entry, LogId, TypeConfig, Vote, term_of};
 
-/// Bytes to read at a time for replication. A frame to a follower has about this size.
-const READ_BYTES_MAX: usize = 4 << 20;
 /// No limit, for callers that need the whole range. They ask for a few entries only.
 const READ_ALL_BYTES_MAX: usize = usize::MAX;
 /// Threads that read entries from disk: one for apply, and one for each follower in a cluster of seven.
@@ -97,7 +96,7 @@ impl RaftLogReader<TypeConfig> for Log {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.read(start, end, READ_BYTES_MAX).await
+        self.read(start, end, BATCH_BYTES_MAX).await
     }
 }
 

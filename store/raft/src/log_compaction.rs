@@ -49,8 +49,13 @@ pub async fn run(
             continue;
         };
         // Entries up to this index must be removed, because the log is too large.
-        let surplus = wal.surplus(limits.log_bytes_max).unwrap_or(0).min(applied);
-        if applied.saturating_sub(flushed) > limits.unflushed_entries_max || surplus > flushed {
+        let must_purge_upto = wal
+            .purge_point_for_size(limits.log_bytes_max)
+            .unwrap_or(0)
+            .min(applied);
+        if applied.saturating_sub(flushed) > limits.unflushed_entries_max
+            || must_purge_upto > flushed
+        {
             let flushing = store.clone();
             let done = tokio::task::spawn_blocking(move || flushing.flush()).await;
             if let Ok(Err(error)) = done {
@@ -59,12 +64,14 @@ pub async fn run(
             }
             flushed = flushed_index(&store).await.unwrap_or(flushed);
         }
-        let upto = applied.saturating_sub(limits.catchup_entries).max(surplus);
+        let upto = applied
+            .saturating_sub(limits.catchup_entries)
+            .max(must_purge_upto);
         let upto = upto.min(flushed);
         let upto = upto.min(pins.lowest().unwrap_or(upto));
         // Each purge writes a record. So wait until it can remove enough entries, unless the log is
         // too large.
-        let step_min = match surplus > purged {
+        let step_min = match must_purge_upto > purged {
             true => 0,
             false => limits.catchup_entries / 10,
         };
@@ -90,8 +97,8 @@ enum PurgeError {
 }
 
 /// Removes the entries up to `upto` and returns the last removed index. openraft removes entries
-/// only up to its last snapshot, which here is just a position, and it learns that position
-/// asynchronously. So first wait until it knows the new one.
+/// only up to its last snapshot, which here is just a position. It learns a new position
+/// asynchronously, so first wait until it knows one at or after `upto`.
 async fn purge(raft: &Raft, upto: u64) -> Result<u64, PurgeError> {
     let stopped = |_| PurgeError::Stopped;
     raft.trigger().snapshot().await.map_err(stopped)?;

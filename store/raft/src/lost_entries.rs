@@ -1,9 +1,9 @@
 //! Detects that the other members have lost entries that they had confirmed. This happens if their disks were restored from
 //! older copies.
 //!
-//! As a majority, such members elect a leader that writes other entries at the same positions. openraft does not compare
-//! entries that a follower knows as committed: the follower would keep the old ones, and its data would differ from then on
-//! without an error. So this member must stop.
+//! If such members are a majority, they elect a leader that writes other entries at the same positions. openraft does not
+//! compare entries that a follower knows as committed: the follower would keep the old ones, and its data would differ from
+//! then on without an error. So this member must stop.
 
 use std::io;
 
@@ -45,8 +45,8 @@ impl CommittedAtStart {
     /// Compares an append with the entries that were committed here at the start. Returns an error message if the leader has
     /// other entries at their positions.
     ///
-    /// Terms never decrease in a log. So if two logs differ before the last committed entry, the terms show it without
-    /// reading the log: the leader has written at least one entry in its own, higher term.
+    /// Terms never decrease in a log. If the leader's log differs before the last committed entry, the leader has written at
+    /// least one entry there in its own, higher term. So it is enough to compare terms, without reading the log.
     pub fn contradiction(&self, request: &AppendRequest) -> Option<String> {
         let committed = self.last_committed?;
         let is_older = |vote: Vote| request.vote.leader_id.term < vote.leader_id.term;

@@ -241,8 +241,9 @@ impl Node {
     }
 
     async fn wait_for_raft_failure(&self) -> String {
-        // The metrics with the reason change with every entry, which would wake the calling thread each
-        // time. These change rarely, and their channel closes when raft stops.
+        // `metrics()` contains the reason, but it changes with every entry and would wake the calling
+        // thread each time. So first wait for the channel of `server_metrics()`, which changes rarely
+        // and closes when raft stops.
         let mut roles = self.0.raft.server_metrics();
         while roles.changed().await.is_ok() {}
         let mut metrics = self.0.raft.metrics();
@@ -269,7 +270,7 @@ impl Node {
         if let Err(error) = self.0.raft.shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");
         }
-        // `wait_for_failure` reports an error.
+        // Ignore an error here: `wait_for_failure` reports it.
         drop(self.0.apply_thread.wait_until_applied().await);
     }
 

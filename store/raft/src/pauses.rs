@@ -17,9 +17,9 @@ type RaftInstant = InstantOf<TypeConfig>;
 
 /// A timer on the consensus thread. Its delay shows how long other work has blocked the thread.
 const THREAD_TIMER: Duration = Duration::from_millis(10);
-/// Raft's task knows when it last heard from the leader. It is asked twice in each heartbeat interval, so
-/// that no heartbeat is missed, but at least this often.
-const CORE_INTERVAL: Duration = Duration::from_millis(50);
+/// Longest pause between two requests that ask raft's task when it last heard from the leader. The pause
+/// is also at most half a heartbeat interval, so that no heartbeat is missed.
+const RAFT_TASK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The first bound of the histogram. The bounds double up to 16 s, and one of them is half of the
 /// default election timeout (500 ms).
@@ -115,7 +115,7 @@ impl Pauses {
     pub async fn measure(self: Arc<Self>, raft: Raft, own_id: u64, heartbeat: Duration) {
         tokio::select! {
             () = self.measure_thread() => {}
-            () = self.measure_core(raft, own_id, heartbeat) => {}
+            () = self.measure_raft_task(raft, own_id, heartbeat) => {}
         }
     }
 
@@ -127,7 +127,7 @@ impl Pauses {
         }
     }
 
-    async fn measure_core(&self, raft: Raft, own_id: u64, heartbeat: Duration) {
+    async fn measure_raft_task(&self, raft: Raft, own_id: u64, heartbeat: Duration) {
         let mut leader = LeaderSilence::default();
         loop {
             let asked = Instant::now();
@@ -136,7 +136,7 @@ impl Pauses {
                 raft.with_raft_state(|state| (*state.vote_ref(), state.vote_last_modified()));
             let mut heard = pin!(heard);
             let (vote, heard) = loop {
-                match timeout(CORE_INTERVAL, heard.as_mut()).await {
+                match timeout(RAFT_TASK_POLL_INTERVAL, heard.as_mut()).await {
                     Ok(Ok(heard)) => break heard,
                     Ok(Err(_)) => return,
                     // The task may be blocked for a long time, so record the delay before it ends.
@@ -153,7 +153,7 @@ impl Pauses {
                 self.late_heartbeats.fetch_add(1, Ordering::Relaxed);
             }
             leader.update(self, contact, RaftInstant::now());
-            sleep(CORE_INTERVAL.min(heartbeat / 2)).await;
+            sleep(RAFT_TASK_POLL_INTERVAL.min(heartbeat / 2)).await;
         }
     }
 }

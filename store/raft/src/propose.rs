@@ -38,15 +38,14 @@ use self::request_limits::{RequestLimits, RequestPermit};
 use crate::leadership::{KnownLeader, Leadership};
 use crate::membership::Members;
 use crate::peer::client::PeerClient;
-use crate::peer::frame::MessageKind;
+use crate::peer::frame::{BATCH_BYTES_MAX, MessageKind};
 use crate::peers::Peers;
 use crate::types::{Command, Raft};
 
 /// Request number of commands that have no waiter.
 const NO_WAITER: u64 = 0;
-/// Limits of one batch to raft, and of one frame to the leader.
+/// Maximum proposals in one batch to raft, and in one frame to the leader.
 const BATCH_ENTRIES_MAX: usize = 2048;
-const BATCH_BYTES_MAX: usize = 4 << 20;
 /// The consensus thread decodes a follower's frame itself up to this size, in at most about 1 ms.
 const INLINE_CHECK_BYTES: usize = 128 << 10;
 /// Concurrent frames to the leader. With only one, the member would idle during each round trip.
@@ -202,8 +201,8 @@ impl Proposer {
     }
 
     /// Appends commands of this member that have no waiter, but only if it leads in `term`. Returns
-    /// when they are applied. If it returned earlier, the caller could propose to revoke a lease again,
-    /// although a client has granted a new lease with the same id.
+    /// when they are applied. If this function returned earlier, the caller could propose to revoke the
+    /// same lease twice. The second command could then revoke a new lease with the same id.
     pub async fn propose_as_leader(&self, term: u64, bodies: Vec<Body>) {
         if self.leadership.leading_term() != Some(term) {
             return;
@@ -294,10 +293,10 @@ impl Proposer {
             return self.append(term, leader, batch).await;
         }
         let Some(leader) = leader.filter(|leader| leader.id != self.own_id) else {
-            return self.return_to_queue_and_pause(batch).await;
+            return self.requeue_then_back_off(batch).await;
         };
         let Some(peer) = self.members.peer(leader.id) else {
-            return self.return_to_queue_and_pause(batch).await;
+            return self.requeue_then_back_off(batch).await;
         };
         // All permits may be held by frames to a crashed leader. Stop waiting when the leader
         // changes: the next one may be this member.
@@ -322,7 +321,7 @@ impl Proposer {
         });
     }
 
-    async fn return_to_queue_and_pause(&self, batch: Vec<QueuedRequest>) {
+    async fn requeue_then_back_off(&self, batch: Vec<QueuedRequest>) {
         self.return_to_queue(batch);
         sleep(RETRY_PAUSE).await;
     }
@@ -395,8 +394,8 @@ impl Proposer {
                     pending.state.set_term(response.term);
                 }
             }
-            Ok(_) => self.pause_and_return_to_queue(batch).await,
-            Err(error) if error.never_sent() => self.pause_and_return_to_queue(batch).await,
+            Ok(_) => self.requeue_after_delay(batch).await,
+            Err(error) if error.never_sent() => self.requeue_after_delay(batch).await,
             Err(error) => {
                 tracing::debug!(%error, "the result of forwarded requests is unknown");
                 for pending in batch {
@@ -407,7 +406,7 @@ impl Proposer {
     }
 
     /// Call this on a separate task, so that the pause does not block the task that reads the queue.
-    async fn pause_and_return_to_queue(&self, batch: Vec<QueuedRequest>) {
+    async fn requeue_after_delay(&self, batch: Vec<QueuedRequest>) {
         sleep(RETRY_PAUSE).await;
         self.return_to_queue(batch);
     }

@@ -1,8 +1,9 @@
 //! Linearizable reads: finds the index that a member must have applied before it may answer a read.
 //!
-//! Waiting reads are served in groups. A read joins a group only if all rounds of that group start
-//! after the read has arrived, so reads that arrive in the meantime share the next group. The
-//! result of a failed round is never reused (etcd issue 20418 was a stale read caused by that).
+//! Waiting reads are served in groups. A round is one attempt to get the index for a group. All rounds
+//! of a group must start after its reads have arrived. So reads that arrive during a round form the
+//! next group. The result of a failed round is never reused (etcd issue 20418 was a stale read caused
+//! by that).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -172,8 +173,8 @@ impl ReadIndex {
             .get_read_linearizer(ReadPolicy::ReadIndex)
             .await
             .ok()?;
-        // openraft may accept a response from before this round (see `Leadership::confirmed`). So
-        // wait for the right one, which arrives within a round trip.
+        // openraft may accept a response from before this round (see `Leadership::confirmed`). So wait
+        // for responses to appends sent since `begin`. They arrive within a round trip.
         let leads = || self.leadership.is_leader_of(term);
         let confirmed = || self.leadership.confirmed_since(begin);
         confirmed_while_leading(leads, confirmed)

@@ -34,8 +34,8 @@ pub struct Source {
     pub scratch: PathBuf,
 }
 
-/// Reports the position of RocksDB's files. `log_compaction` flushes when they are behind, so this
-/// flushes only if nothing has been flushed yet.
+/// Reports the position of RocksDB's files. `log_compaction` flushes the store when these files are
+/// too far behind. So the builder flushes only if nothing has been flushed yet.
 pub struct Builder {
     pub source: Source,
 }

@@ -8,7 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use futures::{Stream, StreamExt};
-use mainstay_apply::{AppliedEntry, EntryPayload as ApplyPayload};
+use mainstay_apply::{CommittedEntry, EntryPayload as ApplyPayload};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use prost::Message;
@@ -26,8 +26,8 @@ pub struct StateMachine {
     pub observer: Arc<dyn Observer>,
 }
 
-fn to_applied_entry(entry: Entry) -> AppliedEntry {
-    AppliedEntry {
+fn to_applied_entry(entry: Entry) -> CommittedEntry {
+    CommittedEntry {
         term: term_of(&entry.log_id),
         index: entry.log_id.index,
         payload: match entry.payload {

@@ -61,14 +61,14 @@ impl LeadershipTransfer {
         if target == self.members.own_id() {
             return Ok(());
         }
-        // Before the transfer starts, so that every accepted command is also appended.
+        // Do this before the transfer starts, so that every accepted command is also appended.
         self.leadership.stop_accepting_commands();
         let trigger = self.raft.trigger();
         if trigger.transfer_leader(target).await.is_err() {
             return Err(TransferError::NotLeader);
         }
         // openraft sends no heartbeats during a transfer, and the other followers start an election
-        // after 1.5 election timeouts (`raft_config`).
+        // after 1.5 election timeouts (`raft_config`). This deadline comes before that election.
         let deadline = Instant::now() + self.election_timeout;
         while Instant::now() < deadline {
             if self.leadership.known_leader_id() == Some(target) {

@@ -31,7 +31,8 @@ impl fmt::Display for Command {
 pub struct Peer {
     pub name: String,
     pub peer_urls: Vec<String>,
-    /// Added as a voter, but does not vote until it has caught up with the log. Ignored for voters.
+    /// The member was added as a voter, but does not vote until it has caught up with the log. The
+    /// field is ignored once the member votes.
     pub joining: bool,
 }
 

@@ -21,10 +21,10 @@ use crate::planted;
 use crate::settings::Settings;
 use crate::wal_observer::WalObserver;
 
-/// The store is flushed after `--snapshot-count` times this number of entries. etcd writes a snapshot record after
-/// `--snapshot-count` entries, but a flush of RocksDB costs more. After a restart, the member applies the entries
-/// since the last flush again, in about a second.
-const UNFLUSHED_SNAPSHOT_COUNTS: u64 = 10;
+/// `--snapshot-count` multiplied by this factor is the number of entries after which the store is flushed. etcd
+/// writes a snapshot record after `--snapshot-count` entries, but a flush of RocksDB costs more. After a restart,
+/// the member applies the entries since the last flush again, in about a second.
+const FLUSH_INTERVAL_FACTOR: u64 = 10;
 
 /// Largest size of the log on disk: four segments, without the spare files. Entries of normal size reach
 /// the limits on the number of entries much earlier.
@@ -141,7 +141,7 @@ fn raft_settings(
         log_compaction: LogCompactionLimits {
             unflushed_entries_max: settings
                 .snapshot_count
-                .saturating_mul(UNFLUSHED_SNAPSHOT_COUNTS),
+                .saturating_mul(FLUSH_INTERVAL_FACTOR),
             catchup_entries: settings.catchup_entries,
             log_bytes_max: LOG_BYTES_MAX,
         },

@@ -1,5 +1,6 @@
-//! Decides when the data of the members is compared. If a member differs at its start, it does not serve.
-//! Later the leader raises the CORRUPT alarm, which blocks writes until an administrator disarms it.
+//! Decides when the data of the members is compared. If the data of a member differs when the member
+//! starts, it does not serve. If the leader finds a difference later, it raises the CORRUPT alarm, which
+//! blocks writes until an administrator disarms it.
 
 use std::time::Duration;
 

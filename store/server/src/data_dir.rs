@@ -18,7 +18,7 @@ pub const MODE: u32 = 0o700;
 /// The permission bits of a mode.
 const PERMISSIONS: u32 = 0o777;
 
-/// Directory of the member in the data directory, and the directories in it.
+/// Directory names: `MEMBER` is in the data directory; `WAL` and `STORE` are in `MEMBER`.
 pub const MEMBER: &str = "member";
 pub const WAL: &str = "wal";
 pub const STORE: &str = "store";

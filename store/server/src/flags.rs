@@ -58,7 +58,7 @@ pub fn from_process() -> Action {
             }
         }
     }
-    // The variables of etcd are always UTF-8.
+    // Skip variables that are not UTF-8. Those of etcd always are.
     let environment = std::env::vars_os()
         .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)));
     match read(&arguments, environment) {

@@ -1,6 +1,6 @@
 //! Finds data of another member, or of etcd, in the directories that a new member is started with, and
-//! explains what to do. If there is such data, the member does not form a new cluster, because users would
-//! miss this data in the new cluster.
+//! explains what to do. If there is such data, the member does not form a new cluster, because the new cluster
+//! would not contain this data.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 
 use crate::settings::{ListenUrl, Settings};
 
+pub use connection::ACCEPT_PAUSE;
 use connection::Acceptor;
 pub use handshake::{ClientStream, OpenTimeouts, Security};
 use limits::ListenerLimits;

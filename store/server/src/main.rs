@@ -30,7 +30,7 @@ mod threads;
 mod tls;
 mod wal_observer;
 
-/// The allocator for Rust and RocksDB. It fragments less memory than that of the C library.
+/// The allocator for Rust and RocksDB. It causes less fragmentation than the C library's allocator.
 #[global_allocator]
 static HEAP: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -223,8 +223,9 @@ impl RunningMember<'_> {
                 return Ok(ended);
             }
         };
-        if let Some(WatchedIntent { intent, .. }) = self.watched_intent {
-            intent::save_incarnation(&self.dir.member, intent.incarnation)?;
+        let incarnation = self.watched_intent.map(|found| found.intent.incarnation);
+        if let Some(incarnation) = incarnation {
+            intent::save_incarnation(&self.dir.member, incarnation)?;
         }
         let telemetry = telemetry::start(self.settings.tracing.as_ref(), &self.tls.resolver)?;
         let context = mainstay_api::Context::new(mainstay_api::ContextParts {
@@ -246,22 +247,10 @@ impl RunningMember<'_> {
             auth: auth.clone(),
             logins: self.settings.logins.clone(),
             spans: telemetry.spans(),
-            incarnation: self
-                .watched_intent
-                .map(|watched_intent| watched_intent.intent.incarnation),
+            incarnation,
         })?;
-        let outcome = tokio::select! {
-            ended = self.serve(&node, listeners, &context, &auth) => {
-                ended.map(|()| StopReason::Signal)
-            }
-            removed = self.wait_for_removal(&node) => removed.map(|()| StopReason::Removed),
-            reason = node.wait_for_failure() => Err(anyhow::Error::msg(reason)),
-            () = wait_for_changed_intent(self.watched_intent, Some(self.identity.cluster)) => Ok(StopReason::IntentChanged),
-            signal = signals.recv() => {
-                tracing::info!(signal, "stopping");
-                Ok(StopReason::Signal)
-            }
-        };
+        let serving = self.serve(&node, listeners, &context, &auth);
+        let outcome = self.run_until_stopped(serving, &node, signals).await;
         if let Err(error) = &outcome {
             panics::abort_if_shutdown_hangs(error);
         }
@@ -269,6 +258,25 @@ impl RunningMember<'_> {
         context.stop_scans().await;
         telemetry.end().await;
         outcome
+    }
+
+    /// Serves clients until there is a reason to stop.
+    async fn run_until_stopped(
+        &self,
+        serving: impl Future<Output = Result<()>>,
+        node: &Node,
+        signals: &mut ShutdownSignals,
+    ) -> Result<StopReason> {
+        tokio::select! {
+            ended = serving => ended.map(|()| StopReason::Signal),
+            removed = self.wait_for_removal(node) => removed.map(|()| StopReason::Removed),
+            reason = node.wait_for_failure() => Err(anyhow::Error::msg(reason)),
+            () = wait_for_changed_intent(self.watched_intent, Some(self.identity.cluster)) => Ok(StopReason::IntentChanged),
+            signal = signals.recv() => {
+                tracing::info!(signal, "stopping");
+                Ok(StopReason::Signal)
+            }
+        }
     }
 
     /// Waits until raft has started, or until the member must stop before that.

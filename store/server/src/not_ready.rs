@@ -2,14 +2,16 @@
 //! ready, and why.
 
 use std::future::poll_fn;
+use std::io;
 use std::sync::Arc;
 use std::task::Poll;
 
 use mainstay_api::{NotReady, RefusalCounters};
 use mainstay_transport::{RemoteAddress, Socket};
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
-use crate::listeners::{self, BoundListener, ClientStream, OpenTimeouts, Security};
+use crate::listeners::{self, ACCEPT_PAUSE, BoundListener, ClientStream, OpenTimeouts, Security};
 
 /// Serves these listeners. Never returns; dropping the future closes the connections.
 pub async fn serve(listeners: &[&BoundListener], state: NotReady) {
@@ -19,7 +21,14 @@ pub async fn serve(listeners: &[&BoundListener], state: NotReady) {
     let timeouts = OpenTimeouts::new(&RefusalCounters::default());
     let mut connections = JoinSet::new();
     loop {
-        let (socket, from, security) = accept(listeners).await;
+        let (socket, from, security) = match accept(listeners).await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a connection");
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
         let (slot, evicted) = limiter.admit(from);
         let (state, timeouts) = (state.clone(), timeouts.clone());
         let serving = async move {
@@ -47,16 +56,11 @@ pub async fn serve(listeners: &[&BoundListener], state: NotReady) {
 }
 
 /// Accepts the next connection on any of the listeners.
-async fn accept(listeners: &[&BoundListener]) -> (Socket, RemoteAddress, Security) {
+async fn accept(listeners: &[&BoundListener]) -> io::Result<(Socket, RemoteAddress, Security)> {
     poll_fn(|context| {
         for bound in listeners {
-            match bound.socket.poll_accept(context) {
-                Poll::Ready(Ok((socket, from))) => {
-                    return Poll::Ready((socket, from, bound.security.clone()));
-                }
-                // The next connection wakes this task again.
-                Poll::Ready(Err(error)) => tracing::debug!(%error, "cannot accept a connection"),
-                Poll::Pending => {}
+            if let Poll::Ready((socket, from)) = bound.socket.poll_accept(context)? {
+                return Poll::Ready(Ok((socket, from, bound.security.clone())));
             }
         }
         Poll::Pending

@@ -93,7 +93,7 @@ pub fn delete_snapshot(intent: &Intent) {
     }
 }
 
-/// What can make another attempt to restore succeed: another snapshot file, or a larger volume.
+/// The snapshot file and the size of the volume. A failed restore may succeed after one of them has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Conditions {
     /// Size and modification time of the snapshot; `None` if there is no file.
@@ -108,7 +108,7 @@ impl Conditions {
         let snapshot = intent?.snapshot.as_ref()?;
         let meta = fs::metadata(snapshot);
         let snapshot = meta.and_then(|meta| Ok((meta.len(), meta.modified()?)));
-        // The data directory does not exist yet.
+        // Use the parent, because the data directory does not exist yet.
         let volume = statvfs(parent(data_dir));
         Some(Conditions {
             snapshot: snapshot.ok(),
@@ -116,7 +116,7 @@ impl Conditions {
         })
     }
 
-    fn are_better_than(&self, before: &Conditions) -> bool {
+    fn allow_retry_after(&self, before: &Conditions) -> bool {
         self.snapshot != before.snapshot || self.volume > before.volume
     }
 }
@@ -131,7 +131,7 @@ pub async fn wait_until_retry_may_succeed(
     let Some(before) = before else {
         return std::future::pending().await;
     };
-    while !Conditions::read(data_dir, intent).is_some_and(|now| now.are_better_than(&before)) {
+    while !Conditions::read(data_dir, intent).is_some_and(|now| now.allow_retry_after(&before)) {
         sleep(intent::POLL_INTERVAL).await;
     }
 }
@@ -185,13 +185,13 @@ mod tests {
         assert!(missing.snapshot.is_none() && missing.volume.is_some());
         fs::write(&path, "a").unwrap();
         let before = read();
-        assert!(before.are_better_than(&missing));
-        assert!(!read().are_better_than(&before));
+        assert!(before.allow_retry_after(&missing));
+        assert!(!read().allow_retry_after(&before));
         fs::write(&path, "ab").unwrap();
-        assert!(read().are_better_than(&before));
+        assert!(read().allow_retry_after(&before));
         let with_blocks = |volume| Conditions { volume, ..before };
         let full = with_blocks(Some(10));
-        assert!(with_blocks(Some(11)).are_better_than(&full));
-        assert!(!with_blocks(Some(9)).are_better_than(&full));
+        assert!(with_blocks(Some(11)).allow_retry_after(&full));
+        assert!(!with_blocks(Some(9)).allow_retry_after(&full));
     }
 }

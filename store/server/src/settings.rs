@@ -8,7 +8,7 @@ use mainstay_api::Feature;
 use mainstay_raft::MembershipPolicy;
 use mainstay_transport::{ClientFiles, ListenAddress, MemberTlsFiles, TlsPolicy};
 
-/// Defaults of the flags for a member and of the offline commands.
+/// Default values of flags. A member and the offline commands use the same defaults.
 pub const DEFAULT_NAME: &str = "default";
 pub const DEFAULT_INITIAL_CLUSTER: &str = "default=http://localhost:2380";
 pub const DEFAULT_TOKEN: &str = "etcd-cluster";
@@ -21,7 +21,7 @@ pub struct Settings {
     /// The directory of the raft log, if it is not in `data_dir`.
     pub wal_dir: Option<PathBuf>,
     pub listen_client: Vec<ListenUrl>,
-    /// URLs for everything except gRPC; if empty, `listen_client` serves that too.
+    /// URLs for client requests that are not gRPC. If empty, `listen_client` serves all client requests.
     pub listen_client_http: Vec<ListenUrl>,
     pub listen_peer: Vec<ListenUrl>,
     /// Listeners for metrics and health only.
@@ -35,7 +35,7 @@ pub struct Settings {
     /// The peer URLs of this member; must be the same as in `initial_cluster`.
     pub advertised_peer_urls: Vec<String>,
     pub initial_cluster_token: String,
-    /// `--initial-cluster-state=existing`: an empty directory joins a running cluster.
+    /// `--initial-cluster-state=existing`: if the data directory is empty, the member joins a running cluster.
     pub join: bool,
     /// How to find the initial cluster, if it is not listed.
     pub discovery: Option<Discovery>,
@@ -56,12 +56,12 @@ pub struct Settings {
     pub max_concurrent_streams: u32,
     pub client_threads: NonZeroUsize,
     pub keepalive: Keepalive,
-    /// After ten times this many applied entries, the store is flushed.
+    /// The store is flushed after `10 * snapshot_count` applied entries.
     pub snapshot_count: u64,
     pub catchup_entries: u64,
     pub auto_compaction: AutoCompaction,
     pub corruption: CorruptionChecks,
-    /// The feature gates of etcd, for a metric.
+    /// etcd's feature gates, each on or off. A metric reports them.
     pub features: Vec<Feature>,
     pub watch_progress_interval: Duration,
     pub metrics_extensive: bool,
@@ -169,7 +169,7 @@ pub struct CorruptionChecks {
     pub at_start: bool,
     /// Time between two comparisons of all keys by the leader.
     pub all_keys_interval: Option<Duration>,
-    /// Time between two comparisons of the hashes that each member keeps from its compactions, by the leader.
+    /// How often the leader compares the hashes that each member keeps from its compactions.
     pub compaction_hashes_interval: Option<Duration>,
 }
 
@@ -181,7 +181,7 @@ pub struct LogSettings {
     pub json: bool,
     /// Set if the log file is rotated. Then `outputs` has exactly one file.
     pub rotation: Option<Rotation>,
-    /// Warnings about flags and variables without effect, for the log.
+    /// Warnings to write to the log. They name flags and environment variables that have no effect.
     pub warnings: Vec<String>,
 }
 

@@ -1,4 +1,5 @@
-//! Starts the member. With `--membership-intent-file`, the member starts again whenever that file changes.
+//! Starts the member. With `--membership-intent-file`, that file decides when the member starts, stops and starts
+//! again.
 
 use std::path::Path;
 use std::time::Duration;
@@ -206,8 +207,8 @@ async fn serve_not_ready(settings: &Settings, tls: &TlsConfigs, reason: &str) {
     }
 }
 
-/// Describes the member in the data directory. With this description, an operator chooses which of the remaining
-/// members continues. The function reads the whole log, which is acceptable because nothing else runs.
+/// Describes the member in the data directory. With this description, an operator chooses the member that continues
+/// alone after a majority was lost. The function reads the whole log, which is acceptable because nothing else runs.
 async fn inactive_member(settings: &Settings) -> Option<InactiveMember> {
     let member = settings.data_dir.join(MEMBER);
     let identity = identity::load(&member).ok()??.identity;

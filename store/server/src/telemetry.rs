@@ -60,7 +60,8 @@ impl Telemetry {
         self.0.as_ref().map(Spans::new)
     }
 
-    /// Exports the remaining spans. This runs on another thread, because this thread runs the connection.
+    /// Exports the remaining spans. The blocking call runs on another thread, because the calling thread must keep
+    /// running the connection to the collector.
     pub async fn end(self) {
         let Some(provider) = self.0 else {
             return;

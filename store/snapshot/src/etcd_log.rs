@@ -96,7 +96,8 @@ struct Snapshot {
 
 /// Reads the entries after an index from the log files of a directory. If the last file contains a
 /// record that was written only partly, the log ends before it, as in etcd: such a record was never
-/// acknowledged. Any other damage is an error, and so is a log that begins too late.
+/// acknowledged. Any other damage is an error, and so is a gap between `after` and the first entry
+/// of the log.
 pub fn read_log_tail(dir: &Path, after: u64) -> Result<LogTail, Error> {
     let mut tail = LogTail::default();
     let mut bytes = 0;

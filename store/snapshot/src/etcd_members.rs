@@ -101,8 +101,8 @@ impl Members {
         voters.map(|(id, _)| *id)
     }
 
-    /// Encodes the membership for raft. It has no names, because members publish them and the entry
-    /// must be the same on every member.
+    /// Encodes the membership for raft. The result must be the same on every member, so it has no
+    /// names. Members publish their names separately.
     pub(crate) fn encode(&self) -> Bytes {
         let membership = peer::Membership {
             configs: vec![peer::Voters {

@@ -9,7 +9,7 @@ use std::fs::File;
 use std::path::Path;
 
 use bytes::Bytes;
-use mainstay_apply::{AppliedEntry, AppliedPosition, EntryPayload, LogPosition, encode};
+use mainstay_apply::{AppliedPosition, CommittedEntry, EntryPayload, LogPosition, encode};
 use mainstay_mvcc::Options;
 
 use crate::etcd_log::{LogEntry, read_log_tail};
@@ -29,7 +29,7 @@ pub struct EtcdMigration {
     /// The applied position of its database, with the membership at that position.
     pub applied: AppliedPosition,
     /// The log entries after the database.
-    pub entries: Vec<AppliedEntry>,
+    pub entries: Vec<CommittedEntry>,
     /// The latest term that the member knew, and its vote in that term; 0 if it did not vote.
     pub term: u64,
     pub vote: u64,
@@ -96,7 +96,7 @@ impl EtcdMigration {
 
 /// Converts an entry for our log, and applies it to `members` if it changes them. Every member must get exactly the
 /// same bytes.
-fn convert(entry: &LogEntry, members: &mut Members) -> Result<AppliedEntry, Error> {
+fn convert(entry: &LogEntry, members: &mut Members) -> Result<CommittedEntry, Error> {
     let index = entry.index;
     let payload = if members.change(entry)? {
         EntryPayload::Membership(members.encode())
@@ -112,7 +112,7 @@ fn convert(entry: &LogEntry, members: &mut Members) -> Result<AppliedEntry, Erro
             None => EntryPayload::Blank,
         }
     };
-    Ok(AppliedEntry {
+    Ok(CommittedEntry {
         term: entry.term,
         index,
         payload,

@@ -185,7 +185,7 @@ struct EncodedRequest {
 }
 
 /// Reads the request of an entry. Servers up to 3.5 published their attributes with requests of the
-/// v2 API; these are recognised by their second field and skipped.
+/// v2 API; such requests have field number 2 and are skipped.
 fn request(mut data: Bytes) -> Result<Option<EncodedRequest>, prost::DecodeError> {
     let mut header = Header::default();
     let mut found = None;

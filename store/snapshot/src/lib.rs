@@ -2,7 +2,7 @@
 //!
 //! [`export`] writes a store into such a file, [`import`] creates a new store from one, [`status`]
 //! summarises one, and [`trailer`] handles the checksum at its end. [`EtcdMigration`] reads a
-//! stopped etcd member. Mainstay itself does not store data in this format, so every row follows
+//! stopped etcd member. Mainstay uses this format only for import and export. Every row follows
 //! what etcd 3.7.1 writes and accepts.
 //!
 //! Files are untrusted: for any content, reading ends with rows or with an error, and uses limited

@@ -27,7 +27,8 @@ pub const SCHEDULED_COMPACTION: &[u8] = b"scheduledCompactRev";
 pub const STORAGE_VERSION: &[u8] = b"storageVersion";
 pub const TERM: &[u8] = b"term";
 
-/// The storage version of exported files, and the latest one that can be imported.
+/// The latest storage version that can be imported. An export uses it if the store has no cluster
+/// version.
 pub const VERSION: &str = "3.7.0";
 /// Its major and minor version.
 pub const VERSION_MAX: (u64, u64) = (3, 7);

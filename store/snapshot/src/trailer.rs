@@ -1,7 +1,7 @@
 //! The checksum at the end of a backup: the SHA-256 of everything before it.
 //!
-//! The length of a database is a multiple of the sector size. So a length of 32 bytes more means
-//! that the file has a checksum (etcd's rule).
+//! The length of a database is a multiple of the sector size. So a file has a checksum if it is 32
+//! bytes longer than such a multiple (etcd's rule).
 
 use std::fs::File;
 use std::io::{self, Read, Write};

@@ -4,10 +4,10 @@ use std::io;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use crate::role::Role;
+use crate::sync::{Handle, count_tasks};
 use crate::{TaskThread, client_task, cores, names};
 
 /// The maximum number of accepted connections that wait for their thread. Further connections wait
@@ -39,11 +39,11 @@ impl ClientThreads {
     pub fn start(count: NonZeroUsize) -> io::Result<ClientThreads> {
         let threads = (0..count.get()).map(|_| TaskThread::start(names::CLIENT, Role::Client));
         let threads = threads.collect::<io::Result<Vec<_>>>()?;
-        let runtimes = threads.iter().map(|thread| thread.runtime().clone());
-        let spawner = ConnectionSpawner {
-            runtimes: runtimes.map(Arc::new).collect(),
-            waiting: Arc::new(Semaphore::new(WAITING_CONNECTIONS_MAX)),
-        };
+        let runtimes = threads.iter().map(|thread| {
+            let _entered = thread.runtime().enter();
+            Handle::current()
+        });
+        let spawner = ConnectionSpawner::new(runtimes, WAITING_CONNECTIONS_MAX);
         Ok(ClientThreads {
             _threads: threads,
             spawner,
@@ -56,10 +56,17 @@ impl ClientThreads {
 }
 
 impl ConnectionSpawner {
+    pub(crate) fn new(runtimes: impl Iterator<Item = Handle>, waiting_max: usize) -> Self {
+        ConnectionSpawner {
+            runtimes: runtimes.map(Arc::new).collect(),
+            waiting: Arc::new(Semaphore::new(waiting_max)),
+        }
+    }
+
     /// The number of tasks on all client threads.
     pub fn tasks(&self) -> usize {
-        let metrics = self.runtimes.iter().map(|runtime| runtime.metrics());
-        metrics.map(|metrics| metrics.num_alive_tasks()).sum()
+        let runtimes = self.runtimes.iter();
+        runtimes.map(|runtime| count_tasks(runtime)).sum()
     }
 
     /// Runs a connection on the thread that has the fewest. Waits if many connections have not

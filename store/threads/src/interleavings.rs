@@ -8,10 +8,11 @@ use shuttle::future::block_on;
 use shuttle::scheduler::{PctScheduler, RandomScheduler};
 use shuttle::thread::{self, JoinHandle};
 use shuttle::{Config, Runner};
-use tokio::sync::oneshot;
+use tokio::sync::{Barrier, mpsc, oneshot};
 
 use crate::role::Role;
-use crate::{Queue, client_task, wake_together};
+use crate::sync::Handle;
+use crate::{ConnectionSpawner, Queue, client_task, wake_together};
 
 /// Number of orders that each of the two schedulers tests.
 const ORDERS: usize = 2_000;
@@ -116,5 +117,34 @@ fn items_that_return_to_the_queue_wake_the_receiver() {
         let retry = thread::spawn(move || queue.change(|items| items.extend(refused)));
         assert_eq!(block_on(proposals.receive_all()), [1]);
         join_all([client, retry]);
+    });
+}
+
+/// Two listeners accept more connections than may wait for a thread. No connection ends before all have
+/// started, so each must make room for the next one as soon as it starts.
+#[test]
+fn every_accepted_connection_starts_while_the_others_are_open() {
+    explore(|| {
+        let runtimes = [Handle::current(), Handle::current()];
+        let spawner = ConnectionSpawner::new(runtimes.into_iter(), 1);
+        let all_started = Arc::new(Barrier::new(4));
+        let (report, mut ended) = mpsc::unbounded_channel();
+        let listeners = [[1, 2], [3, 4]].map(|numbers| {
+            let (spawner, all_started) = (spawner.clone(), all_started.clone());
+            let report = report.clone();
+            thread::spawn(move || {
+                for number in numbers {
+                    let (all_started, report) = (all_started.clone(), report.clone());
+                    block_on(spawner.spawn(async move {
+                        all_started.wait().await;
+                        report.send(number).expect("the test waits");
+                    }));
+                }
+            })
+        });
+        join_all(listeners);
+        let mut numbers = [(); 4].map(|()| block_on(ended.recv()));
+        numbers.sort_unstable();
+        assert_eq!(numbers, [1, 2, 3, 4].map(Some));
     });
 }

@@ -6,6 +6,8 @@ use std::io;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 
+use crate::use_normal_priority;
+
 /// The threads start when they are needed, and end after ten idle seconds.
 pub struct Pool {
     handle: Handle,
@@ -27,7 +29,10 @@ impl Pool {
         let runtime = Builder::new_current_thread()
             .thread_name(name)
             .max_blocking_threads(threads_max)
-            .on_thread_start(setup)
+            .on_thread_start(move || {
+                use_normal_priority();
+                setup();
+            })
             .build()?;
         Ok(Pool {
             handle: runtime.handle().clone(),

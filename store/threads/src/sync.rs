@@ -14,6 +14,10 @@ mod without_shuttle {
 
     pub(crate) use parking_lot::Mutex;
     pub(crate) use tokio::{runtime::Handle, task::yield_now};
+
+    pub(crate) fn count_tasks(runtime: &Handle) -> usize {
+        runtime.metrics().num_alive_tasks()
+    }
 }
 
 #[cfg(test)]
@@ -24,6 +28,11 @@ mod with_shuttle {
 
     /// Like the handle of a tokio runtime, but `shuttle` runs the tasks.
     pub(crate) struct Handle(ThreadId);
+
+    /// `shuttle` does not count its tasks.
+    pub(crate) fn count_tasks(_: &Handle) -> usize {
+        0
+    }
 
     impl Handle {
         pub(crate) fn current() -> Handle {

@@ -6,6 +6,7 @@ use std::thread::{self, JoinHandle};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
+use crate::priority::{raise_priority, use_normal_priority};
 use crate::role::Role;
 use crate::{STACK_BYTES, names};
 
@@ -35,12 +36,16 @@ impl TaskThread {
             .enable_all()
             .thread_name(names::BLOCKING)
             .max_blocking_threads(BLOCKING_THREADS_MAX)
+            .on_thread_start(use_normal_priority)
             .build()?;
         let handle = runtime.handle().clone();
         let (running, stopped) = oneshot::channel();
         let thread = thread::Builder::new().name(name.to_owned());
         let thread = thread.stack_size(STACK_BYTES).spawn(move || {
             role.assign_to_this_thread();
+            if role == Role::Consensus {
+                raise_priority();
+            }
             drop(runtime.block_on(stopped));
         })?;
         Ok(TaskThread {

@@ -183,3 +183,26 @@ async fn a_stream_that_is_no_longer_polled_does_not_keep_a_lock() {
     tokio::spawn(async {}).await.unwrap();
     assert!(lock.try_lock().is_ok());
 }
+
+#[tokio::test]
+async fn only_the_consensus_thread_has_a_higher_priority() {
+    use rustix::process::{getpriority_process, setpriority_process};
+
+    let niceness = || getpriority_process(None).unwrap();
+    let normal = niceness();
+    let may_raise = std::thread::spawn(move || setpriority_process(None, normal - 10).is_ok());
+    let may_raise = may_raise.join().unwrap();
+    let consensus = TaskThread::consensus().unwrap();
+    let found = consensus.runtime().spawn(async move {
+        let pool = Pool::new("pool", 1).unwrap();
+        let in_pool = pool.run(niceness).await.unwrap();
+        let blocking = tokio::task::spawn_blocking(niceness).await.unwrap();
+        (niceness(), in_pool, blocking)
+    });
+    let raised = if may_raise {
+        (normal - 10).max(-20)
+    } else {
+        normal
+    };
+    assert_eq!(found.await.unwrap(), (raised, normal, normal));
+}

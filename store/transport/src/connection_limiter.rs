@@ -2,12 +2,12 @@
 //!
 //! A connection is *pending* at first. It becomes *active* when a client has got a response to a
 //! request, or when another member has sent the right cluster id. New connections are always
-//! accepted. If there are too many pending ones, the oldest one of the network with the most
-//! connections is closed. So the idle connections of one attacker replace each other, and a short
-//! health check always gets its response.
+//! accepted. If too many are pending, the limiter finds the client network with the most pending
+//! connections and closes the oldest of them. So the idle connections of one attacker replace each
+//! other, and a short health check always gets its response.
 //!
-//! Active connections have their own limit. Beyond it, the newest one of the network with the most
-//! connections is closed.
+//! Active connections have their own limit. If it is exceeded, the limiter finds the client network
+//! with the most active connections and closes the newest of them.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -138,7 +138,7 @@ impl ConnectionLimiter {
             listener,
             from,
             max,
-            "too many {which} connections; closing connections of the network with the most"
+            "too many {which} connections; closing connections from the network that has the most of them"
         );
     }
 
@@ -153,8 +153,8 @@ impl ConnectionLimiter {
         }
         let own_count = state.active.count_of(network);
         let largest = state.active.largest();
-        // It would not be fairer to close a connection of another network that has only one
-        // connection more.
+        // Choose another network only if it has at least two connections more than this one. With a
+        // difference of one, the two networks would only swap their counts.
         let larger = largest.filter(|(_, count)| *count > own_count + 1);
         let chosen = larger.map_or(network, |(larger, _)| larger);
         let newest = match chosen == network {
@@ -183,7 +183,7 @@ impl ConnectionLimiter {
 impl Slot {
     /// Marks the connection as active.
     pub fn activate(&self) {
-        // Called for each response, so the usual case must not write.
+        // This runs for each response, so in the usual case it must only read the atomic flag.
         if !self.is_active() && !self.active.swap(true, Relaxed) {
             self.limiter.activate(self.network, self.number);
         }

@@ -65,9 +65,9 @@ impl HostUrl {
 fn split(authority: &str) -> Option<(&str, Option<u16>)> {
     let (host, port) = match authority.strip_prefix('[') {
         Some(rest) => {
-            let (address, behind) = rest.split_once(']')?;
-            let port = behind.strip_prefix(':');
-            if !address.contains(':') || (port.is_none() && !behind.is_empty()) {
+            let (address, after_bracket) = rest.split_once(']')?;
+            let port = after_bracket.strip_prefix(':');
+            if !address.contains(':') || (port.is_none() && !after_bracket.is_empty()) {
                 return None;
             }
             (address, port)

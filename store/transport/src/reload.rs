@@ -14,8 +14,8 @@ pub const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Tls {
     /// Checks the files until the future is dropped. If the new files are invalid, it logs the
-    /// error once and keeps the old configuration: certificate and key are two files, and a check
-    /// may happen between their writes.
+    /// error once and keeps the old configuration. The files can be invalid for a moment: a check
+    /// may run after the certificate was replaced and before its key is replaced.
     pub async fn watch_files(self) {
         let mut ticks = tokio::time::interval(RELOAD_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -18,12 +18,10 @@ use hickory_resolver::proto::rr::{Name, RData};
 /// Timeout for one name server.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Longest time that a record is cached. It is short because a restarted pod has a new address,
-/// even if the time to live of the old record has not ended.
-const CACHE_TTL_MAX: Duration = Duration::from_secs(1);
-/// Longest time that "not found" is cached. A new pod runs before its name exists, and its member
-/// cannot become ready until the others find this name.
-const NOT_FOUND_TTL_MAX: Duration = Duration::from_millis(200);
+/// Longest time that a record or "not found" is cached, whatever its time to live. A new pod has a new
+/// address, and runs before its name has this address. Its member cannot become ready until the others
+/// find it. hickory rounds this time down to whole seconds for records, so it caches only "not found".
+const CACHE_TTL_MAX: Duration = Duration::from_millis(200);
 
 /// Asks the system's name servers. Clones share the cache.
 #[derive(Clone)]
@@ -54,7 +52,7 @@ impl Resolver {
         options.timeout = QUERY_TIMEOUT;
         options.ip_strategy = LookupIpStrategy::Ipv4AndIpv6;
         options.positive_max_ttl = Some(CACHE_TTL_MAX);
-        options.negative_max_ttl = Some(NOT_FOUND_TTL_MAX);
+        options.negative_max_ttl = Some(CACHE_TTL_MAX);
         let resolver = builder.build().map_err(|error| settings(&error))?;
         Ok(Resolver(Arc::new(resolver)))
     }

@@ -62,7 +62,8 @@ pub(crate) struct Inner {
 /// The configuration built from the files when they were last read successfully.
 pub(crate) struct LoadedConfig {
     pub digest: [u8; 32],
-    /// When a trusted CA expires or becomes valid: then the configuration must be built again.
+    /// The next time at which a trusted CA expires or becomes valid. Then the configuration must be
+    /// built again.
     pub rebuild_at: Option<SystemTime>,
     pub server: Arc<ServerConfig>,
     /// `None` if no trusted CA is given to verify servers.

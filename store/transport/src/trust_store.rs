@@ -31,8 +31,8 @@ const SUPPORTED_EXTENSIONS: &[Oid<'static>] = &[
     oid::OID_X509_EXT_SUBJECT_ALT_NAME,
     oid::OID_X509_EXT_CERTIFICATE_POLICIES,
     oid::OID_X509_EXT_CRL_DISTRIBUTION_POINTS,
-    // webpki supports name constraints, so `authorities` must return such CAs. `verify_issuer`
-    // refuses them.
+    // Listed so that `authorities` passes CAs with name constraints to webpki, which supports them.
+    // This module does not support them: `verify_issuer` refuses such CAs.
     oid::OID_X509_EXT_NAME_CONSTRAINTS,
 ];
 
@@ -101,9 +101,9 @@ impl TrustStore {
     }
 
     /// The roots that may sign other certificates at the time `now`, for webpki. Roots that limit
-    /// the length of chains are left out: webpki ignores the limit, `verify` checks it.
-    /// Certificates of the file that may not sign others are trusted only for themselves;
-    /// otherwise the owner of a listed leaf certificate could sign new ones.
+    /// the length of chains are left out, because webpki ignores this limit and only `verify` checks
+    /// it. A leaf certificate in the CA file is left out too, and is trusted only for itself.
+    /// Otherwise its owner could sign new certificates.
     pub fn authorities(
         &self,
         purpose: Purpose,

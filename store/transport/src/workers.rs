@@ -26,7 +26,7 @@ impl Workers {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, HandshakeError> {
-        // Fails if the runtime is shutting down.
+        // Fails only if the semaphore is closed, and nothing closes it.
         let permit = self.0.clone().acquire_owned().await;
         let permit = permit.map_err(|_| HandshakeError::Closed)?;
         let running = tokio::task::spawn_blocking(move || {

@@ -27,8 +27,8 @@ pub enum Error {
         /// The error of the operating system.
         source: Arc<io::Error>,
     },
-    /// Bytes that were durable no longer match their checksum. The log does not open and nothing is
-    /// removed: that could lose committed entries (Alagappan et al., FAST'18).
+    /// Bytes that were durable no longer match their checksum. The log does not open. The damaged part is not
+    /// removed, because it may contain committed entries (Alagappan et al., FAST'18).
     #[error(
         "raft log is corrupt: {} at offset {offset}: expected checksum {expected:#010x}, \
          actual {actual:#010x}", file.display()

@@ -115,8 +115,8 @@ impl Index {
         }
     }
 
-    /// See [`crate::Wal::surplus`].
-    pub fn surplus(&self, bytes: u64) -> Option<u64> {
+    /// See [`crate::Wal::purge_point_for_size`].
+    pub fn purge_point_for_size(&self, bytes: u64) -> Option<u64> {
         let mut taken = 0_u64;
         for (at, run) in self.runs.iter().enumerate().rev() {
             taken = taken.saturating_add(run.segment.header.capacity);

@@ -131,8 +131,8 @@ impl LogEnd {
             index,
             term: first.term,
         });
-        // After a snapshot was installed, there may be no entry after the purge point. Then `terms` has only
-        // older entries, and their term can be wrong for the purge point.
+        // After a snapshot was installed, there may be no entry after the purge point. Then the purge point
+        // is the last entry. Use its own term: `terms` has only older entries, whose terms may differ.
         let is_last = |purged: &EntryId| entry.is_none_or(|entry| entry.index <= purged.index);
         self.purged.filter(is_last).or(entry)
     }

@@ -116,3 +116,35 @@ fn the_last_change_is_written_without_a_later_one() {
         assert_eq!(wal.read(0, 2, usize::MAX).unwrap().len(), 2);
     });
 }
+
+/// A new leader replaces entries while the old ones are read from disk.
+#[test]
+fn a_read_never_returns_replaced_entries_together_with_new_ones() {
+    explore(|| {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Options {
+            tail_bytes_max: 0,
+            ..options(dir.path())
+        };
+        let wal = Wal::open(options).unwrap();
+        let (send, durable) = shuttle::sync::mpsc::channel();
+        let done = Box::new(move |result| drop(send.send(result)));
+        wal.append((0..2).map(entry).collect(), done).unwrap();
+        durable.recv().unwrap().unwrap();
+        let reader = wal.clone();
+        let read = thread::spawn(move || reader.read(0, 3, usize::MAX).unwrap());
+        let new_entry = |index| Entry {
+            id: EntryId { term: 2, index },
+            ..entry(index)
+        };
+        wal.truncate_after(Some(0), Box::new(drop)).unwrap();
+        let new_entries = (1..3).map(new_entry).collect();
+        wal.append(new_entries, Box::new(drop)).unwrap();
+        let read = read.join().unwrap();
+        let terms: Vec<u64> = read.iter().map(|entry| entry.id.term).collect();
+        assert!(
+            terms == [1, 1] || [1, 2, 2].starts_with(&terms),
+            "{terms:?}"
+        );
+    });
+}

@@ -13,7 +13,7 @@ use crate::storage::{Disk, Storage};
 pub const SEGMENT_BYTES: u64 = 64 << 20;
 
 /// Default limit in bytes for durable payloads kept in memory.
-pub const TAIL_BYTES_MAX: usize = 32 << 20;
+pub const TAIL_BYTES_MAX: usize = 8 << 20;
 
 /// Largest size of a batch in bytes. A larger record gets its own batch.
 pub const BATCH_BYTES_MAX: usize = 4 << 20;

@@ -40,6 +40,14 @@ pub(crate) fn read(
         if !range.contains(&at) || at >= to {
             return Ok(out);
         }
+        // The entries read so far may have been replaced meanwhile. Then the next entry does not follow them.
+        let is_replaced = |last: &Entry| {
+            let current = state.visible.id_of(last.id.index);
+            current.is_some_and(|current| current != last.id)
+        };
+        if out.last().is_some_and(is_replaced) {
+            return Ok(out);
+        }
         if state.visible.tail.first().is_some_and(|first| first <= at) {
             take_cached(&state, at..to, &mut bytes, bytes_max, &mut out);
             return Ok(out);

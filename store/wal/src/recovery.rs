@@ -196,8 +196,9 @@ struct LaterBatches {
     end: u64,
 }
 
-/// Searches for batch headers of the segment's generation after an invalid batch at `offset`. A header is
-/// enough proof: this log wrote it, and its durable offset was correct at that time.
+/// Searches for batch headers of the segment's generation after an invalid batch at `offset`. The records of
+/// these batches are not checked. A valid header proves that this log wrote it, and that the bytes below its
+/// durable offset were durable at that time.
 fn later_batches(
     segment: &Segment,
     window: &mut Window<'_>,

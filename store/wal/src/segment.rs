@@ -25,7 +25,7 @@ pub(crate) struct SegmentHeader {
     /// Number of the segment in the log, also in the file name.
     pub sequence: u64,
     /// A new random number each time the file becomes a segment. So old bytes in a recycled file are never
-    /// valid, and no value that a client stores can look like a batch.
+    /// valid. Clients do not know the number, so they cannot store a value that looks like a batch.
     pub generation: u64,
     /// Size of the file in bytes.
     pub capacity: u64,

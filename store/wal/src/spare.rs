@@ -69,7 +69,7 @@ impl Spares {
         !self.pool.lock().ready.is_empty()
     }
 
-    /// Takes a spare file, if there is one. After the last one the helper thread creates another.
+    /// Takes a spare file, if there is one. If none is left, the helper thread creates a new one.
     pub fn take(&self) -> Option<Spare> {
         let mut pool = self.pool.lock();
         let spare = pool.ready.pop();

@@ -60,14 +60,18 @@ impl VisibleLog {
             self.terms.clear();
         }
         self.next = next;
-        if self.terms.back().is_none_or(|run| run.term != id.term) {
+        if self
+            .terms
+            .back()
+            .is_none_or(|term_start| term_start.term != id.term)
+        {
             self.terms.push_back(id);
         }
         Ok(())
     }
 
     /// Adds an entry during replay. Entries between the purge point and the first entry may be missing: a later purge
-    /// removed them together with their segments, and its record follows.
+    /// removed them together with their segments, and the replay has not reached the record of that purge yet.
     pub fn replay(&mut self, id: EntryId) -> Result<(), Error> {
         if self.first == self.next && self.expected().is_some_and(|next| id.index > next) {
             let purged = self.purged.take();
@@ -120,7 +124,11 @@ impl VisibleLog {
             return Ok(false);
         }
         self.next = next;
-        while self.terms.back().is_some_and(|run| run.index >= next) {
+        while self
+            .terms
+            .back()
+            .is_some_and(|term_start| term_start.index >= next)
+        {
             self.terms.pop_back();
         }
         self.tail.truncate(next);
@@ -141,7 +149,11 @@ impl VisibleLog {
             return true;
         }
         self.first = self.first.max(first);
-        while self.terms.get(1).is_some_and(|run| run.index <= self.first) {
+        while self
+            .terms
+            .get(1)
+            .is_some_and(|term_start| term_start.index <= self.first)
+        {
             self.terms.pop_front();
         }
         true
@@ -155,12 +167,12 @@ impl VisibleLog {
         if !self.range().contains(&index) {
             return None;
         }
-        let run = self
+        let position = self
             .terms
-            .partition_point(|run| run.index <= index)
+            .partition_point(|term_start| term_start.index <= index)
             .checked_sub(1)?;
         Some(EntryId {
-            term: self.terms.get(run)?.term,
+            term: self.terms.get(position)?.term,
             index,
         })
     }

@@ -167,8 +167,9 @@ impl Wal {
     }
 
     /// Removes the entries up to and including `upto`. After a snapshot was installed, `upto` may be
-    /// after the last entry. Then the log is empty, and the next entry follows `upto`. Segments without
-    /// other entries are released when the purge is durable. If `upto` is already purged, nothing changes.
+    /// after the last entry. Then the log is empty, and the next entry follows `upto`. When the purge is
+    /// durable, segments that have only purged entries are released. If `upto` is already purged, nothing
+    /// changes.
     ///
     /// # Errors
     /// The error that stopped the log. After an error `done` is not called.
@@ -187,7 +188,7 @@ impl Wal {
     /// Reads entries of `from..to_exclusive`, starting with `from`. The result is empty if `from` is
     /// purged or after the last entry. Otherwise it has at least one entry, and more only while their
     /// payloads together have at most `bytes_max` bytes. Entries that are no longer in memory are read
-    /// from disk and checked; they share one buffer.
+    /// from disk and checked; several of them may share one buffer.
     ///
     /// # Errors
     /// [`Error::Checksum`] or [`Error::Malformed`] if the bytes on disk are damaged, [`Error::Io`], or
@@ -226,8 +227,8 @@ impl Wal {
 
     /// The index up to which the log must be purged so that its segments take at most `bytes` on disk;
     /// `None` if they already do. The newest segment counts with its full size and is always kept.
-    pub fn surplus(&self, bytes: u64) -> Option<u64> {
-        self.0.shared.state.lock().index.surplus(bytes)
+    pub fn purge_point_for_size(&self, bytes: u64) -> Option<u64> {
+        self.0.shared.state.lock().index.purge_point_for_size(bytes)
     }
 
     /// The error that stopped the log, if there is one. If there is, the process must end.

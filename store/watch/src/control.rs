@@ -117,7 +117,7 @@ impl StreamControl {
     }
 
     /// Pauses the events of the stream when `condition` becomes true, until the next call replaces
-    /// it. A paused stream still handles requests, and loses no events.
+    /// the condition. A paused stream still handles requests, and loses no events.
     ///
     /// The stream calls `condition` after it has read events and before it accepts them. So if the
     /// condition becomes true before a revision is published, the events of that revision wait.

@@ -52,7 +52,8 @@ enum WithPrev {
 }
 
 /// Groups changes by revision and encodes them. `prev_known` means that the previous records were
-/// read, so a change without one really has none. Otherwise, this is certain only for a created key.
+/// read: if `prev` is `None`, the key had no previous record. Without `prev_known`, `None` means
+/// that the previous record is unknown, unless the change created the key.
 pub(crate) fn encode(mut changes: Vec<Change>, prev_known: bool) -> Vec<Revision> {
     use_prev_before_revision(&mut changes);
     let mut revisions: Vec<Revision> = Vec::new();

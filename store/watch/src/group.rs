@@ -73,8 +73,8 @@ impl Group {
     /// Collects the events of the revisions for each watch. `header_revision` is the revision in the
     /// header of the responses. It is `None` for live watches: as in etcd, their header has the
     /// revision of the last event in the response. The previous record of a change at or below
-    /// `compacted` is left out even if it is still known, because etcd reads it only when it sends the
-    /// event.
+    /// `compacted` is left out even if it is still known. etcd does the same: it reads the previous
+    /// record only when it sends the event, and by then the record is compacted.
     pub(crate) fn collect(
         &self,
         watchers: &mut HashMap<i64, Watcher>,

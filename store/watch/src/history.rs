@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// A window ends before a revision that is a multiple of this number, so that streams at nearby
-/// revisions can share it.
+/// revisions can share the window.
 pub(crate) const WINDOW_REVISIONS: i64 = 1000;
 
 /// Maximum bytes of keys and values in a window; a revision is never split. This keeps responses,

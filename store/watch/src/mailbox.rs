@@ -8,8 +8,9 @@ use crate::sync::{
     parking_lot::Mutex,
 };
 
-/// Maximum number of revisions (8 bytes each) stored for a stream that does not fetch them. After that
-/// the stream must check all further revisions itself, and only the first of them is stored.
+/// Maximum number of revisions (8 bytes each) stored for a stream that does not fetch them. If more
+/// revisions match, only the first of them is stored, in `all_from`. The stream must then check every
+/// revision from there on.
 pub(crate) const MATCHES_MAX: usize = 1024;
 
 /// Shared by a stream and the hub.
@@ -18,8 +19,8 @@ pub(crate) struct Mailbox {
     /// The number of the stream.
     pub stream: u64,
     matches: Mutex<Matches>,
-    /// The latest revision that was added. Only the publisher writes it, and uses it to avoid the
-    /// lock for further events of the same revision.
+    /// The latest revision that was added. Only the publisher writes it. With this value the
+    /// publisher avoids the lock for further events of the same revision.
     latest_added: AtomicI64,
     pub wake: Notify,
     closed: AtomicBool,
@@ -45,9 +46,10 @@ impl Mailbox {
         }
     }
 
-    /// Adds a revision that is being published, in ascending order. Returns true for the first one
-    /// after `published`: the caller must then wake the stream after the publication. An earlier
-    /// wake-up is not enough, because the stream may have checked too early.
+    /// Adds a revision that is being published. Revisions must be added in ascending order. Returns
+    /// true for the first one after `published`: the caller must then wake the stream after the
+    /// publication. The wake-up of an earlier publication is not enough, because the stream may have
+    /// checked its mailbox before this revision was published.
     pub(crate) fn add_match(&self, revision: i64, published: i64) -> bool {
         let latest = self.latest_added.load(Ordering::Relaxed);
         if latest == revision {

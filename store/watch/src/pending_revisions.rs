@@ -39,8 +39,8 @@ impl PendingRevisions {
     pub(crate) fn add(&mut self, matches: Matches, fetched_to: i64) {
         self.matched.extend(matches.revisions);
         // After a snapshot without new revisions, `all_from` is after `fetched_to`, and there is nothing to
-        // check yet. It is not needed later: nothing was being published when it was taken, so the mailbox
-        // will get the matches of all later revisions.
+        // check yet. `all_from` is not needed later either: nothing was being published when the matches
+        // were taken, so the mailbox will get the matches of all later revisions.
         self.all_from = matches.all_from.filter(|from| *from <= fetched_to);
         self.fetched_to = fetched_to;
     }

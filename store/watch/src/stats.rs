@@ -50,7 +50,7 @@ impl Counters {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PendingBytes(Arc<AtomicUsize>);
 
-/// Adds bytes to the counter until it is dropped.
+/// Bytes that count as pending until this guard is dropped.
 #[derive(Debug)]
 pub(crate) struct PendingBytesGuard {
     counter: PendingBytes,

@@ -39,7 +39,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client that uses only one member. `benchmark` sends requests to all its endpoints in turn, also
+    /// A client that uses only one member. `benchmark` sends requests to all its endpoints in turn, even
     /// with `--conns=1`.
     pub fn with_endpoint(&self, endpoint: &str) -> Client {
         Client {

@@ -124,7 +124,8 @@ fn measure_requests(
         client.send(method, &requests[..first]).await?;
         let before = CpuTimes::read(&cluster.pids())?;
         let sent = library::measure(requests.len() as u64, client.send(method, requests)).await?;
-        // A slow client gives the members smaller batches, and then they need more time for each request.
+        // Print the client's cost too: a slow client gives the members smaller batches, and then the
+        // members need more time for each request.
         let micros = sent.cpu_micros_per_operation();
         println!("  {load}: the client used {micros:.1} us of CPU time for each request");
         record(cluster, readings, load, &before, requests.len())

@@ -1,4 +1,4 @@
-//! The workloads. Each sends the same requests to the running cluster and records the results.
+//! The workloads. A workload sends the same requests to both products and records the results.
 
 use anyhow::{Result, ensure};
 
@@ -175,8 +175,8 @@ fn memory(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     Ok(())
 }
 
-/// CPU time has a resolution of 10 ms. If the first run is too short for that, a second run sends more
-/// requests.
+/// CPU time has a resolution of 10 ms. If the first run is too short for this resolution, a second run
+/// sends more requests.
 fn count(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     const TARGET_SECONDS: f64 = 3.0;
     const MAX_REQUESTS: f64 = 20_000.0;

@@ -84,9 +84,9 @@ async fn send_other(connection: &Connection, request: &Request) -> Answer {
     }
 }
 
-/// There are two kinds of errors that prove that the request had no effect: codes with which the server
-/// rejects a request, before it proposes the request or when it applies it, and refused connections. After
-/// any other error the outcome is unknown.
+/// Two kinds of errors prove that the request had no effect: a refused connection, and a code with which
+/// the server rejects a request. The server can reject a request before it proposes it, or when it applies
+/// it. After any other error the outcome is unknown.
 fn classify(status: &Status) -> Outcome {
     let message = status.message().to_owned();
     let code = match status.code() {

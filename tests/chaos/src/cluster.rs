@@ -114,7 +114,7 @@ impl Cluster {
                 format!("--election-timeout={ELECTION_MILLIS}"),
             ]);
             if !options.is_etcd() {
-                // By default a member on two cores has only one.
+                // By default a member on two cores has only one client thread.
                 member.set_flags(["--client-threads=3".to_owned()]);
             }
             if setup.uses_relays {

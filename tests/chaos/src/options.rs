@@ -122,8 +122,8 @@ impl Options {
         self.bin.file_name().is_some_and(|name| name == "etcd")
     }
 
-    /// Rules that this server is known to break. A former leader of etcd 3.7.1 answers a keep-alive of a
-    /// newer lease with a time to live of zero.
+    /// Rules that this server is known to break. In etcd 3.7.1, a former leader reports a time to live of zero when
+    /// it gets a keep-alive for a newer lease.
     #[must_use]
     pub fn known_defects(&self) -> &'static [Rule] {
         if self.is_etcd() {

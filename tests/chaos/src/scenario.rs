@@ -112,7 +112,8 @@ pub(crate) fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyh
     })
 }
 
-/// A test case with a directory of its own. It fails if a check in the tally failed, or if there was none.
+/// A test case with a directory of its own. It fails if a check in the tally failed, or if the tally has no
+/// checks.
 fn scenario(
     name: &str,
     steps: impl AsyncFnOnce(&Options, &mut Tally) -> anyhow::Result<()> + Send + 'static,

@@ -83,7 +83,7 @@ pub async fn follow(
     progress_interval: Duration,
 ) -> Result<(), Status> {
     let mut ticks = interval(progress_interval);
-    // A member that does not read must not get many requests at once later.
+    // Otherwise a member that has stopped reading would get many requests at once when it reads again.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let progress = IntervalStream::new(ticks).map(|_| progress_request());
     let requests = tokio_stream::iter([create_request(watcher)]).chain(progress);

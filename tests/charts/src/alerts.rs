@@ -103,7 +103,7 @@ pub fn check_metrics_exist() -> Result<()> {
             bail!("{name} is not declared in {folder}");
         }
     }
-    // Detects errors in the search for metric names.
+    // If the function `metrics` found only a few names, the loop above would check almost nothing.
     if used.len() < 30 {
         bail!("found only {} metrics in the queries", used.len());
     }

@@ -47,7 +47,7 @@ pub fn check_objects(objects: &[Value]) -> Result<()> {
         }
         let is_kept = object["metadata"]["annotations"]["helm.sh/resource-policy"] == "keep";
         if is_kept != (kind == "CustomResourceDefinition") {
-            bail!("{id}: only CRDs must have the resource policy keep");
+            bail!("{id}: CRDs must have the resource policy keep, and other objects must not");
         }
         if !ids.insert(id.clone()) {
             bail!("{id} is rendered twice");

@@ -114,7 +114,7 @@ pub fn check_pod_security(server: &Kubernetes) -> Result<()> {
 }
 
 /// The API server accepts the rendered objects of every set of values. The number of the set is appended to the
-/// names of its objects, to find it in an error.
+/// names of its objects, so that an error shows which set has failed.
 pub fn check_all_value_sets(server: &Kubernetes) -> Result<()> {
     let (mut all, mut numbered) = (Vec::new(), Vec::new());
     for (number, set) in value_sets::all(&server.helm)?.iter().enumerate() {

@@ -76,7 +76,8 @@ fn check_without_cert_manager(server: &Kubernetes) -> Result<()> {
         let field = format!("jsonpath={path}");
         server.kubectl(&["get", "msc/unissued", "-n", SAMPLES, "-o", &field])
     };
-    // A hibernated cluster has no StatefulSet. No controller would delete a StatefulSet here.
+    // A cluster that is hibernated from the start gets no StatefulSet. With a StatefulSet, the deletion below
+    // would wait for controllers that do not run here.
     let hibernated = cluster("unissued", json!({"hibernated": true}));
     server.apply(SAMPLES, &[hibernated])?;
     process::wait_until("the cluster has its finalizer", LIMIT, || {

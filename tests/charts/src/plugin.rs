@@ -80,8 +80,8 @@ impl Plugin<'_> {
         let server = self.server;
         server.kubectl(&["create", "serviceaccount", VIEWER, "-n", SAMPLES])?;
         let account = format!("--serviceaccount={SAMPLES}:{VIEWER}");
-        // Normally a controller combines both roles in the role `view`. That controller does not
-        // run here.
+        // Bind these two roles directly. Normally Kubernetes aggregates them into the role `view`,
+        // but the controller that does this does not run here.
         for role in ["system:aggregate-to-view", "mainstay-operator-view"] {
             let name = role.replace(':', "-");
             let role = format!("--clusterrole={role}");

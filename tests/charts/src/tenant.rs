@@ -17,7 +17,7 @@ const ACCOUNT: &str = "system:serviceaccount:tenant:dev";
 /// The specs of resources, by their kinds.
 type Specs = Vec<BTreeMap<String, Value>>;
 
-/// Resources that need an additional permission, by the verb and resource of that permission.
+/// Resources that need an additional permission, grouped by the verb and resource of that permission.
 const RESTRICTED: &str = "
 - create services:
     - MainstayCluster: {services: {client: {type: LoadBalancer}}}

@@ -219,8 +219,8 @@ pub fn check_changes(server: &Kubernetes) -> Result<()> {
     Ok(())
 }
 
-/// The storage class can be changed until the cluster has formed, for example to correct a typing error. From
-/// then on, the status has the id of the cluster.
+/// The storage class can be changed until the cluster has formed, for example to correct a typing error. For
+/// the CEL rule, a cluster has formed when its status has a `clusterID`.
 fn check_storage_class_changes(server: &Kubernetes) -> Result<()> {
     for name in ["fsat", "fast"] {
         let spec = json!({"storage": {"storageClassName": name}});

@@ -147,8 +147,8 @@ fn set_all(switches: &[(String, bool)], value: bool) -> Vec<String> {
     values.collect()
 }
 
-/// With each set of values, the rendered objects are valid. Each boolean value changes them, and
-/// each row of [`ROWS`] adds the expected text.
+/// With each set of values, the rendered objects are valid. Changing any boolean value changes the objects.
+/// Each row of [`ROWS`] adds the expected text.
 pub fn check(helm: &Helm) -> Result<()> {
     let default_objects = helm.template(&[])?;
     for value in [true, false] {
@@ -174,7 +174,7 @@ pub fn check(helm: &Helm) -> Result<()> {
 /// The pods set a user. There are two exceptions: OpenShift, which assigns the users itself, and
 /// `runAsUser=null`.
 pub fn check_users(helm: &Helm) -> Result<()> {
-    let names_user = |objects: &[Value]| {
+    let sets_user = |objects: &[Value]| {
         // CRDs contain the names of these fields too.
         let pods = objects.iter();
         let pods = pods.filter(|object| object["kind"] != "CustomResourceDefinition");
@@ -183,13 +183,13 @@ pub fn check_users(helm: &Helm) -> Result<()> {
             .iter()
             .any(|field| text.contains(field))
     };
-    if !names_user(&helm.template(&[])?) {
+    if !sets_user(&helm.template(&[])?) {
         bail!("the operator's pods do not set a user");
     }
-    if names_user(&helm.template_for(&["security.openshift.io/v1"], &[])?) {
+    if sets_user(&helm.template_for(&["security.openshift.io/v1"], &[])?) {
         bail!("the operator's pods set a user on OpenShift");
     }
-    if names_user(&helm.template(&["runAsUser=null"])?) {
+    if sets_user(&helm.template(&["runAsUser=null"])?) {
         bail!("the operator's pods set a user despite runAsUser=null");
     }
     Ok(())
@@ -207,7 +207,7 @@ pub fn check_without_ipv4(helm: &Helm) -> Result<()> {
 }
 
 /// Without the Prometheus operator, the chart renders no ServiceMonitor, PodMonitor or
-/// PrometheusRule, but all other objects.
+/// PrometheusRule. It still renders all other objects.
 pub fn check_without_monitoring(helm: &Helm) -> Result<()> {
     let monitoring = [
         "monitoring.serviceMonitor.enabled=true",

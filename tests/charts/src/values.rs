@@ -46,7 +46,7 @@ pub fn check_invalid_values(helm: &Helm) -> Result<()> {
 /// Without image names the installation fails, and the error explains how to build images.
 pub fn check_required_images(helm: &Helm) -> Result<()> {
     for value in ["image.repository=", "server.repository="] {
-        let help = ["cargo xtask image", "--set image.repository="];
+        let help = ["cargo xtask dist push", "--set image.repository="];
         programs::expect_error(helm.template(&[value]), &help).context(value)?;
     }
     Ok(())

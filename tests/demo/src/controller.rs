@@ -39,7 +39,7 @@ pub async fn run(client: Client, endpoints: String, name: String) -> Result<()> 
         endpoints,
         stop,
     });
-    // After it lost the leadership, this replica starts again with new local copies.
+    // If this replica loses the leadership, it starts again with new local copies of the kinds and workers.
     while let Err(error) = lead(&context, &name).await {
         match error {
             Error::LeaseLost { .. } => eprintln!("{name}: {error}"),

@@ -1,7 +1,7 @@
 //! Code that the test programs share: server processes, clusters and ports, and a runner for slow tests.
 //!
-//! `cargo xtask` waits until this crate is compiled, so it must not depend on a crate of `store/` or on
-//! tokio. Read next: `member.rs` and `suite.rs`.
+//! Every `cargo xtask` command needs this crate, so it must compile quickly. It must not depend on a crate of
+//! `store/` or on tokio. Read next: `member.rs` and `suite.rs`.
 
 pub mod api_server;
 pub mod background;

@@ -11,8 +11,8 @@ use crate::suite::Case;
 type Start<P, S> = Box<dyn FnOnce(&P) -> Result<S> + Send>;
 type Step<P, S> = Box<dyn FnOnce(&P, &mut S) -> Result<()> + Send>;
 
-/// Builds cases that share the state `S`. The first case that runs creates the state, and it is dropped
-/// after the last one.
+/// Builds cases that share the state `S`. The first case that runs creates the state. The state is dropped
+/// after the last case.
 pub struct SharedCases<P, S> {
     shared: Arc<Mutex<Shared<P, S>>>,
     cases: Vec<Case<P>>,
@@ -52,8 +52,8 @@ impl<P: 'static, S: Send + 'static> SharedCases<P, S> {
         self.push(name.into(), first, Box::new(step));
     }
 
-    /// Adds a case that needs the effects of all cases before it. If a filter selects only this one, they
-    /// run first.
+    /// Adds a case that needs the effects of all cases before it. If a filter selects only this case, the
+    /// earlier cases still run first.
     pub fn add_dependent(
         &mut self,
         name: impl Into<String>,

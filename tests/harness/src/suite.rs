@@ -1,8 +1,8 @@
 //! Runs suites of slow test cases like ordinary Rust tests, with filters, `--list` and `--exact`.
 //!
 //! A test program has two targets with the same content: `cargo test` runs the one in `tests/`, and
-//! `cargo xtask test` runs the one in `src/main.rs`. Without a filter they only list their suites.
-//! Otherwise `cargo test --workspace` would take hours.
+//! `cargo xtask test` runs the one in `src/main.rs`. Without a filter both only list their suites. If they ran
+//! all cases, `cargo test --workspace` would take hours.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -68,7 +68,7 @@ struct CommandLine<F: Args> {
 }
 
 /// Runs the cases that the command line selects, one after another. `prepare` gets the names of their
-/// suites, and finds or builds the programs that they need. If it fails, the program exits.
+/// suites, and finds or builds the programs that they need. If `prepare` fails, the test program exits.
 ///
 /// After an interrupt no further case starts, but the program still drops what the cases share: processes,
 /// mounts and temporary folders.

@@ -25,14 +25,14 @@ pub fn datastore(node: &NodeConfig) -> Program {
         --listen-peer-urls={DATASTORE_PEERS}
         --initial-advertise-peer-urls={DATASTORE_PEERS}
         --initial-cluster=datastore={DATASTORE_PEERS}",
-        data = folder.text("datastore"),
+        data = folder.path_string("datastore"),
     );
     let program = Program::new("datastore", &node.datastore);
     program.arguments(&flags).arguments(&tls.join("\n"))
 }
 
 pub fn api_server(node: &NodeConfig) -> Program {
-    let pki = node.folder.text("pki");
+    let pki = node.folder.path_string("pki");
     node.peer("kube-apiserver").arguments(&format!(
         "--etcd-servers={DATASTORE}
         --etcd-cafile={pki}/ca.crt
@@ -62,7 +62,7 @@ pub fn api_server(node: &NodeConfig) -> Program {
 }
 
 pub fn controller_manager(node: &NodeConfig) -> Program {
-    let pki = node.folder.text("pki");
+    let pki = node.folder.path_string("pki");
     node.peer("kube-controller-manager").arguments(&format!(
         "--kubeconfig={pki}/controller-manager.kubeconfig
         --authentication-kubeconfig={pki}/controller-manager.kubeconfig
@@ -81,7 +81,7 @@ pub fn controller_manager(node: &NodeConfig) -> Program {
 }
 
 pub fn scheduler(node: &NodeConfig) -> Program {
-    let pki = node.folder.text("pki");
+    let pki = node.folder.path_string("pki");
     node.peer("kube-scheduler").arguments(&format!(
         "--kubeconfig={pki}/scheduler.kubeconfig
         --authentication-kubeconfig={pki}/scheduler.kubeconfig
@@ -99,7 +99,7 @@ pub fn scheduler(node: &NodeConfig) -> Program {
 /// CoreDNS for names of the cluster. For all other names it answers NXDOMAIN.
 pub fn name_server(node: &NodeConfig) -> Result<Program> {
     let kubeconfig = node.folder.kubeconfig();
-    // In a single zone, `template` would answer before `kubernetes`.
+    // There are two zones: in a single one, the plugin `template` would answer before the plugin `kubernetes`.
     let corefile = format!(
         "cluster.local in-addr.arpa {{
             bind {DNS}

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
-/// The longest allowed path of the folder. The path of a Unix socket has at most 107 bytes, and
-/// containerd creates this socket below the folder.
+/// The longest allowed path of the folder. The path of a Unix socket has at most 107 bytes, and the
+/// path of containerd's ttrpc socket starts with the folder.
 const PATH_BYTES_MAX: usize = 107 - "/containerd/state/containerd.sock.ttrpc".len();
 
 /// The folder of a node. After the node is taken down, only the logs remain.
@@ -39,7 +39,7 @@ impl Folder {
     }
 
     /// The path of a file or folder, as a flag value.
-    pub fn text(&self, name: &str) -> String {
+    pub fn path_string(&self, name: &str) -> String {
         self.join(name).display().to_string()
     }
 
@@ -47,7 +47,7 @@ impl Folder {
         self.join("logs")
     }
 
-    /// The output of the first process: one line for each step of the start, then
+    /// The output of the node's init process: one line for each step of the start, then
     /// [`crate::init::READY`], then errors.
     pub fn progress(&self) -> PathBuf {
         self.join("logs/init.log")
@@ -67,12 +67,13 @@ impl Folder {
         self.join("volumes")
     }
 
-    /// The settings of this machine that the node changes, see `host_changes.rs`.
+    /// The file with the original values of the host settings that the node changes, see
+    /// `host_changes.rs`.
     pub fn host_changes(&self) -> PathBuf {
         self.join("host-changes.json")
     }
 
-    /// The configuration that the first process reads, see `node_config.rs`.
+    /// The configuration that the node's init process reads, see `node_config.rs`.
     pub fn node_config(&self) -> PathBuf {
         self.join("node-config.json")
     }

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::mpsc::TryRecvError;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -10,6 +11,7 @@ use mainstay_harness::{command, process};
 use serde_json::{Value, json};
 
 use crate::folder::Folder;
+use crate::object_watch::ObjectWatch;
 
 /// The time limit of a wait, unless the caller sets another one.
 const LIMIT: Duration = Duration::from_secs(90);
@@ -131,6 +133,36 @@ impl Kubectl {
             serde_json::from_str(text).is_ok_and(|found: Value| accepts(&found))
         })?;
         Ok(serde_json::from_str(&text)?)
+    }
+
+    /// Like [`Kubectl::wait_json`], for one object. It uses a watch: starting kubectl again and again needs a
+    /// whole core, which would slow down what the tests measure.
+    pub fn watch_until(
+        &self,
+        what: &str,
+        object: &str,
+        accepts: impl Fn(&Value) -> bool,
+    ) -> Result<()> {
+        let (mut watch, mut last) = (None, Value::Null);
+        let result = process::wait_until(what, self.limit, || {
+            let states: &mut ObjectWatch = match &mut watch {
+                Some(watch) => watch,
+                None => watch.insert(ObjectWatch::start(self, object)?),
+            };
+            loop {
+                match states.next() {
+                    Ok(state) if accepts(&state) => return Ok(true),
+                    Ok(state) => last = state,
+                    Err(TryRecvError::Empty) => return Ok(false),
+                    // The object may not exist yet.
+                    Err(TryRecvError::Disconnected) => break,
+                }
+            }
+            watch = None;
+            Ok(false)
+        });
+        result.with_context(|| format!("the last state was: {last}"))?;
+        Ok(())
     }
 
     /// Waits until none of the objects exists.

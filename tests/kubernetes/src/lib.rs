@@ -20,6 +20,7 @@ mod kubectl;
 mod network;
 mod node;
 mod node_config;
+mod object_watch;
 mod objects;
 pub mod operator;
 pub mod provisioner;

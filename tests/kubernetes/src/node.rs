@@ -231,7 +231,7 @@ fn print_progress(log: &Path, unshare: &mut Child) -> Result<()> {
 /// folder except the logs.
 fn stop(folder: &Folder) -> Result<()> {
     cgroup::destroy()?;
-    // The kernel deletes the link with the namespace, a moment after the last process has exited.
+    // The kernel deletes the link together with the namespace, a moment after the last process has exited.
     let _ = network::disconnect();
     process::wait_uninterrupted("the network link is deleted", PROCESS_LIMIT, || {
         Ok(!network::exists(NAME))

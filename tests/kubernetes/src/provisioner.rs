@@ -35,8 +35,8 @@ pub const CLASS: &str = "mainstay-local";
 pub const PROVISIONER: &str = "mainstay.dev/local";
 /// The StorageClass with a size limit.
 pub const SIZED_CLASS: &str = "mainstay-sized";
-/// After an error all claims and volumes are checked again after this time, or earlier if one
-/// changes.
+/// The delay after an error. Then the provisioner checks all claims and volumes again. A change of a claim or
+/// volume ends the delay early.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// The command line of the provisioner.

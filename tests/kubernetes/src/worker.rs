@@ -24,7 +24,7 @@ pub fn containerd(node: &NodeConfig) -> Result<Program> {
 }
 
 fn containerd_config(folder: &Folder) -> String {
-    let (data, plugins) = (folder.text("containerd"), tools::CNI_PLUGINS);
+    let (data, plugins) = (folder.path_string("containerd"), tools::CNI_PLUGINS);
     format!(
         r#"version = 2
 root = "{data}/root"
@@ -47,7 +47,7 @@ runtime_type = "io.containerd.runc.v2"
 Root = "{data}/runc"
 "#,
         socket = folder.containerd_socket().display(),
-        conf = folder.text("cni/conf"),
+        conf = folder.path_string("cni/conf"),
     )
 }
 

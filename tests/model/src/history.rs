@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Everything that was recorded in a run. Times are monotonic nanoseconds since the start of the
-/// run. One process takes all of them, so they can be compared.
+/// run. One process measures all times, so they can be compared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     pub operations: Vec<Operation>,

@@ -1,8 +1,9 @@
 //! Checks the guarantees of leases: a lease does not expire while it is renewed in time, it expires
 //! soon after the renewals end, and a key is attached only to a lease that exists.
 //!
-//! All bounds are conservative: a renewal counts from the moment of its call, and an expiry counts
-//! only once a client has seen it. So each report is a broken guarantee, never a matter of timing.
+//! All bounds are conservative. To find an early expiry, the check assumes that a renewal happened when
+//! its request was sent, and that the expiry happened only when a client first saw it. So each reported
+//! violation is real: a slow request or response cannot cause it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,11 +20,11 @@ use crate::{
 const SECOND: u64 = 1_000_000_000;
 
 /// How late a lease may expire without any fault: etcd looks for expired leases twice a second, and
-/// the revoke is a write that shares two cores with the load.
+/// the revoke is a write, which can be slow on a busy test machine.
 pub const EXPIRY_BOUND: u64 = 4 * SECOND;
 
-/// The additional delay that a fault may cause, besides its own length and one full TTL: a new
-/// leader is elected and extends every lease by an election timeout.
+/// The time to elect a new leader, plus the election timeout that the new leader adds to every lease.
+/// A fault may delay an expiry by the duration of the fault + one TTL + this time.
 pub const ELECTION_BOUND: u64 = 3 * SECOND;
 
 /// Checks every lease of the run.
@@ -52,17 +53,18 @@ pub fn check(
 /// What the clients know about one lease.
 #[derive(Debug, Default)]
 struct Lifetime {
-    /// When the latest grant that may have succeeded was called.
+    /// The call time of the latest grant that succeeded or has an unknown outcome.
     last_grant_call: Option<u64>,
     /// Each successful grant or renewal: call, return, TTL in seconds.
     renewals: Vec<(u64, u64, i64)>,
-    /// The latest return of a renewal whose outcome is unknown.
+    /// The latest time at which a renewal ended with an unknown outcome.
     last_unknown_renewal: u64,
-    /// When the first response said that the lease does not exist.
+    /// The time of the earliest response that said that the lease does not exist.
     first_denial: Option<u64>,
-    /// Call of the first revoke and, if it succeeded, its return.
+    /// When the first revoke was sent and, if it succeeded, when its response arrived.
     first_revoke: Option<(u64, Option<u64>)>,
-    /// The revision at which the lease expired, if no request could have deleted its keys.
+    /// The revision at which the lease expired. Set only if the expiry is certain: no request could have
+    /// deleted its keys.
     expiry_revision: Option<i64>,
 }
 
@@ -130,8 +132,8 @@ impl Lifetime {
     }
 }
 
-/// A lease can end too early in two ways: its keys were deleted, or a response said that it does
-/// not exist. The second may come from a member that has not applied the grant yet.
+/// A lease can end too early in two ways: its keys were deleted, or a response said that it does not
+/// exist. Such a response is a violation even if the member that sent it had not applied the grant yet.
 fn check_early(lease: i64, lifetime: &Lifetime, seen: &SeenRevisions<'_>) -> Vec<Violation> {
     let expired = lifetime.expiry_revision.and_then(|at| seen.first_seen(at));
     let denied = "a response said that it does not exist";
@@ -182,8 +184,8 @@ fn delay_allowed_by(fault: &Fault, ttl: i64) -> u64 {
 struct Evidence<'a> {
     faults: &'a [Fault],
     end: u64,
-    /// For each revision in order: the latest call that was answered at this or an earlier
-    /// revision.
+    /// Pairs `(revision, time)`, sorted by revision. `time` is the latest call time among the requests
+    /// that were answered at this revision or an earlier one.
     calls: Vec<(i64, u64)>,
     /// The revision at which each expired lease has lost its keys.
     expiry_revisions: BTreeMap<i64, i64>,
@@ -222,7 +224,7 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    /// The latest call that was answered while the lease still had keys.
+    /// The latest time at which the lease certainly still had keys.
     fn last_seen_alive(&self, lease: i64) -> Option<u64> {
         match self.expiry_revisions.get(&lease) {
             Some(expiry) => {
@@ -262,7 +264,7 @@ fn check_attached(history: &History, lifetimes: &BTreeMap<i64, Lifetime>) -> Vec
             continue;
         };
         let message = format!("lease {lease} {reason}; {operation}");
-        found.push(Violation::new(Rule::LeaseDead, message));
+        found.push(Violation::new(Rule::KeyOnMissingLease, message));
     }
     found
 }

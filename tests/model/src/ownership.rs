@@ -31,7 +31,8 @@ pub enum Owner {
 #[derive(Debug, Default)]
 pub struct Ownership {
     pub owners: BTreeMap<i64, Owner>,
-    /// Leases and the revisions at which they expired, if no request could have deleted their keys.
+    /// Leases and the revisions at which they expired. Contains an expiry only if it is certain: no request
+    /// could have deleted the keys.
     pub expiries: Vec<(i64, i64)>,
     pub violations: Vec<Violation>,
 }
@@ -249,8 +250,8 @@ fn explain(revision: &Unclaimed, history: &History) -> (Rule, String) {
     }
 }
 
-/// Finds an owner for the revision `unclaimed[at]`. If all its owners are taken, other revisions get another
-/// owner, if possible. Returns false if no owner is left.
+/// Finds an owner for the revision `unclaimed[at]`. If all its possible owners already own other revisions,
+/// tries to give one of those revisions another owner. Returns false if no owner is left.
 fn augment(
     unclaimed: &[Unclaimed],
     at: usize,

@@ -44,10 +44,10 @@ pub enum Rule {
     LeaseEarly,
     /// A response said that a lease does not exist although it had been renewed in time.
     LeaseDenied,
-    /// A lease expired later than its TTL and the bound allow.
+    /// A lease still had its keys after its TTL and the allowed delay had passed.
     LeaseLate,
     /// A key was attached to a lease that did not exist.
-    LeaseDead,
+    KeyOnMissingLease,
 }
 
 impl Violation {

@@ -14,7 +14,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Context<'a> {
     timeline: &'a Timeline,
-    /// Each may have happened at any time since its call.
+    /// The compactions with their revisions. Each may have happened at any time since its call.
     compactions: Vec<(i64, &'a Operation)>,
 }
 

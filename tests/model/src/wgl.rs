@@ -1,11 +1,10 @@
 //! The independent checker: searches for any order of the operations that explains the responses.
 //!
-//! This is the algorithm of Wing and Gong with the memoisation of Lowe: choose an operation that
-//! can be the next one, because no other remaining operation returned before its call. Apply it to
-//! the model and continue, and go back if no operation fits. The search can take exponential time,
-//! so it checks windows of a run. From the timeline it takes only the state at the start of a
-//! window and the revisions of writes without a response. It finds the order of all other
-//! operations itself.
+//! This is the algorithm of Wing and Gong with the memoisation of Lowe. An operation can be the next one if no
+//! other remaining operation returned before its call. The search applies such an operation to the model and
+//! continues. If no operation fits, it backtracks. The search can take exponential time, so it checks windows
+//! of a run. From the timeline it takes only the state at the start of a window and the revisions of writes
+//! without a response. It finds the order of all other operations itself.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -92,8 +91,8 @@ fn steps_with_response(history: &History) -> impl Iterator<Item = Step> {
     })
 }
 
-/// A write without a response whose revision the timeline shows. It may take effect long after its
-/// client gave up, so it never returns.
+/// The step for a write that got no response, but has a revision in the timeline. Such a write may take effect
+/// long after its client gave up, so the step never returns.
 fn step_without_response(history: &History, revision: i64, owner: Owner) -> Option<Step> {
     let (call, request) = match owner {
         Owner::Operation(index) => {

@@ -46,14 +46,14 @@ pub fn case(
     Case::new(name, move |options| run_until_interrupted(steps(options)))
 }
 
-/// An asynchronous function that creates the state of [`SharedCases`].
+/// Turns an asynchronous function that creates the state of [`SharedCases`] into a blocking one.
 pub fn start<S>(
     start: impl AsyncFnOnce(&Options) -> Result<S> + Send + 'static,
 ) -> impl FnOnce(&Options) -> Result<S> + Send + 'static {
     move |options| run_until_interrupted(start(options))
 }
 
-/// An asynchronous step of [`SharedCases`].
+/// Turns an asynchronous step of [`SharedCases`] into a blocking one.
 pub fn step<S>(
     step: impl AsyncFnOnce(&Options, &mut S) -> Result<()> + Send + 'static,
 ) -> impl FnOnce(&Options, &mut S) -> Result<()> + Send + 'static {

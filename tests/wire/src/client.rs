@@ -163,7 +163,11 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
     case!("watch below a compaction", watches::compacted, plain);
     case!("reflector of 100,000 keys", reflectors::many, plain);
     case!("reflector after a compaction", reflectors::compacted, plain);
-    case!("certificate rotation", rotation::authority, with_tls);
+    case!(
+        "certificate rotation",
+        rotation::replace_ca_and_certificates,
+        with_tls
+    );
     case!("locks", locks::locks, plain);
     case!("elections", locks::elections, plain);
     case!("users", users::renewal, plain);

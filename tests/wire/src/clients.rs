@@ -1,6 +1,6 @@
 //! Tests client libraries of several languages. For each library, a script runs the examples of its
 //! documentation on etcd and on the server under test (the subject). Both outputs must be equal.
-//! Both run as clusters of three members, with TLS on all listeners.
+//! Both servers run as clusters of three members, with TLS on all listeners.
 //!
 //! Without `--plain`, authentication is enabled. The scripts then run as a user with few
 //! permissions and also test refused calls and calls by root. Tokens are signed, because a member

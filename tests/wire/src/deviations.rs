@@ -11,7 +11,8 @@
 //!   and every member must be able to decode the log entry. The suite sends 40 levels, and 129, which
 //!   both servers refuse.
 //! - **The order of records with equal sort values**: etcd's sort is not stable, so the order of these
-//!   records is not defined. The suite sorts them by key, and masks them if a limit cuts through them.
+//!   records is not defined. The suite sorts them by key. If the limit may have removed some of them, it
+//!   compares only their sort value.
 //! - **Compare with an unknown result or target**: etcd treats it as true and runs the success branch.
 //!   The generator does not send it.
 //! - **Alarm with an unknown action**: it crashes the etcd process that serves it. The generator does not

@@ -34,7 +34,7 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // The member may still be running, so unmount later.
+        // The member may still use the disk. With `--lazy`, the kernel releases the disk when it is no longer used.
         let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
     }
 }

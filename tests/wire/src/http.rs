@@ -233,7 +233,7 @@ async fn split(options: &Options) -> Result<()> {
 }
 
 /// All metrics of the mixin exist on every member of a cluster with three members. etcd needs most
-/// of a minute to show them all, so it is checked only with `--long`.
+/// of a minute to show them all, so etcd is checked only with `--long`.
 async fn mixin(options: &Options) -> Result<()> {
     let mut clusters = vec![Cluster::start(&Plan::new(options.subject(), "subject", 3)).await?];
     if options.flags.long {

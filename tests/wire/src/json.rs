@@ -10,7 +10,6 @@ pub mod random;
 pub mod streams;
 pub mod websocket;
 
-use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use anyhow::{Result, ensure};
@@ -32,10 +31,9 @@ pub struct Gateway {
     pub ids: Ids,
 }
 
-/// Both servers. RPCs that the subject does not have are collected in `missing`.
+/// Both servers.
 pub struct Gateways {
     pub sides: [Gateway; 2],
-    pub missing: BTreeSet<String>,
 }
 
 /// A response in a form that can be compared.
@@ -63,7 +61,6 @@ impl Gateways {
         let [reference, subject] = Cluster::start_both(options, 1, flags).await?;
         Ok(Gateways {
             sides: [Gateway::new(reference).await?, Gateway::new(subject).await?],
-            missing: BTreeSet::new(),
         })
     }
 
@@ -88,10 +85,6 @@ impl Gateways {
         let [reference, subject] = &self.sides;
         let reference = reference.post(path, body).await?;
         let subject = subject.post(path, body).await?;
-        if is_missing(&subject) {
-            self.missing.insert(path.to_owned());
-            return Ok(reference.value);
-        }
         let response = equal(format!("POST {path} {body}"), reference, subject)?;
         Ok(response.value)
     }
@@ -142,10 +135,4 @@ fn expect(response: &Value, pointer: &str, expected: impl Into<Value>) -> Result
         "{pointer} must be {expected}: {response}"
     );
     Ok(())
-}
-
-/// Whether the server knows the path but not the RPC.
-fn is_missing(response: &ComparedResponse) -> bool {
-    let message = response.value["message"].as_str().unwrap_or_default();
-    response.status == 501 && response.value["code"] == 12 && message.starts_with("unknown method ")
 }

@@ -93,7 +93,7 @@ async fn serve(socket: UdpSocket, records: Vec<Record>) {
         let Ok((length, from)) = socket.recv_from(&mut bytes).await else {
             continue;
         };
-        // Invalid queries are ignored, and resolvers repeat a query without a response.
+        // Ignore invalid queries and failed sends. A resolver that gets no response repeats its query.
         if let Some(response) = respond(&bytes[..length], &records) {
             let _ = socket.send_to(&response, from).await;
         }

@@ -5,7 +5,7 @@ use mainstay_proto::mvccpb::{Event, KeyValue};
 
 use crate::request::Request;
 
-/// The canonical id of the member at position 0. The others follow.
+/// The canonical id of the member at position 0. The next members get the next ids.
 pub const FIRST_MEMBER: u64 = 0xA000;
 /// The canonical id of the first lease whose id the server has chosen. The next leases get the next ids.
 pub const FIRST_LEASE: i64 = 0x6D00_0000_0000_0000;
@@ -102,7 +102,7 @@ pub trait Normalise: std::fmt::Debug {
     fn header(&self) -> Option<&pb::ResponseHeader>;
 
     /// Takes the numbers that depend on time out of the response. They may differ slightly.
-    fn take_clocks(&mut self) -> Vec<i64> {
+    fn take_remaining_ttls(&mut self) -> Vec<i64> {
         Vec::new()
     }
 }
@@ -235,7 +235,7 @@ impl Normalise for pb::LeaseTimeToLiveResponse {
         self.header.as_ref()
     }
 
-    fn take_clocks(&mut self) -> Vec<i64> {
+    fn take_remaining_ttls(&mut self) -> Vec<i64> {
         if self.ttl > 0 {
             vec![std::mem::replace(&mut self.ttl, 1)]
         } else {

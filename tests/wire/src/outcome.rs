@@ -23,7 +23,7 @@ pub struct Outcome {
 impl Outcome {
     pub fn response<T: Normalise>(mut response: T, ids: &mut Ids) -> Self {
         response.normalise(ids);
-        let clocks = response.take_clocks();
+        let clocks = response.take_remaining_ttls();
         Self {
             revision: response.header().map_or(0, |header| header.revision),
             text: format!("{response:?}"),

@@ -5,8 +5,8 @@ use mainstay_proto::mvccpb::KeyValue;
 use pb::range_request::SortTarget;
 
 /// Sorts records with equal sort values by key. etcd's sort is not stable, so their order is not
-/// defined. If a limit cuts through such records, the selection is not defined either, so only
-/// their sort value is kept.
+/// defined. If the limit removes some of these records, it is also not defined which ones remain.
+/// In that case, only their sort value is kept.
 pub fn sort_range(request: &pb::RangeRequest, response: &mut pb::RangeResponse) {
     if request.sort_target == SortTarget::Key as i32 {
         return;

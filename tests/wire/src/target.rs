@@ -37,8 +37,11 @@ impl Connection {
         if let Some(certificates) = certificates {
             // No timeout for responses, because a call may wait for a lock.
             let endpoint = Endpoint::from_static("http://127.0.0.1");
-            let channel =
-                client::channel_by(endpoint, peer.client_port, certificates.config.clone());
+            let channel = client::channel_with_endpoint(
+                endpoint,
+                peer.client_port,
+                certificates.config.clone(),
+            );
             return Ok(Self::over(channel.await.context(url)?));
         }
         let endpoint = Endpoint::from_shared(url.clone())?;

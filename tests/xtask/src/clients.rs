@@ -68,8 +68,8 @@ const CLIENTS: &[Client] = &[
     },
 ];
 
-/// Checks the tools of all clients. Root installs missing ones; other users get an error that lists
-/// them.
+/// Checks the tools of all clients. If the user is root, installs missing tools. Other users get an
+/// error that lists them.
 pub fn check_tools() -> Result<()> {
     setup::install_missing(CLIENTS.iter().flat_map(|client| client.tools).collect())
 }

@@ -17,7 +17,7 @@ pub const TARGET: &str = if cfg!(target_arch = "aarch64") {
 /// The root of the checkout.
 ///
 /// This function reads the environment at run time. A path from compile time could be wrong, because two
-/// checkouts can share one target directory, and so one binary.
+/// checkouts can share one target directory, and then they run the same binary.
 pub fn checkout() -> Result<PathBuf> {
     let start = match env::var_os("CARGO_MANIFEST_DIR") {
         Some(package) => PathBuf::from(package),

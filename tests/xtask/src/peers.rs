@@ -173,7 +173,8 @@ fn build(name: &str, package: &str, module: &Path, folder: &Path) -> Result<()> 
     let partial_path = folder.join(format!("{name}.partial-{}", std::process::id()));
     fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
     eprintln!("peers: building {name}");
-    // `cargo xtask test` compiles the workspace at the same time. Its first suites need no peers, so that has priority.
+    // `cargo xtask test` compiles the workspace at the same time. The first suites need the workspace but no
+    // peers, so this build gets a lower priority.
     let mut command = Command::new("nice");
     command
         .args([
@@ -237,8 +238,8 @@ mod tests {
         fs::remove_dir_all(&modules).unwrap();
     }
 
-    /// The suite `charts` uses the CRDs of `definitions`. So it does not download the dependencies of the
-    /// controllers.
+    /// The suite `charts` gets cert-manager's CRDs from the module `definitions`, so that it need not download
+    /// the dependencies of cert-manager's controllers.
     #[test]
     fn cert_manager_and_its_crds_have_the_same_version() {
         let version = |module: &str| {

@@ -122,8 +122,8 @@ fn run_one(suite: &'static Suite, external: Option<&ExternalPrograms>) -> Result
     })
 }
 
-/// All suites that every change must pass, or those that `only` names. If these run programs of the workspace, the
-/// programs are built first. Otherwise old ones would be tested.
+/// All suites that every change must pass, or those that `only` names. If a named suite runs programs of the
+/// workspace, adds the suite that builds them, so that no old programs are tested.
 fn choose(only: &[String]) -> Result<Vec<&'static Suite>> {
     if only.is_empty() {
         return Ok(SUITES.iter().filter(|suite| !suite.by_name_only).collect());

@@ -267,8 +267,8 @@ spec:
               suspend:
                 default: false
                 description: |-
-                  Start no further backups and no restore drills. If backups were due in the meantime, one starts when this is
-                  `false` again. Default: `false`.
+                  Start no further backups and no restore drills. If backups were due in the meantime, one backup starts when you
+                  set this field to `false` again. Default: `false`.
                 type: boolean
             required:
             - cluster

@@ -98,9 +98,9 @@ spec:
               keys:
                 description: |-
                   The keys and their values. At most 1,000 keys, including those of `entries`. Keys, values and the ConfigMaps and
-                  Secrets that they come from may have 4 MiB in total, and the keys and values of all `MainstayKeySet`s in a
-                  namespace 8 MiB. Beyond these limits the condition `Ready` has the reason `TooLarge`, and the operator does not
-                  change the keys.
+                  Secrets that they come from may have 4 MiB in total. The keys and values of all `MainstayKeySet`s in a
+                  namespace may have 8 MiB. Beyond these limits the condition `Ready` has the reason `TooLarge`, and the operator does
+                  not change the keys.
                 items:
                   description: A key and its value. Set exactly one of `value`, `base64`, `template` and `from`.
                   properties:
@@ -193,7 +193,9 @@ spec:
                 type: string
               prune:
                 default: false
-                description: 'Delete keys under the prefix that no `MainstayKeySet` declares. Default: `false`, so such keys stay.'
+                description: |-
+                  Delete keys under the prefix that neither this nor an older `MainstayKeySet` declares. Default: `false`, so such keys
+                  stay.
                 type: boolean
               suspend:
                 default: false

@@ -48,7 +48,7 @@ pub fn of(info: &ClusterInfo<'_>) -> Vec<String> {
 fn options(info: &ClusterInfo<'_>) -> Vec<String> {
     let (spec, server) = (info.spec, &info.spec.server);
     let mut args = Vec::new();
-    // Without the flag, the server uses its default. Adding the flag would restart the members of existing clusters.
+    // Omit the flag if the server's default is right. Adding the flag would restart the members of existing clusters.
     if spec.quota.is_some() || spec.quota_bytes() != SERVER_QUOTA {
         args.push(format!("--quota-backend-bytes={}", spec.quota_bytes()));
     }

@@ -13,7 +13,7 @@ pub fn render(info: &ClusterInfo<'_>, min_available: u32) -> PodDisruptionBudget
     PodDisruptionBudget {
         metadata: info.owned_metadata(info.name),
         spec: Some(PodDisruptionBudgetSpec {
-            // For a percentage, Kubernetes would have to look up the size of the StatefulSet.
+            // Use a number: for a percentage, Kubernetes would have to look up the size of the StatefulSet.
             min_available: Some(IntOrString::Int(min_available)),
             selector: Some(LabelSelector {
                 match_labels: Some(labels::of(info.name)),

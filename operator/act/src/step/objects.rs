@@ -137,7 +137,8 @@ impl Executor<'_> {
         }
     }
 
-    /// Stops all pods. Also makes Kubernetes keep the volumes: older versions of the operator wrote `Delete` here.
+    /// Stops all pods. Also makes Kubernetes keep the volumes, because older versions of the operator set the retention policy
+    /// of the StatefulSet to `Delete`.
     pub(super) async fn stop_workload(&self, uid: &str) -> Result<(), Error> {
         let patch = json!({
             "metadata": {"uid": uid},

@@ -35,7 +35,7 @@ impl Executor<'_> {
             TlsStep::StageCa(plane) => self.stage_ca(plane).await,
             TlsStep::SwitchCa(plane) => self.switch_ca(plane).await,
             TlsStep::DropCa(plane) => self.drop_ca(plane).await,
-            TlsStep::AddUsedTrust(plane) => self.add_used_trust(plane).await,
+            TlsStep::TrustCasInUse(plane) => self.trust_cas_in_use(plane).await,
             TlsStep::CopyLeaf(leaf) => self.copy_leaf(leaf).await,
             TlsStep::AddTrust(leaf) => self.change_trust(leaf, true).await,
             TlsStep::DropTrust(leaf) => self.change_trust(leaf, false).await,
@@ -173,7 +173,7 @@ impl Executor<'_> {
         Ok(tls::bundle(&trusted))
     }
 
-    async fn add_used_trust(&self, plane: Plane) -> Result<(), Error> {
+    async fn trust_cas_in_use(&self, plane: Plane) -> Result<(), Error> {
         let (name, found) = self.ca(plane).await?;
         let mut data = found.data.clone().unwrap_or_default();
         let (old, used) = (text(&name, &data, BUNDLE)?, self.cas_in_use(plane).await?);
@@ -197,8 +197,8 @@ impl Executor<'_> {
         let before = before.and_then(|data| text(&name, data, BUNDLE).ok());
         let mut trusted = self.issued_cas(leaf.plane()).await?;
         if let Some(before) = before {
-            // Members trust only the CAs that existed when the step was planned. They must trust a newer CA before it is
-            // used.
+            // The issuer may have got a new CA since the step was planned. Members must trust that CA before they use its
+            // certificate.
             if !fingerprints(&trusted).is_subset(&fingerprints(&before)) {
                 return Err(Error::Changed(issued_name.clone()));
             }

@@ -22,7 +22,8 @@ impl CertificateNames<'_> {
         names.extend(self.members());
         names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
         for name in extra_names {
-            // A certificate contains an address as bytes. So use the notation in which `read_certificates` returns it.
+            // A certificate stores an IP address as bytes, so its notation is lost. Use the notation that `read_certificates`
+            // returns, so that the two can be compared.
             let address = name.parse::<IpAddr>().map(|address| address.to_string());
             let name = address.unwrap_or_else(|_| name.clone());
             if !names.contains(&name) {

@@ -57,8 +57,8 @@ pub struct MainstayBackupScheduleSpec {
     #[serde(default = "default_keep")]
     #[schemars(range(min = 1, max = 1000))]
     pub keep: u32,
-    /// Start no further backups and no restore drills. If backups were due in the meantime, one starts when this is
-    /// `false` again. Default: `false`.
+    /// Start no further backups and no restore drills. If backups were due in the meantime, one backup starts when you
+    /// set this field to `false` again. Default: `false`.
     #[serde(default)]
     pub suspend: bool,
     /// Test regularly that the newest backup can still be restored. By default each backup is tested only once, right

@@ -64,7 +64,8 @@ pub async fn read_or_generate(
     })
 }
 
-/// Checks the length before any change. Otherwise a user could be deleted and then not created again.
+/// Checks the length before any change. Some changes delete the user and create it again, and the creation would fail with a
+/// password that is too long.
 fn too_long(secret: &str, password: &str, cluster: &MainstayCluster) -> Option<ReadyState> {
     let (argument, argon2_max) = ARGON2;
     let arguments = &cluster.spec.server.extra_args;

@@ -33,8 +33,8 @@ const FINALIZER: &str = "mainstay.dev/access";
 pub const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between two checks for changes by others.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// Trust an unchanged auth revision for this long. A cluster that was recovered from one member can reach the same revision
-/// with other users.
+/// Trust an unchanged auth revision only for this long, because a cluster that was recovered from one member can reach the
+/// same revision with other users.
 const IN_SYNC_VALID: Duration = Duration::from_secs(600);
 
 /// A resource that declares a user or a role in a store.

@@ -48,7 +48,7 @@ impl Destination {
 
     /// Stores a file under a name. In a volume the file is never incomplete, even after a crash. Fails when `stop` resolves.
     ///
-    /// After an error, deletes what was stored. No other backup has the same name, so it would take space forever.
+    /// After an error, deletes what was stored. No later backup would overwrite it, so it would take space forever.
     pub async fn put(&self, name: &str, from: &Path, stop: impl Future) -> Result<()> {
         match self {
             Destination::Folder(folder) => {

@@ -116,7 +116,7 @@ mod tests {
         volume.fetch().await.unwrap();
         let copied = std::fs::read(volume.path("restore.db")).unwrap();
         assert_eq!(copied, std::fs::read(volume.path("a.db")).unwrap());
-        // After the restore, the file is deleted, and also the rest of an earlier attempt.
+        // After the restore, the file is deleted, and so is the incomplete file of an earlier attempt.
         std::fs::create_dir(volume.path("member")).unwrap();
         std::fs::write(volume.path("restore.part"), "con").unwrap();
         volume.fetch().await.unwrap();

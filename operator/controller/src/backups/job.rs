@@ -27,7 +27,7 @@ const ERASE_SECONDS: i64 = 600;
 /// in this time, it starts the job again.
 const KEEP_SECONDS: i32 = 3600;
 /// The name of a job contains at most this many bytes of the name of its resource. A label has at most 63 characters, and the
-/// name of the job also contains a part of the uid (9), the task (6) and the suffix of the pod.
+/// name of the job also contains a part of the uid (9 characters) and the task (6). The name of a pod adds a suffix.
 const NAME_BYTES: usize = 40;
 /// The container that restores the snapshot. Its log contains the result.
 pub const VERIFY: &str = "verify";
@@ -112,7 +112,7 @@ pub fn drill(
 /// The job that deletes the stored snapshot.
 pub fn erase(job_context: &JobContext<'_>) -> Result<Job, serde_json::Error> {
     let agent = Container {
-        resources: Some(few_resources()),
+        resources: Some(erase_resources()),
         ..agent(job_context, "erase")?
     };
     let pod = PodSpec {
@@ -229,7 +229,7 @@ fn set_resources(pod: &mut PodSpec, cluster: &MainstayClusterSpec) {
 
 /// Enough to delete a file. A resource quota may require limits for every container, but the cluster may set none, or may be
 /// deleted.
-fn few_resources() -> ResourceRequirements {
+fn erase_resources() -> ResourceRequirements {
     let amounts = |cpu: &str, memory: &str| {
         let amounts = [("cpu", cpu), ("memory", memory)];
         let amounts = amounts.map(|(name, amount)| (name.to_owned(), Quantity(amount.to_owned())));
@@ -242,8 +242,8 @@ fn few_resources() -> ResourceRequirements {
     }
 }
 
-/// The spec of the cluster. If the cluster was deleted, the default one with the operator's Secrets for the registry and its
-/// tolerations: where the operator can run, the job can too.
+/// The spec of the cluster. If the cluster was deleted, returns the default spec with the pull secrets and tolerations of the
+/// operator. So the job can run wherever the operator can.
 fn cluster_spec(job_context: &JobContext<'_>) -> MainstayClusterSpec {
     if let Some(cluster) = job_context.cluster {
         return cluster.clone();
@@ -302,7 +302,7 @@ where
                 spec: Some(PodSpec {
                     restart_policy: Some("Never".to_owned()),
                     service_account_name: destination.service_account_name.clone(),
-                    // The job does not access the API server. Clouds mount other tokens.
+                    // The job does not access the API server. For a cloud identity, the cloud mounts its own token.
                     automount_service_account_token: Some(false),
                     enable_service_links: Some(false),
                     security_context: Some(security::pod(job_context.settings)),

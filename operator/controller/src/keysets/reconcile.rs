@@ -195,7 +195,7 @@ impl Reconciler<'_> {
         }
         let ready_state = ReadyState::not_ready(KeySetReason::TooLarge, excess.to_string());
         self.report_blocked(memory, &ready_state).await?;
-        // Otherwise the change of the status would trigger another rendering.
+        // Count this as a refresh. Otherwise the change of the status would trigger another rendering.
         memory.refreshed_at = Some(Instant::now());
         Ok(Some(OVER_BUDGET_RETRY))
     }

@@ -15,8 +15,8 @@ use super::reconcile::compare::{Change, StoredKey, StoredKeys};
 const TXN_OPS_MAX: usize = 100;
 /// Bytes in one transaction. A member allows 1.5 MiB.
 const TXN_BYTES_MAX: usize = 512 * 1024;
-/// A reconcile stops writing after this many refused changes. Declared keys come before deletions, so every declared key is
-/// tried.
+/// A reconcile stops writing after this many refused changes. A set declares at most this many keys, and their writes come
+/// before deletions. So this limit never stops the write of a declared key.
 pub const REFUSED_MAX: usize = KEYS_MAX;
 /// Transactions in one reconcile. Each waits for the disks of the members, and a reconcile has a timeout.
 const TXNS_MAX: usize = 200;
@@ -107,7 +107,7 @@ where
     Ok(revision.map(|revision| (store, revision)))
 }
 
-/// Whether the cluster may accept a request with fewer keys. Not if the login or a permission was refused.
+/// Whether the cluster may accept a request with fewer keys. False if it has refused the login or a permission.
 fn may_be_too_large(error: &Error) -> bool {
     matches!(error, Error::Refused { .. }) && error.refusal().is_none()
 }
@@ -127,8 +127,8 @@ async fn get(client: &Client, keys: Vec<&Bytes>) -> Result<(Vec<KeyValue>, i64),
     Ok((found.flatten().collect(), response.revision))
 }
 
-/// Keeps at most one byte more than the desired length: this shows that the value is too long. Copies the bytes, so that the
-/// response can be dropped.
+/// Truncates the value to the desired length plus one byte. The extra byte is enough to show that a value is too long. Copies the
+/// bytes, so that the response can be dropped.
 fn stored_key(kv: KeyValue, length: usize) -> (Bytes, StoredKey) {
     let value = kv.value.get(..length + 1).unwrap_or(&kv.value);
     let stored = StoredKey {

@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result};
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
 use mainstay_operator_act::tls::leaf_secret;
+use mainstay_operator_api::tls::TlsSource;
 use mainstay_operator_plan::observed::Leaf;
 
 use super::Target;
@@ -21,11 +22,16 @@ const FILES: [(&str, &str); 3] = [
 ];
 
 pub async fn run(target: &Target, cluster: &str, out: &Path) -> Result<()> {
-    target.cluster(cluster).await?;
+    let source = target.cluster(cluster).await?.spec.tls.source;
     let name = leaf_secret(cluster, Leaf::Client);
     let api: Api<Secret> = Api::namespaced(target.client.clone(), &target.namespace);
     let secret = api.get_opt(&name).await?;
-    let secret = secret.with_context(|| format!("there is no Secret {name} yet"))?;
+    let secret = secret.with_context(|| match source {
+        TlsSource::Secrets => format!(
+            "there is no Secret {name}: with tls.source Secrets, issue a client certificate with your own CA"
+        ),
+        TlsSource::Operator | TlsSource::CertManager => format!("there is no Secret {name} yet"),
+    })?;
     let data = secret.data.unwrap_or_default();
     fs::create_dir_all(out)?;
     for (key, file) in FILES {

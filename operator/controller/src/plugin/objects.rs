@@ -11,7 +11,7 @@ pub fn of_cluster(cluster: &str) -> ListParams {
     ListParams::default().labels(&labels::selector(cluster))
 }
 
-/// The number in a name such as `db-2`, if the name has no other parts. The pods of the cluster `db` have such names.
+/// The number in `name`, if `name` has the form `<start>-<number>`. For example, `db-2` is a pod of the cluster `db`.
 pub fn ordinal(start: &str, name: &str) -> Option<u32> {
     mainstay_operator_observe::objects::ordinal(name, &format!("{start}-"))
 }

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_status_has_a_text() {
+    fn a_cluster_without_status_is_shown_as_not_processed_yet() {
         let cluster =
             MainstayCluster::new("a", mainstay_operator_api::MainstayClusterSpec::default());
         assert!(text(&cluster).contains("Status:        not processed yet"));

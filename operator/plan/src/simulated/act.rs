@@ -368,7 +368,7 @@ impl World {
                     authority.signing = next;
                 }
             }
-            TlsStep::AddUsedTrust(plane) => {
+            TlsStep::TrustCasInUse(plane) => {
                 let leaves = self.tls.leaves.iter();
                 let leaves = leaves.filter(|(leaf, _)| leaf.plane() == plane);
                 let used: Vec<String> = leaves.flat_map(|(_, leaf)| leaf.bundle.clone()).collect();

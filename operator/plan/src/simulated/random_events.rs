@@ -40,7 +40,7 @@ pub enum SimEvent {
     Hibernated(bool),
     Paused(bool),
     RotateCa(u8),
-    /// The CA for the connections between members expires soon. If false, the CA for clients.
+    /// A CA expires soon: the CA for the connections between members if the flag is true, otherwise the CA for clients.
     ExpireCa(bool),
     /// `tls.source` changes. The number selects the CA if the operator does not issue the certificates.
     Issuer(TlsSource, u8),

@@ -3,8 +3,8 @@
 //! The time that these connections and their requests use is measured. When all of them together
 //! have used their share, each connection must wait before it continues. A lock (`fair_lock.rs`)
 //! decides which one is next. Requests that have started do not wait, so that their memory is
-//! released soon. So that one connection cannot start thousands of them at once, it reads its socket in
-//! small parts (`UNAUTHENTICATED_READ_BYTES`).
+//! released soon. A connection reads its socket in small parts (`UNAUTHENTICATED_READ_BYTES`), so that
+//! it cannot start thousands of requests at once.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};

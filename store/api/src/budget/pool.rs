@@ -23,7 +23,7 @@ impl Pool {
     }
 
     pub fn reserve(&self, bytes: usize) -> bool {
-        // Bytes that do not fit are never added, because other threads would see a full pool.
+        // Do not add first and subtract again on failure: in between, other threads would see a full pool.
         let add = |used: usize| {
             used.checked_add(bytes)
                 .filter(|sum| *sum <= self.limit_bytes)

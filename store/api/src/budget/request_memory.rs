@@ -44,8 +44,8 @@ impl RequestMemory {
     }
 
     /// Counts a complete message before it is decoded. `bytes` is the result of [`decoded_bytes`].
-    /// Short messages do not count. If the call of an unauthenticated client counts already, it
-    /// counts until its end.
+    /// Short messages do not count. For an unauthenticated client, memory that is already reserved for
+    /// the call itself stays reserved until the call ends.
     pub fn count_complete(&mut self, bytes: usize) -> Result<(), LimitExceeded> {
         if self.class() == ClientClass::Authenticated {
             self.call_bytes = 0;

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 
 use super::{Budget, ClientClass, ConnectionState, LimitExceeded, Reservation, names};
 use crate::limits::{
-    LARGE_RESPONSE_BYTES, LARGE_RESPONSE_WAIT, PAUSE_BYTES, PAUSE_BYTES_SHORT,
+    LARGE_RESPONSE_BYTES, LARGE_RESPONSE_WAIT, PAUSE_BYTES, PAUSE_BYTES_UNDER_PRESSURE,
     UNREAD_CONNECTION_BYTES, UNREAD_PROGRESS_BYTES, UNREAD_TIME, UNREAD_TIME_SHORT,
     WAITING_CALL_BYTES,
 };
@@ -82,7 +82,7 @@ impl UnreadBytes {
         responses.written.fetch_add(bytes, Relaxed);
         responses.unread.fetch_sub(bytes, Relaxed);
         self.connection.budget().unread.fetch_sub(bytes, Relaxed);
-        if responses.unread_since_write.swap(0, Relaxed) > PAUSE_BYTES_SHORT {
+        if responses.unread_since_write.swap(0, Relaxed) > PAUSE_BYTES_UNDER_PRESSURE {
             responses.progress.notify_waiters();
         }
     }
@@ -102,12 +102,13 @@ impl ConnectionState {
     /// Whether the client sends requests but does not read the responses.
     pub fn is_paused(&self) -> bool {
         let unread_since_write = self.responses.unread_since_write.load(Relaxed);
-        unread_since_write > PAUSE_BYTES_SHORT
+        unread_since_write > PAUSE_BYTES_UNDER_PRESSURE
             && (unread_since_write > PAUSE_BYTES || self.budget().has_too_much_unread())
     }
 
     /// Waits until the client has read something. The waiting request counts against the limit of
-    /// its connection, because there can be many. An unauthenticated connection is closed instead.
+    /// its connection, because many requests can wait. An unauthenticated connection does not wait: it
+    /// is closed.
     pub async fn wait_until_resumed(self: &Arc<Self>) -> Result<(), LimitExceeded> {
         if !self.is_authenticated() {
             self.count_refusal(names::UNREAD_RESPONSES);
@@ -184,8 +185,8 @@ impl Budget {
         self.has_too_much_unread() && self.large_responses.load(Relaxed) > 1
     }
 
-    /// Waits until less data is unread, at most as long as it takes to close the connections of
-    /// clients that do not read.
+    /// Waits until less data is unread, but at most for `LARGE_RESPONSE_WAIT`. This time is enough to
+    /// close the connections of clients that do not read.
     pub async fn wait_for_unread_responses(&self) {
         let mut waited = Duration::ZERO;
         while self.must_delay_large_responses() && waited < LARGE_RESPONSE_WAIT {

@@ -125,13 +125,13 @@ mod tests {
     }
 
     #[test]
-    fn a_million_empty_operations_are_refused_after_the_first() {
+    fn a_million_empty_operations_are_refused_at_the_limit() {
         let count = CountMode::TxnOperations(128);
         for tag in [0x0a, 0x12, 0x1a] {
             let flood = [tag, 0].repeat(1_048_576);
             assert_eq!(count.count(&flood), Err(Error::TooManyOps));
         }
-        // The same in a nested txn. 0x22 stands for the field `request_txn` of `RequestOp`.
+        // The same in a nested txn. 0x22 is the tag of the field `request_txn` of `RequestOp`.
         let mut inner = vec![0x22, 0x80, 0x80, 0x04];
         inner.extend([0x12, 0].repeat(32 * 1024));
         let mut outer = vec![0x12, 0x84, 0x80, 0x04];

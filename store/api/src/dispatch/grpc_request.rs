@@ -54,13 +54,18 @@ async fn admit_and_authorize(
 }
 
 /// While authentication is off, a connection counts as authenticated from its first RPC that would need
-/// credentials. It must not wait for a successful response, because no write succeeds without a quorum. The
-/// server reads unauthenticated connections slowly, so their clients would get the errors too late.
+/// credentials. The RPC does not have to succeed. Otherwise, without a quorum, a connection that only writes
+/// would stay unauthenticated. The server reads such connections slowly, so the client would get its errors
+/// too late.
 fn mark_if_auth_is_off(context: &Context, rpc: &Rpc, connection: &ConnectionState) {
-    if !connection.is_authenticated()
-        && rpc.right != Right::Public
-        && !context.logins.registry().is_enabled()
-    {
+    if !connection.is_authenticated() && !context.logins.registry().is_enabled() {
+        mark_unless_public(rpc, connection);
+    }
+}
+
+/// Marks the connection as authenticated. Anybody may call a public RPC, so such a call proves nothing.
+fn mark_unless_public(rpc: &Rpc, connection: &ConnectionState) {
+    if rpc.right != Right::Public {
         connection.mark_authenticated();
     }
 }
@@ -216,7 +221,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
             },
         };
         let response = match message {
-            // The request has too many operations. etcd checks the headers first.
+            // The request has too many operations. As in etcd, an error in the headers is reported first.
             Err(status) if status.code() == Code::InvalidArgument => {
                 admit_and_authorize(&context, rpc, &parts)
                     .await
@@ -234,9 +239,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
         };
         match response {
             Ok(encoded) => {
-                if rpc.right != Right::Public {
-                    connection.mark_authenticated();
-                }
+                mark_unless_public(rpc, &connection);
                 call.count_sent(encoded.len().saturating_sub(grpc::PREFIX_BYTES));
                 call.end(Code::Ok);
                 grpc::unary(encoded, encoding)
@@ -268,7 +271,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
                 let authenticated = authenticate(&context, &parts.headers, &parts.extensions).await;
                 let class = match authenticated {
                     Ok(()) => {
-                        connection.mark_authenticated();
+                        mark_unless_public(rpc, &connection);
                         ClientClass::Authenticated
                     }
                     Err(_) => ClientClass::Unauthenticated,

@@ -358,7 +358,7 @@ const GROWTH: usize = 3;
 fn decode<T: Message + Default>(bytes: Bytes) -> Result<T, Status> {
     T::decode(bytes).map_err(|error| {
         let text = error.to_string();
-        // Only txns can be nested in each other, and etcd refuses a txn of this depth.
+        // Only txns can be nested this deep. Return the same error as for any txn deeper than `TXN_DEPTH_MAX`.
         if text.ends_with(NESTED_TOO_DEEP) {
             return Error::TooManyOps.into();
         }

@@ -26,8 +26,8 @@ pub fn stream_response(stream: MessageStream, encoding: Encoding, call: Call) ->
 pub fn error_response(status: &Status) -> Response<Body> {
     let mut response = Response::new(Body::empty());
     response.headers_mut().insert(CONTENT_TYPE, GRPC);
-    // This cannot fail: tonic percent-encodes texts that are not valid in a header. Without a
-    // status every client would report an error.
+    // This cannot fail: tonic percent-encodes texts that are not valid in a header. Even if it
+    // failed, clients would report an error, because the response would have no status.
     let _ = status.add_header(response.headers_mut());
     response
 }

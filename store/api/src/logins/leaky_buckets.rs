@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// The time in which a full bucket becomes empty.
 pub const WINDOW: Duration = Duration::from_secs(60);
 
-/// If there are too many buckets, it removes empty ones first, then the one with the lowest level.
+/// If there are too many buckets, empty ones are removed first, then the one with the lowest level.
 pub struct LeakyBuckets<K> {
     buckets_max: usize,
     /// The time at which each bucket is empty.

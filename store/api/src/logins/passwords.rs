@@ -1,5 +1,5 @@
-//! Hashes passwords on separate threads with a low priority, a few at a time. So many logins delay
-//! each other, but they do not delay heartbeats, appends or apply. `hashing_queues.rs` decides
+//! Hashes passwords on separate threads with a low priority, a few at a time. If there are many
+//! logins, they delay each other, but not heartbeats, appends or apply. `hashing_queues.rs` decides
 //! which password is next.
 
 use std::sync::Arc;
@@ -243,8 +243,8 @@ mod tests {
         );
     }
 
-    /// Blocks the blocking threads of the runtime, and hashes a password. Then the other
-    /// way round.
+    /// Blocks the blocking threads of the runtime, and hashes a password. Then blocks a hashing
+    /// thread, and runs a task on the blocking threads.
     #[test]
     fn hashing_and_the_shared_pool_do_not_block_each_other() {
         let shared = tokio::runtime::Builder::new_current_thread()

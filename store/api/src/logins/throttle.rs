@@ -67,8 +67,8 @@ impl Throttle {
         Throttle {
             attempts_per_minute,
             trusted_queues: HashingQueues::new(HASHING_QUEUES),
-            // Untrusted users can use all threads. Their other requests wait in their queues and
-            // not for a thread, so a trusted user gets the next free thread.
+            // Untrusted users can use all threads. While they do, their other requests wait in their
+            // queues. Only trusted users then wait for a thread, so they get the next free one.
             untrusted_queues: HashingQueues::new(passwords::threads()),
             state: Mutex::new(State {
                 failures_by_user: LeakyBuckets::new(THROTTLED_USERS),

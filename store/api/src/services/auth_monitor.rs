@@ -65,8 +65,8 @@ impl AuthMonitor {
         self.changes.borrow_and_update().clone()
     }
 
-    /// Returns the user of the call with the current revision. Only the permissions in this
-    /// registry count, not the age of the credentials.
+    /// Returns the user of the call with the auth revision of `registry`. So only the permissions in
+    /// this registry matter, not the age of the credentials.
     pub async fn current_caller(&mut self, registry: &Registry) -> Result<Caller, Error> {
         let initial_caller = match &self.initial_caller {
             Some(caller) => caller.clone(),

@@ -62,7 +62,7 @@ impl Session {
 }
 
 /// The key of a contender. If this value is dropped before [`Contender::keep_key`] is called, the
-/// key is deleted, because its client has disconnected or does not learn that it has won.
+/// key is deleted: the client has disconnected or gets an error, so it would never learn that it has won.
 pub struct Contender {
     context: Arc<Context>,
     metadata: RequestMetadata,
@@ -220,8 +220,9 @@ impl Drop for Contender {
                 log_failure(lease::revoke(context, metadata, request).await.err());
             });
         } else if revision != 0 {
-            // While the revision is unknown, the key stays until its lease ends, as in etcd. A
-            // client that tries again with this lease gets the same key, and may have won already.
+            // If the revision is unknown (0), the key stays until its lease ends, as in etcd. Deleting it
+            // is not safe: a client that tries again with this lease gets the same key, and may have won
+            // already.
             runtime.spawn(async move {
                 log_failure(resign(context, metadata, &key, revision).await.err())
             });

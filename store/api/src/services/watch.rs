@@ -92,8 +92,8 @@ async fn pass_requests<B: IncomingBody>(
 }
 
 /// Waits until the hub has published the current revision of the store. Readers see a revision a
-/// moment before the hub has it. A client that has read it must not get an older revision in a
-/// response, or its events in a watch that starts "now".
+/// moment before the hub has it. A client that has read this revision must not get an older one in a
+/// watch response. And a watch that it starts "now" must not get the events of this revision.
 async fn wait_until_published(context: &Context) {
     let revision = context.store().revision();
     let is_published = || context.hub.published() >= revision;
@@ -102,8 +102,8 @@ async fn wait_until_published(context: &Context) {
     }
 }
 
-/// When the client has disconnected, the stream ends with the text of etcd. It only appears in the
-/// metrics.
+/// When the client has disconnected, the stream ends with the error of etcd. The client cannot
+/// receive this error; it only appears in the metrics.
 fn canceled(status: Status) -> Status {
     if status.code() == tonic::Code::Cancelled {
         Error::WatchCanceled.into()

@@ -45,7 +45,8 @@ impl TooMany {
         }
     }
 
-    /// The limit for the metrics. Pings have none, because etcd refuses them too.
+    /// The name of the limit in the metrics. The limit for pings has no name there, because etcd has this
+    /// limit too.
     pub fn limit(self) -> Option<&'static str> {
         match self {
             TooMany::Pings => None,

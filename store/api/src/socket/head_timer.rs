@@ -75,7 +75,7 @@ impl HeadTimer {
         head.set_bytes(head.bytes + count)
     }
 
-    /// Call this after each HTTP/2 frame, and after all headers of a request.
+    /// Call this after the head of each HTTP/2 frame, and after all headers of a request.
     pub fn complete(&mut self) {
         self.is_http2 = true;
         self.head = None;

@@ -82,8 +82,8 @@ pub fn lease(id: i64) -> Vec<KeyValue> {
 }
 
 pub fn watch(request: &WatchCreateRequest) -> Vec<KeyValue> {
-    // At this point etcd has replaced an empty key by the first possible key, and the `range_end`
-    // for "all keys from this one on" by an empty one.
+    // Before etcd creates this span, it replaces an empty key by the first possible key. It also
+    // replaces the `range_end` for "all keys from this one on" by an empty one.
     let key: &[u8] = match request.key.is_empty() {
         true => b"\0",
         false => &request.key,

@@ -1,7 +1,7 @@
 //! With any entry, apply replies, refuses or stops with an error. It never panics.
 
 use bytes::Bytes;
-use mainstay_apply::{AppliedEntry, EntryPayload};
+use mainstay_apply::{CommittedEntry, EntryPayload};
 use mainstay_proto::{
     entry::command::Body,
     etcdserverpb::{
@@ -120,7 +120,7 @@ proptest! {
     ) {
         let mut harness = Harness::new(-1);
         let payload = EntryPayload::Command(Bytes::from(bytes));
-        let entry = AppliedEntry { term: 1, index: 1, payload };
+        let entry = CommittedEntry { term: 1, index: 1, payload };
         prop_assert!(harness.applier.apply(&[entry]).is_err());
         prop_assert_eq!(harness.applier.applied().log, None);
     }

@@ -1,7 +1,7 @@
 //! Rules for puts, deletes, leases, alarms, quota and positions.
 
 use bytes::Bytes;
-use mainstay_apply::{AppliedEntry, ApplyError, Attributes, EntryPayload, Error, Outcome};
+use mainstay_apply::{ApplyError, Attributes, CommittedEntry, EntryPayload, Error, Outcome};
 use mainstay_proto::{
     entry::{ClusterVersion, LeaseRevoke, Publish, command::Body},
     etcdserverpb::{
@@ -368,13 +368,13 @@ fn an_entry_that_is_out_of_order_or_undecodable_stops_apply() {
     let mut harness = Harness::new(-1);
     harness.ok(put("a", "1"));
     let next = harness.entry(1, put("b", "1"));
-    let skipped = AppliedEntry {
+    let skipped = CommittedEntry {
         index: next.index + 1,
         ..next.clone()
     };
     let result = harness.applier.apply(&[skipped]);
     assert!(matches!(result, Err(Error::Gap { .. })), "{result:?}");
-    let again = AppliedEntry {
+    let again = CommittedEntry {
         index: next.index - 1,
         ..next.clone()
     };
@@ -383,7 +383,7 @@ fn an_entry_that_is_out_of_order_or_undecodable_stops_apply() {
         Err(Error::Gap { .. })
     ));
     let unknown = EntryPayload::Command(Bytes::from_static(&[0x08, 0x02]));
-    let result = harness.applier.apply(&[AppliedEntry {
+    let result = harness.applier.apply(&[CommittedEntry {
         payload: unknown,
         ..next
     }]);

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_apply::{
-    AppliedEntry, AppliedState, Applier, ApplyError, ApplyOptions, EntryPayload, Error, Outcome,
+    AppliedState, Applier, ApplyError, ApplyOptions, CommittedEntry, EntryPayload, Error, Outcome,
     Reply, Waiters,
 };
 use mainstay_auth::{Auth, Caller};
@@ -116,15 +116,15 @@ impl Harness {
         Harness::open(dir, quota_bytes)
     }
 
-    pub fn entry(&mut self, request: u64, body: Body) -> AppliedEntry {
+    pub fn entry(&mut self, request: u64, body: Body) -> CommittedEntry {
         self.entry_of(Caller::Member, request, body)
     }
 
-    pub fn entry_of(&mut self, caller: Caller, request: u64, body: Body) -> AppliedEntry {
+    pub fn entry_of(&mut self, caller: Caller, request: u64, body: Body) -> CommittedEntry {
         self.index += 1;
         let command = mainstay_apply::encode(MEMBER, request, caller, self.quota_bytes, body)
             .expect("a shallow command");
-        AppliedEntry {
+        CommittedEntry {
             term: self.term,
             index: self.index,
             payload: EntryPayload::Command(command),
@@ -177,7 +177,7 @@ impl Harness {
             nodes: ids.iter().map(node).collect(),
         };
         self.index += 1;
-        let entry = AppliedEntry {
+        let entry = CommittedEntry {
             term: self.term,
             index: self.index,
             payload: EntryPayload::Membership(membership.encode_to_vec().into()),

@@ -28,8 +28,8 @@ pub struct Put {
 pub struct PutResponse {
     /// The revision of this write.
     pub revision: i64,
-    /// The key and value before the write. `None` if the key did not exist, and without
-    /// [`Put::returning_previous`].
+    /// The key and value before the write. `None` if the key did not exist, or if
+    /// [`Put::returning_previous`] was not called.
     pub before: Option<KeyValue>,
 }
 

@@ -90,7 +90,7 @@ async fn create_watch(
     Ok((messages, send, revision))
 }
 
-/// Converts the member's first message to an error, because it does not confirm the watch.
+/// Converts the member's first message to an error. Called if that message does not confirm the watch.
 async fn open_error(calls: &Calls, selected: &SelectedMember, message: Message) -> OpenError {
     match message {
         Message::Compacted { revision } => OpenError::Fatal(Error::Compacted { revision }),

@@ -17,8 +17,8 @@ const NEAR: u64 = 8;
 /// The iterator is used after this many successive reads of records that are near each other. To
 /// create it costs as much as several lookups.
 const NEAR_READS_MIN: u32 = 8;
-/// Removed rows that the iterator skips in one step. They stay in the files until RocksDB rewrites
-/// these, and there can be millions in a row.
+/// Maximum number of removed rows that the iterator skips in one step. Removed rows stay in a file until
+/// RocksDB rewrites it, and millions of them can be next to each other.
 const SKIPPED_ROWS_MAX: u64 = 64;
 
 /// Created by [`Db::record_reader`].

@@ -1,10 +1,11 @@
 //! Decides when the next checkpoint of the index is due. A start replays the records after the last
-//! checkpoint. It counts records and not revisions, because one txn can write many keys.
+//! checkpoint. The schedule counts records and not revisions, because one txn can write many keys.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// A checkpoint is due after this many records, or after the number of keys divided by `KEYS_SHARE` if
-/// that is more. So the cost of checkpoints for each record does not grow with the store.
+/// A checkpoint is due after `max(RECORDS_MIN, keys / KEYS_SHARE)` records. A checkpoint writes all keys,
+/// so a larger store waits for more records. The average cost per record then does not grow with the
+/// store.
 const RECORDS_MIN: u64 = 100_000;
 const KEYS_SHARE: u64 = 2;
 

@@ -25,8 +25,8 @@ pub struct LocalLeases {
     pub leadership: Arc<Leadership>,
     pub leases: Leases,
     pub applied_state: AppliedState,
-    /// Locked while the leases are listed. Each list locks the deadlines for a while, and the consensus
-    /// thread must not wait behind many of them.
+    /// Locked while the leases are listed. Each list request holds the lock of the lease timers for a
+    /// while, and the consensus thread must not wait behind many such requests.
     pub listing: Arc<Mutex<()>>,
 }
 
@@ -35,8 +35,8 @@ impl LocalLeases {
     /// has expired and is about to be revoked.
     pub async fn renew(&self, id: i64) -> peer::LeaseRenewResponse {
         // There are many renewals, so read the commit index from raft's metrics instead of asking
-        // raft's task. It may be slightly old, so ask raft itself before reporting that a lease does
-        // not exist.
+        // raft's task. The metrics may be slightly old, so ask raft's task before reporting that a
+        // lease does not exist.
         let committed = self.raft.data_metrics().borrow_watched().cluster_committed;
         let committed = committed.map_or(0, |committed| committed.index());
         if committed > self.applied_state.applied_index()

@@ -1,5 +1,5 @@
-//! Changes the members. The member that takes the request asks the leader, the leader appends one
-//! log entry, and the first member responds once it has applied that entry.
+//! Changes the members. The member that takes the request asks the leader to append one log entry. That
+//! member responds to its client once it has applied the entry.
 //!
 //! Each change is one entry, so the voters before and after differ by at most one member. openraft
 //! also supports changes in two entries (joint consensus), which somebody would have to finish if
@@ -182,9 +182,9 @@ impl MembershipChanger {
         let Ok(_serial) = timeout_at(deadline, self.serial.lock()).await else {
             return ChangeOutcome::NotLeader;
         };
-        // If this member is to be removed, it transfers its leadership first. Afterwards it could
-        // not, because other members refuse a removed one. If another member takes over, the caller
-        // sends the change there. If not, this member continues.
+        // If this member is to be removed, it transfers its leadership first. After the removal that is
+        // impossible, because the other members refuse its connections. If another member takes over, the
+        // caller sends the change there. If not, this member makes the change itself.
         if *change
             == (MembershipChange::Remove {
                 id: self.members.own_id(),
@@ -232,8 +232,8 @@ impl MembershipChanger {
     ) -> Result<RaftChange, MembershipRefusal> {
         let members = list_members(&self.applied_state);
         let is_removed = |id| self.applied_state.is_removed(id);
-        // etcd checks the log first: for a voter that has never started the error is "not ready",
-        // not "no learner".
+        // Check first whether the member has caught up, as in etcd. So for a voter that has never started,
+        // the error is `NotReady` instead of `NotLearner`.
         if let MembershipChange::Promote { id } = change
             && members.iter().any(|member| member.id == *id)
         {

@@ -1,4 +1,4 @@
-//! Turns added voters into real voters once they have caught up.
+//! A member that was added as a voter starts to vote once it has caught up with the log.
 //!
 //! In etcd an added voter counts in the quorum immediately. So a cluster with one member that adds
 //! a member with a wrong address loses its quorum permanently. Here clients see the new member as a

@@ -16,13 +16,11 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::dial::{Connection, Target, dial};
-use super::frame::{ConnectionKind, MessageKind, put_frame, read_frame, send};
+use super::frame::{ConnectionKind, MessageKind, PART_BYTES, put_frame, read_frame, send};
 use super::{PeerError, SharedTraffic};
 
 /// Frames that wait to be written to one member. If there are more, callers wait.
 const QUEUE_FRAMES_MAX: usize = 1024;
-/// Maximum frames written with one system call.
-const WRITE_BATCH_FRAMES: usize = 256;
 
 /// After a request has timed out, a connection that received nothing for this long is closed. After
 /// a network partition it would otherwise wait for TCP's next retransmission, which can take
@@ -48,7 +46,7 @@ type Pending = Arc<Mutex<HashMap<u64, oneshot::Sender<Bytes>>>>;
 
 #[derive(Clone)]
 struct Link {
-    frames: mpsc::Sender<(u64, BytesMut)>,
+    frames: mpsc::Sender<BytesMut>,
     pending: Pending,
     next_id: Arc<AtomicU64>,
     last_received: Arc<LastReceived>,
@@ -168,7 +166,7 @@ impl PeerClient {
         };
         let permit = link.frames.reserve().await.map_err(|_| lost())?;
         sent.store(true, Ordering::Relaxed);
-        permit.send((id, frame));
+        permit.send(frame);
         response.await.map_err(|_| lost())
     }
 
@@ -272,20 +270,23 @@ async fn read_responses<R: tokio::io::AsyncRead + Unpin>(
 
 async fn write_requests<W: tokio::io::AsyncWrite + Unpin>(
     mut writer: W,
-    mut queue: mpsc::Receiver<(u64, BytesMut)>,
+    mut queue: mpsc::Receiver<BytesMut>,
     traffic: SharedTraffic,
 ) {
-    let mut batch = Vec::new();
-    loop {
-        if queue.recv_many(&mut batch, WRITE_BATCH_FRAMES).await == 0 {
-            return;
-        }
-        let mut frames = batch.drain(..);
-        let Some((_, mut out)) = frames.next() else {
-            continue;
-        };
-        for (_, frame) in frames {
-            out.extend_from_slice(&frame);
+    while let Some(mut out) = queue.recv().await {
+        // Short frames share one system call. A long frame is not worth copying.
+        while out.len() < PART_BYTES
+            && let Ok(frame) = queue.try_recv()
+        {
+            if frame.len() < PART_BYTES {
+                out.extend_from_slice(&frame);
+                continue;
+            }
+            traffic.count_sent(out.len());
+            if send(&mut writer, &out).await.is_err() {
+                return;
+            }
+            out = frame;
         }
         traffic.count_sent(out.len());
         if send(&mut writer, &out).await.is_err() {

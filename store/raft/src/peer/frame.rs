@@ -16,13 +16,17 @@ use tokio::task::yield_now;
 
 /// Must be increased when an older member would misread the new format.
 pub const VERSION: u8 = 1;
-/// Largest accepted frame. Appends have about 4 MiB and commands at most the request limit, so
-/// there is room for a larger `--max-request-bytes`.
+/// The amount of entries or proposals in one frame. The consensus thread copies them, and sends no
+/// heartbeat while it does. etcd's messages have the same limit.
+pub const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Largest accepted frame. One entry can be larger than [`BATCH_BYTES_MAX`], so there is room for a
+/// large `--max-request-bytes`.
 pub const FRAME_BYTES_MAX: usize = 256 << 20;
-/// Memory is reserved for at most this many bytes in advance; more only as data arrives.
-const RESERVE_BYTES_MAX: usize = 1 << 20;
+/// Memory is reserved for at most this many bytes in advance; more only as data arrives. With the
+/// default request limit every frame fits, so its buffer is never copied to a larger one.
+const RESERVE_BYTES_MAX: usize = 4 << 20;
 /// Longer frames are read and written in parts of this size. Heartbeats can run between the parts.
-const PART_BYTES: usize = 256 << 10;
+pub const PART_BYTES: usize = 128 << 10;
 const MAGIC: &[u8; 4] = b"MSTY";
 const PREAMBLE_BYTES: usize = 30;
 const HEADER_BYTES: usize = 9;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Shortest time between two log lines about one member, if the reasons alternate.
+/// During an outage, a changed reason is logged only if the last log line is at least this old.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Shared by all connections to one member.
@@ -96,7 +96,7 @@ mod tests {
         assert!(!reachability.record_outage("refused", later));
         assert!(
             !reachability.record_outage("no answer", start),
-            "reasons may alternate"
+            "a new reason is not logged immediately"
         );
         assert!(reachability.record_outage("no answer", later));
         assert!(!reachability.record_outage("refused", later));

@@ -12,8 +12,8 @@ const SENDING: u64 = 1;
 const LOST: u64 = 2;
 const TERM_BASE: u64 = 3;
 /// Nobody waits for the request any more. No other state follows this one: a request that is
-/// cancelled while it is being sent must not return to the queue. It would be sent again, perhaps
-/// hours later when there is a leader.
+/// cancelled while it is being sent must not return to the queue. Otherwise it would be sent again,
+/// perhaps hours later when there is a leader.
 const CANCELLED: u64 = u64::MAX;
 
 /// Shared by the client thread that waits for the request and the consensus thread that sends it.
@@ -45,8 +45,8 @@ impl ProposalState {
     }
 
     /// Cancels the request and returns an error if it cannot succeed any more. `is_late` is true if
-    /// the deadline has passed. Both happen in one step: `NoLeader` promises that the request is never
-    /// sent.
+    /// the deadline has passed. The check and the cancellation are one atomic step, because `NoLeader`
+    /// promises that the request is never sent.
     pub fn give_up(&self, applied_term: u64, is_late: bool) -> Option<ProposeError> {
         let error = |state| error_in(state, applied_term, is_late);
         let cancel = |state| error(state).map(|_| CANCELLED);

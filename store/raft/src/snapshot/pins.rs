@@ -29,7 +29,7 @@ struct PinnedIndex {
     keep_until: Instant,
 }
 
-/// Keeps the log entries after an index, also for [`RELEASE_DELAY`] after it is dropped.
+/// Keeps the log entries after an index, until [`RELEASE_DELAY`] after this value is dropped.
 pub struct LogPin {
     pins: Arc<LogPins>,
     number: u64,

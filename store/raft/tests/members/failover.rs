@@ -9,7 +9,7 @@ use crate::support::{Member, cluster};
 const WRITERS: usize = 24;
 /// Longest time between the election and the next successful write through each follower. The election
 /// takes at most two seconds, and a frame to the vanished leader times out after three. So a write that
-/// waits for this timeout is too late.
+/// waits for this timeout succeeds at least one second after the election, which is too late.
 const RESUMES_WITHIN: Duration = Duration::from_millis(950);
 
 #[test]

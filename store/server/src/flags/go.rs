@@ -59,8 +59,8 @@ pub fn unsigned(value: &str) -> Result<u64, &'static str> {
     u64::from_str_radix(&digits, radix).map_err(|_| "value out of range")
 }
 
-/// Numbers with units, such as `1h30m`, `2.5s` or `300ms`; 0 needs no unit. Negative values become 0, because both
-/// disable the feature of the flag.
+/// Numbers with units, such as `1h30m`, `2.5s` or `300ms`; 0 needs no unit. Negative values become 0, because a
+/// negative value and 0 both disable the feature of the flag.
 pub fn duration(value: &str) -> Result<Duration, &'static str> {
     let without_sign = value.strip_prefix(['+', '-']).unwrap_or(value);
     if without_sign == "0" {

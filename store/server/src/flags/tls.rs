@@ -174,7 +174,7 @@ fn tls_settings(
             None => Ok(None),
         };
     };
-    // The settings are still used for connections to other members.
+    // Without an https listener, return the settings anyway: outgoing connections to other members use them.
     if first_https_url.is_none() {
         values.warnings.push(no_effect(flags));
     }

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::handshake::{ClientStream, OpenError, OpenTimeouts, Security};
 
 /// Pause after a failed accept. The usual cause is a lack of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// When a connection limit closes an active connection, its current requests may take this long to finish.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);

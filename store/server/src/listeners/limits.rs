@@ -12,10 +12,11 @@ use crate::open_files;
 /// Largest number of client connections that have received a response. The limit is lower if the process may open
 /// fewer files.
 const CLIENT_CONNECTIONS_MAX: usize = 20_000;
-/// Largest number of client connections without a response yet. A thousand clients can reconnect at the same time.
+/// Largest number of client connections that have not received a response yet. It is high enough for a thousand
+/// clients that reconnect at the same time.
 const CLIENT_PENDING_MAX: usize = 2048;
 
-/// The same limits for the metrics URLs, which Prometheus, the kubelet and the operator use.
+/// The corresponding limits for the metrics URLs, which Prometheus, the kubelet and the operator use.
 const METRICS_CONNECTIONS_MAX: usize = 256;
 const METRICS_PENDING_MAX: usize = 512;
 

@@ -1,5 +1,5 @@
 //! `--log-outputs=systemd/journal`: sends log lines to journald, with the priority of their level, as etcd does.
-//! `tracing-journald` would send each field of an event as a field of the journal instead.
+//! `tracing-journald` is not used: it would send each field of an event as a separate field of the journal.
 
 use std::io::{self, Write};
 use std::os::unix::net::UnixDatagram;

@@ -3,8 +3,8 @@
 //! `etcd.log` is renamed to `etcd-2026-11-26T18-30-00.000.log`, with the current time, and a new file is created. If
 //! the configuration says so, a separate thread compresses old files and deletes those that are too old or too many.
 //!
-//! `file-rotate`, `flexi_logger` and `logroller` give the old files other names, which log collectors for etcd do not
-//! find.
+//! The crates `file-rotate`, `flexi_logger` and `logroller` are not used: they give the old files other names, which
+//! log collectors for etcd do not find.
 
 mod backups;
 

@@ -1,4 +1,5 @@
-//! The queue of log lines, and the thread that writes them. The queue of `tracing-appender` has no limit in bytes.
+//! The queue of log lines, and the thread that writes them. `tracing-appender` is not used: its queue has no limit
+//! in bytes.
 
 use std::fs::File;
 use std::io::{self, Write};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use mainstay_apply::{
-    AppliedEntry, AppliedPosition, Applier, ApplyOptions, EntryPayload, LogPosition, Waiters,
+    AppliedPosition, Applier, ApplyOptions, CommittedEntry, EntryPayload, LogPosition, Waiters,
     encode,
 };
 use mainstay_auth::Auth;
@@ -127,21 +127,21 @@ fn apply(options: &Options, entries: &[LogEntry]) -> Result<Store> {
         waiters,
     )?;
     for chunk in entries.chunks(BATCH_ENTRIES) {
-        let batch: Vec<AppliedEntry> = chunk.iter().map(entry).collect::<Result<_>>()?;
+        let batch: Vec<CommittedEntry> = chunk.iter().map(entry).collect::<Result<_>>()?;
         applier.apply(&batch)?;
     }
     store.flush()?;
     Ok(store)
 }
 
-fn entry(entry: &LogEntry) -> Result<AppliedEntry> {
+fn entry(entry: &LogEntry) -> Result<CommittedEntry> {
     let payload = match entry.command()? {
         Some((caller, body)) => {
             EntryPayload::Command(encode(0, entry.index, caller, NO_QUOTA, body)?)
         }
         None => EntryPayload::Blank,
     };
-    Ok(AppliedEntry {
+    Ok(CommittedEntry {
         term: entry.term,
         index: entry.index,
         payload,

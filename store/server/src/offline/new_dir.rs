@@ -55,8 +55,8 @@ impl NewDir {
         let identity = initial.identity(name)?;
         check_unused(&target)?;
         let building = temporary_path(&target)?;
-        // The name contains our process id. So if the directory exists, the process that created it has ended. In a
-        // container the id is often the same after a restart.
+        // The name contains our process id. So if the directory exists, it is from an earlier process with the same
+        // id and can be deleted. In a container the id is often the same after a restart.
         match fs::remove_dir_all(&building) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 return Err(error).with_context(|| building.display().to_string());

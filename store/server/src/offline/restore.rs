@@ -71,6 +71,6 @@ pub fn report(dir: &NewDir, imported: &ImportSummary) {
         dir.identity().member,
         dir.identity().cluster,
     );
-    // The members do not compare their initial data.
+    // The members do not compare their initial data, so remind the user.
     println!("restore all other members of this cluster from the same source");
 }

@@ -19,7 +19,7 @@ const PAGE: usize = 4096;
 
 type Keep = Box<dyn FnMut(&Piece) -> bool + Send>;
 
-/// A file system that cuts the power instead of a chosen sync.
+/// A file system that cuts the power just before a chosen sync.
 struct CutAtSync {
     power: PowerCut,
     armed: AtomicBool,
@@ -43,7 +43,7 @@ impl Cutter {
         }))
     }
 
-    /// Lets `syncs` syncs succeed and cuts the power instead of the next one.
+    /// Lets `syncs` syncs succeed and cuts the power just before the next one.
     fn arm(&self, syncs: usize) {
         self.0.syncs_left.store(syncs, Ordering::SeqCst);
         self.0.armed.store(true, Ordering::SeqCst);
@@ -126,8 +126,8 @@ fn crash(dir: &Path, recycled: bool, last: &[Entry], piece_bytes: usize, keep: K
     })
     .unwrap();
     let first = last[0].id.index;
-    // Fifteen of these batches fit into a segment. So the purge frees the first segment, and the third one reuses its
-    // file.
+    // The loop below writes one batch for each entry, and 15 such batches fit into a segment. If `recycled`, it
+    // purges the first segment, and the third segment reuses that file.
     let begin = if recycled { first - 34 } else { first - 3 };
     for index in begin..first {
         append(&wal, entries(1, index..index + 1, 900));
@@ -278,8 +278,8 @@ fn the_last_batch_may_end_at_any_byte() {
                 .torn_tail
                 .map(|tail| (tail.offset, tail.bytes));
             // The first bytes are a checksum, which may start with zeros.
-            let left = image[start..start + cut].iter().any(|byte| *byte != 0);
-            assert_eq!(found.is_some(), left, "cut at {cut}");
+            let has_torn_bytes = image[start..start + cut].iter().any(|byte| *byte != 0);
+            assert_eq!(found.is_some(), has_torn_bytes, "cut at {cut}");
             assert!(found.is_none_or(|(offset, bytes)| offset == start as u64 && bytes > 0));
             wal.close();
             let what = format!("cut at {cut}");
@@ -290,9 +290,10 @@ fn the_last_batch_may_end_at_any_byte() {
 
 #[test]
 fn a_power_cut_while_segments_start_and_are_recycled_loses_nothing() {
-    // A batch of one entry takes one page. So about twenty batches and a purge start two segments and
-    // recycle one, with separate syncs for headers, file names and batches. Each run cuts the power at a
-    // different sync. File names that were not synced are lost in one run and kept in another.
+    // A batch of one entry takes one page. During about twenty batches and one purge, the log starts two
+    // segments and recycles one. It syncs headers, file names and batches separately. Each run cuts the
+    // power at a different sync. File names that were not synced are lost in one run and kept in
+    // another.
     for (syncs, keep_names) in (0..34).flat_map(|syncs| [(syncs, false), (syncs, true)]) {
         let dir = tempdir().unwrap();
         let keep = move |piece: &Piece| keep_names && matches!(piece, Piece::Name);

@@ -184,24 +184,28 @@ fn recycling_segments_keeps_the_vote_the_purge_point_and_the_committed_hint() {
 }
 
 #[test]
-fn the_surplus_over_a_size_limit_is_counted_in_whole_segments() {
+fn a_size_limit_purges_whole_segments() {
     let dir = tempdir().unwrap();
     let wal = open(dir.path());
-    assert_eq!(wal.surplus(0), None, "an empty log is not too long");
-    // About twenty entries fit into a segment.
+    assert_eq!(
+        wal.purge_point_for_size(0),
+        None,
+        "an empty log is not too long"
+    );
+    // Each batch takes one page, so fifteen entries fit into a segment.
     for index in 0..100 {
         append(&wal, entries(1, index..index + 1, 3000));
     }
     let files = segments(dir.path()).len() as u64;
     assert!(files > 3);
-    assert_eq!(wal.surplus(files * SEGMENT), None);
-    let one = wal.surplus((files - 1) * SEGMENT).unwrap();
-    let two = wal.surplus((files - 2) * SEGMENT).unwrap();
+    assert_eq!(wal.purge_point_for_size(files * SEGMENT), None);
+    let one = wal.purge_point_for_size((files - 1) * SEGMENT).unwrap();
+    let two = wal.purge_point_for_size((files - 2) * SEGMENT).unwrap();
     assert!(one < two && two < 99);
     wait(|done| wal.purge(id(1, two), done)).unwrap();
-    assert_eq!(wal.surplus((files - 2) * SEGMENT), None);
+    assert_eq!(wal.purge_point_for_size((files - 2) * SEGMENT), None);
     // The newest segment is always kept.
-    assert!(wal.surplus(0).is_some_and(|last| last < 99));
+    assert!(wal.purge_point_for_size(0).is_some_and(|last| last < 99));
 }
 
 #[test]

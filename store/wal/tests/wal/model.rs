@@ -18,7 +18,7 @@ enum Step {
         len: usize,
     },
     NewTerm,
-    /// Percentage of the entries to keep. If it keeps none, it truncates to the purge point.
+    /// Percentage of the entries to keep. If no entry is kept, the step truncates to the purge point.
     Truncate(u64),
     TruncateAll,
     /// Percentage of the entries to remove. More than 100 purges beyond the last entry.

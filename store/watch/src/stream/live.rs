@@ -25,7 +25,8 @@ impl Stream {
             // have already woken this stream and will not wake it again.
             return !fetched;
         };
-        // Check this after the fetch: the pause may have begun just before these revisions.
+        // Check this after the fetch: the pause may have begun just before these revisions were
+        // published.
         if self.is_paused() {
             return true;
         }

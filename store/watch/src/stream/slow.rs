@@ -36,7 +36,8 @@ impl Stream {
             return self.cancel_compacted(next, compacted);
         }
         match self.read(next, want_prev).await {
-            // The pause may have begun before these revisions. They are read again after it.
+            // The pause may have begun before these revisions were published. So drop them; the stream
+            // reads them again after the pause.
             Ok(_) if self.is_paused() => {}
             Ok(read) => self.deliver(next, &read),
             // The next call sees that the compact revision has passed `next`, and cancels these
@@ -110,8 +111,8 @@ impl Stream {
         }
     }
 
-    /// Makes the watches of a group live, because they have all published events. They miss none
-    /// after that, because the hub has added their matches to the mailbox since they were created.
+    /// Makes the watches of a group live, because they have all published events. They miss no later
+    /// event: the hub adds the matches of every watch to the mailbox, even while the watch is slow.
     fn promote(&mut self, next: i64) {
         let Some(mut group) = self.slow_groups.remove(&next) else {
             return;

@@ -31,7 +31,7 @@ const ROUND_TRIP: &str = "floor.round-trip";
 
 pub fn measure(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     let samples = cluster.scaled(SAMPLES);
-    // A put through a follower needs a second round trip.
+    // Use only the leader, because a put through a follower needs a second round trip.
     let leader = cluster.client.with_endpoint(&cluster.find_leader()?);
     let empty_calls = format!("range missing --consistency s --total {samples}");
     readings.set(CALL, leader.load(1, 1, &empty_calls)?.p50 * 1e6);

@@ -1,7 +1,8 @@
-//! Just enough of HTTP/2 (RFC 9113) for short unary gRPC calls. With the crate `h2`, the client needs
-//! about as much CPU time for a request as the three members together.
+//! Just enough of HTTP/2 (RFC 9113) for short unary gRPC calls. With the crate `h2`, the client would
+//! need about as much CPU time for a request as the three members together.
 //!
-//! It does not decode the headers of responses. A call has succeeded if its response has a message.
+//! This client does not decode the headers of responses. A call has succeeded if its response has a
+//! message.
 
 use anyhow::{Result, bail, ensure};
 use bytes::{Buf, BufMut, Bytes, BytesMut};

@@ -81,8 +81,8 @@ mod tests {
         Ok(())
     }
 
-    /// Sends 2,500 requests to a server that responds with this gRPC status. Returns how many it has
-    /// received.
+    /// Sends 2,500 requests to a server that responds with this gRPC status. Returns how many
+    /// requests the server has received.
     async fn send_requests(status: &'static str) -> Result<usize> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let endpoint = listener.local_addr()?.to_string();
@@ -103,7 +103,7 @@ mod tests {
             }
         });
         let mut client = LeanClient::connect(&[endpoint]).await?;
-        // Together they exceed the flow-control window of a connection.
+        // Together the messages exceed the flow-control window of a connection.
         let put = PutRequest {
             value: vec![0; 256].into(),
             ..PutRequest::default()

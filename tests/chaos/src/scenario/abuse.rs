@@ -128,7 +128,8 @@ impl ClientThreads {
 
 impl Drop for ClientThreads {
     fn drop(&mut self) {
-        // A dropped runtime waits for its threads, which panics in an async function.
+        // Dropping a runtime waits for its threads, and tokio panics if that happens in an async
+        // function.
         if let Some(threads) = self.0.take() {
             threads.shutdown_background();
         }

@@ -25,7 +25,7 @@ const REFUSAL_WAIT: Duration = Duration::from_secs(4);
 const END_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The election timeout. It is long, so that a fast change of the leader proves that no follower waited for
-/// it.
+/// this timeout.
 const ELECTION_MILLIS: u64 = 3000;
 const HEARTBEAT_MILLIS: u64 = 100;
 

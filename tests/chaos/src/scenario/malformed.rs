@@ -69,7 +69,7 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that every member accepts a put, and that all members can read it.
+/// Checks that every member accepts a put, and that all members answer a read afterwards.
 async fn check_healthy(cluster: &mut Cluster) -> anyhow::Result<()> {
     cluster.wait_healthy(HEAL_TIMEOUT).await?;
     let members = 0..cluster.members.len();

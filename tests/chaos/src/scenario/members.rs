@@ -57,8 +57,8 @@ async fn run_under_load(options: &Options, tally: &mut Tally) -> anyhow::Result<
     Ok(())
 }
 
-/// Runs a step and records it as a fault, because a new leader restarts the time to live of all leases, and
-/// the checker must know when that can happen.
+/// Runs a step and records it as a fault. A step can change the leader, and a new leader restarts the time
+/// to live of all leases. The checker must know when that can happen.
 async fn step(
     recorder: &Recorder,
     tally: &mut Tally,
@@ -112,8 +112,8 @@ async fn replace_dead_member(cluster: &mut Cluster) -> anyhow::Result<()> {
 }
 
 /// Removes a member and adds it again. During the removal, the leader or the member that got the request is
-/// killed. While the new member joins, the same one is killed again. Afterwards all members must agree on
-/// the membership.
+/// killed. While the new member joins, the victim of the first kill is killed again. Afterwards all members
+/// must agree on the membership.
 async fn kill_during_changes(cluster: &mut Cluster, random: &mut StdRng) -> anyhow::Result<()> {
     for round in 0..KILL_ROUNDS {
         // Without this pause the removal could be rejected. Then no change would be in progress

@@ -203,8 +203,8 @@ async fn run_scenario(
 /// Repeated power cuts of all members under load.
 async fn cut_power(session: &mut Session) -> anyhow::Result<()> {
     let all: Vec<usize> = (0..session.cluster.members.len()).collect();
-    // Any kernel would have written the first data by now. Without this sync, a server that never syncs
-    // would lose even its first entry and could not start.
+    // Write the first data to the disk, as a kernel normally does after some time. Without this sync, a server
+    // that never syncs would lose even its first entry and could not start.
     for disk in &session.cluster.disks {
         disk.sync()?;
     }
@@ -220,7 +220,7 @@ async fn cut_power(session: &mut Session) -> anyhow::Result<()> {
 
 /// Pauses a follower, writes to the leader, sends reads to the paused follower and resumes it. Its first
 /// responses come before it has caught up. In some rounds the leader is paused instead, until there is a new
-/// one.
+/// leader.
 async fn read_after_pauses(
     session: &mut Session,
     send_serializable: bool,
@@ -257,8 +257,8 @@ async fn read_after_pauses(
 }
 
 /// Starts several clients that send linearizable reads of the same key to one member. With
-/// `send_serializable`, the reads are sent as serializable, but recorded as linearizable, which looks like the
-/// planted fault.
+/// `send_serializable`, the reads are sent as serializable but recorded as linearizable. In the history this
+/// looks like the planted fault.
 fn start_readers(
     session: &Session,
     member: usize,

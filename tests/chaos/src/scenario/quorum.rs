@@ -26,7 +26,7 @@ use crate::{
 /// How much CPU time a dead follower may cost the leader, in thousandths of one core.
 const DEAD_FOLLOWER_MILLICORES_MAX: u64 = 20;
 
-/// The time limit for a response. A put that cannot be applied fails after five seconds and two election
+/// The time limit for a response. A put that cannot be applied fails after five seconds plus two election
 /// timeouts of 0.5 seconds. The rest is for slow machines.
 const RESPONSE_MAX: Duration = Duration::from_secs(9);
 
@@ -145,8 +145,8 @@ async fn check_timed_out_puts(cluster: &mut Cluster, pool: &ValuePool) -> anyhow
         puts.spawn(put(connection.clone(), number, TIMED_OUT.into()));
     }
     check_failures(&puts.join_all().await, RESPONSE_MAX)?;
-    // The put after the recovery uses the same queue, so the puts that have timed out would be applied
-    // before it.
+    // The put after the recovery uses the same queue, so if the timed-out puts were still queued, they would
+    // be applied before this put.
     recover_and_put(cluster, &connection, pool).await?;
     let all = convert::range("put/", "put0", 0, 0, false);
     let found = connection.kv().range(all).await?.into_inner().kvs;

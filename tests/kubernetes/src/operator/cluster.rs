@@ -55,7 +55,8 @@ impl Cluster {
         let mut spec = json!({
             "replicas": members,
             "storage": {"storageClassName": provisioner::CLASS, "size": "256Mi", "whenDeleted": "Delete"},
-            // A default quota would depend on the size, so a larger volume would restart the members.
+            // The default quota depends on the size of the volumes, and a new quota restarts the members. With
+            // a fixed quota, volumes can grow without a restart.
             "quota": "250Mi",
             "server": {"logLevel": "info"},
         });
@@ -89,8 +90,8 @@ impl Cluster {
     ) -> Result<Duration> {
         let since = Instant::now();
         let accepts = |object: &Value| is_current(object) && accepts(object);
-        match self.kubectl.wait_json(what, resource, accepts) {
-            Ok(_) => Ok(since.elapsed()),
+        match self.kubectl.watch_until(what, resource, accepts) {
+            Ok(()) => Ok(since.elapsed()),
             Err(error) => bail!("{error:#}\n{}", self.describe()),
         }
     }
@@ -171,15 +172,12 @@ impl Cluster {
     }
 
     /// Waits until a ready pod with another uid has replaced the killed one, and then until this
-    /// number of members is ready. Without the first step, the old status could be read.
+    /// number of members is ready. Without the first wait, the second one could accept the status from before
+    /// the kill.
     pub fn wait_pod_replaced(&self, pod: &str, killed_uid: &str, members: u32) -> Result<()> {
-        let path = "{.metadata.uid} {.status.conditions[?(@.type==\"Ready\")].status}";
-        let is_replaced = |text: &str| {
-            let mut fields = text.split_whitespace();
-            fields.next().is_some_and(|uid| uid != killed_uid) && fields.next() == Some("True")
-        };
-        let pod = format!("pod {pod}");
-        self.kubectl.wait_field(&pod, path, is_replaced)?;
+        let is_replaced = |pod: &Value| pod["metadata"]["uid"] != killed_uid && is_ready(pod);
+        let (what, pod) = (format!("{pod} is replaced"), format!("pod {pod}"));
+        self.kubectl.watch_until(&what, &pod, is_replaced)?;
         self.wait_ready(members).map(drop)
     }
 

@@ -25,8 +25,8 @@ use crate::tally::expect_error;
 /// Longer than a leader election takes on a busy machine.
 const TIMEOUT: &str = "--command-timeout=15s";
 
-/// The Service may still forward a connection to a deleted pod, which does not respond. The next
-/// connection may reach another pod.
+/// The relay gives up a connection attempt after this time. The Service may still forward a connection to a
+/// deleted pod, which does not respond. The next connection may reach another pod.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// etcdctl for one cluster.

@@ -40,8 +40,8 @@ impl Release {
         self.wait_for_new_kinds()
     }
 
-    /// Waits until the operator can create objects that a MainstayCluster owns. The admission plugin for owners
-    /// reads the kinds of new CRDs only every thirty seconds.
+    /// Waits until the operator can create objects that a MainstayCluster owns. The admission plugin
+    /// `OwnerReferencesPermissionEnforcement` reads the kinds of new CRDs only every thirty seconds.
     fn wait_for_new_kinds(&self) -> Result<()> {
         let owner = json!({
             "apiVersion": "mainstay.dev/v1alpha1", "kind": "MainstayCluster", "name": "db", "uid": "none",

@@ -8,7 +8,8 @@ use xtask::paths;
 
 use super::cluster::Cluster;
 
-/// The last line of `doctor` if the planner has run. For a healthy cluster, this needs connections to the members.
+/// The last line of `doctor` if the planner has run. For a healthy cluster, the planner needs connections to
+/// the members.
 const PLANNED: &str = "This comes from the planner of kubectl-mainstay";
 
 /// `doctor` finds nothing wrong with a healthy cluster.

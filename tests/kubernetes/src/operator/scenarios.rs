@@ -38,7 +38,7 @@ pub use cert_manager::run as cert_manager;
 pub use certificates::rotate_authorities;
 
 /// The longest allowed time without a successful write. It is long enough for the election of a new
-/// leader on a busy machine. [`SCALE_TO_ONE`] may take longer, because a cluster with two members
+/// leader on a busy machine. The limit does not apply to [`SCALE_TO_ONE`], because a cluster with two members
 /// has no quorum while one of them is missing.
 const GAP_LIMIT: Duration = Duration::from_secs(20);
 const SCALE_TO_ONE: &str = "scale 3 to 1";

@@ -77,22 +77,23 @@ fn is_waiting(claim: &PersistentVolumeClaim) -> bool {
     let needs_volume = |spec: &PersistentVolumeClaimSpec| {
         spec.volume_mode.as_deref() != Some("Block") && spec.volume_name.is_none()
     };
-    has_annotation(claim, STORAGE_PROVISIONER)
+    annotation_names_our_provisioner(claim, STORAGE_PROVISIONER)
         && claim.spec.as_ref().is_none_or(needs_volume)
         && claim.metadata.deletion_timestamp.is_none()
 }
 
 fn is_ours(volume: &PersistentVolume) -> bool {
-    has_annotation(volume, PROVISIONED_BY)
+    annotation_names_our_provisioner(volume, PROVISIONED_BY)
 }
 
 /// True if the value of this annotation is our provisioner.
-fn has_annotation(object: &impl ResourceExt, key: &str) -> bool {
+fn annotation_names_our_provisioner(object: &impl ResourceExt, key: &str) -> bool {
     let provisioner = object.annotations().get(key);
     provisioner.is_some_and(|name| name == PROVISIONER)
 }
 
-/// The API server does not allow smaller requests, so a different size is always a larger one.
+/// The step that expands the volume, if one is needed. The API server does not let a claim shrink, so a
+/// different size is always a larger one.
 fn expansion(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<Step> {
     let status = claim.status.as_ref()?;
     if status.phase.as_deref() != Some("Bound") {

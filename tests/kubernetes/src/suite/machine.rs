@@ -10,8 +10,8 @@ use mainstay_harness::command;
 
 use crate::{NAME, cgroup, host_changes};
 
-/// One line for each network interface, address, route, iptables rule, mount, setting and process
-/// of the node. Counters and timestamps are not included.
+/// One line for each network interface, address, route, iptables rule, mount and setting of this machine, and
+/// for each process of the node. Counters and timestamps are not included.
 #[derive(Debug)]
 pub struct MachineState(BTreeSet<String>);
 

@@ -214,7 +214,7 @@ fn stateful_set(replicas: i32) -> Value {
     });
     let volumes = json!([{"name": "word", "secret": {"secretName": "word"}}]);
     let mut pod = restricted_pod(container, volumes);
-    // The shell is process 1, so it ignores SIGTERM.
+    // The web server is process 1 of its container, so it ignores SIGTERM.
     pod["terminationGracePeriodSeconds"] = json!(1);
     json!({
         "apiVersion": "apps/v1",

@@ -106,7 +106,7 @@ fn a_key_on_a_lease_without_a_grant_is_found() {
         let operations = &mut history.operations;
         operations.retain(|operation| !grants(&operation.request));
     });
-    assert_eq!(found, [Rule::LeaseDead]);
+    assert_eq!(found, [Rule::KeyOnMissingLease]);
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn a_key_on_a_revoked_lease_is_found() {
             body: Body::LeaseRevoke,
         });
     });
-    assert_eq!(found, [Rule::LeaseDead]);
+    assert_eq!(found, [Rule::KeyOnMissingLease]);
 }
 
 #[test]
@@ -132,5 +132,5 @@ fn a_key_on_an_expired_lease_is_found() {
         let last = history.operations.len() - 1;
         response_mut(history, last).revision = 10;
     });
-    assert_eq!(found, [Rule::LeaseDead]);
+    assert_eq!(found, [Rule::KeyOnMissingLease]);
 }

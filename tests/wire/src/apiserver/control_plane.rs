@@ -17,7 +17,7 @@ use crate::plain_http::{HttpResponse, call};
 
 const READY_WAIT: Duration = Duration::from_secs(120);
 
-/// A running kube-apiserver, and `kubectl proxy` in front of it for TLS and the token.
+/// A running kube-apiserver, and `kubectl proxy` in front of it. The proxy adds TLS and the token to requests.
 #[derive(Debug)]
 pub struct ControlPlane {
     pub kubectl: PathBuf,

@@ -75,8 +75,8 @@ impl Load {
         .map(drop)
     }
 
-    /// Waits until at least one object is acknowledged whose request was sent after this call. At most
-    /// `WORKERS` requests can be in flight now.
+    /// Waits until the API server acknowledges a request that was sent after this call. At most `WORKERS`
+    /// requests are in flight now, so it waits for `WORKERS + 1` more objects.
     pub async fn wait_for_progress(&self) -> Result<()> {
         self.wait_for_count(self.count() + WORKERS + 1).await
     }

@@ -13,8 +13,8 @@ use crate::options::Options;
 use crate::snapshot::Product;
 use crate::snapshot::tools::Tools;
 
-/// A backup contains the users. After the other server has restored it, they can log in with their
-/// passwords.
+/// A backup contains the users. The subject restores a backup of etcd, and etcd restores a backup of the
+/// subject. In both cases the users can log in with their passwords.
 pub async fn run(options: &Options) -> Result<()> {
     for (from, to) in [
         (Product::Etcd, Product::Mainstay),

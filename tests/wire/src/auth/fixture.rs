@@ -30,8 +30,8 @@ pub async fn open_both(options: &Options, flags: &[&str]) -> Result<[Fixture; 2]
 }
 
 /// A cluster of one member, of etcd or of the subject, with a low bcrypt cost. With TLS, clients have no
-/// certificate, because its common name would log them in without a token; the module `certificate`
-/// tests that.
+/// certificate: the common name of a certificate would log them in without a token. The module `certificate`
+/// tests such logins.
 pub fn plan(options: &Options, product: Product, flags: &[&str]) -> Plan {
     let (binary, label) = match product {
         Product::Etcd => (options.etcd(), "etcd"),

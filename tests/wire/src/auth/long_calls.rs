@@ -33,7 +33,8 @@ pub async fn run(options: &Options) -> Result<()> {
         };
         fixture.call_as_root(&Call::new("KV/Put", &put)).await?;
     }
-    // Root owns both names, so `lock` and `campaign` have to wait: locks and elections use the same keys.
+    // Root holds both locks, so `lock` and `campaign` have to wait. A lock also blocks the election with the
+    // same name, because both use the same keys.
     for name in ["locked", "contested"] {
         fixture.call_as_root(&rpc::lock(name, 0)).await?;
     }

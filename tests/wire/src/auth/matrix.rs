@@ -33,7 +33,7 @@ pub async fn run(options: &Options) -> Result<()> {
     let callers = callers(&fixtures).await?;
     let mut wrong = Vec::new();
     for (letters, call) in table() {
-        // If etcd refuses this stream, it ends the stream without an error. So the results may differ, but the
+        // If etcd refuses `Observe`, it ends the stream without an error. So the results may differ, but the
         // subject must match the table.
         let deviates = call.path.ends_with("/Observe");
         for (at, caller) in CALLERS.iter().enumerate() {

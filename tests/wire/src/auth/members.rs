@@ -23,7 +23,8 @@ pub async fn run(options: &Options) -> Result<()> {
     };
     let mut cluster = Cluster::start(&plan).await?;
     let mut channels = connect(&cluster).await?;
-    // Put the leader first. The last member is killed, so the load continues without an election.
+    // Put the leader first. The test later kills the last member. That is a follower, so the load continues
+    // without an election.
     let leader_at = leader(&channels).await?;
     cluster.members.swap(0, leader_at);
     channels.swap(0, leader_at);

@@ -65,7 +65,7 @@ pub async fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Logs in as another user and reads until the deadline. Returns the longest duration.
+/// Logs in as another user and reads until the deadline. Returns the longest time for one login and one read.
 async fn work(fixture: &Fixture, until: Instant) -> Result<Duration> {
     let mut longest_login = Duration::ZERO;
     while Instant::now() < until {

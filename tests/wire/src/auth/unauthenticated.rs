@@ -34,7 +34,7 @@ async fn long_names(options: &Options) -> Result<()> {
     let mut fixture = Fixture::open(&plan).await?;
     let log = fixture.cluster.members[0].log.clone();
     let before = std::fs::metadata(&log)?.len();
-    // A control character needs six bytes in a JSON log line.
+    // The names consist of control characters, because each of them needs six bytes in a JSON log line.
     for (bytes, reason) in NAMES {
         let name = "\u{1}".repeat(bytes);
         for _ in 0..ATTEMPTS {

@@ -74,7 +74,7 @@ pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
     ensure!(kept.is_held() && client.get("kept").await?.count == 1);
     kept.revoke().await?;
     ensure!(client.get("kept").await?.count == 0);
-    // Restart all members one after another. An election takes longer than a short lease lives.
+    // Restart all members one after another. A short lease would expire during an election, so use a long TTL.
     let kept = client.lease(LONG_TTL).await?;
     client.put("kept", "1").lease(kept.id()).await?;
     fixture.restart_each_member().await?;

@@ -15,9 +15,10 @@ use crate::cluster::stop;
 /// The CA file of the client. The client's certificate is in the same folder, as `tested-client.crt`.
 const CLIENT_CA: &str = "tested-client-ca.crt";
 
-/// Replaces the certificates and the CA on both sides. The client and its watch keep working, and
-/// each write is reported once. A client with the old certificates cannot connect any more.
-pub async fn authority(fixture: &mut Fixture<'_>) -> Result<()> {
+/// Replaces the CA and the certificates of the client and of the members. The client and its watch keep
+/// working, and each write is reported once. A client with the old certificates cannot connect any
+/// more.
+pub async fn replace_ca_and_certificates(fixture: &mut Fixture<'_>) -> Result<()> {
     let dir = fixture.cluster.dir().to_owned();
     let certificates = fixture.certificates()?;
     let (old_authority, ca) = (certificates.authority(), certificates.ca.clone());
@@ -36,7 +37,7 @@ pub async fn authority(fixture: &mut Fixture<'_>) -> Result<()> {
     let client = build(files.clone())?;
     let recording = Recording::start(&client, "t/").await?;
     let writer = Writer::start(client.clone(), "t/");
-    // Both sides trust both CAs before a certificate of the new one is used.
+    // The client and the members trust both CAs before a certificate of the new one is used.
     write_atomically(&ca, &both_cas)?;
     write_atomically(&dir.join(CLIENT_CA), &both_cas)?;
     restart_all(fixture, &files).await?;

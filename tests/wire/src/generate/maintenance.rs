@@ -45,15 +45,17 @@ fn hash(generator: &mut Generator, state: &KnownState) -> Request {
             .rng
             .random_range(state.compacted_revision.max(0)..=state.revision),
     };
-    // For a compacted revision, etcd returns a hash that it stores when the compaction is finished.
-    // Only a physical compaction waits for that.
+    // At the revision of a compaction, etcd returns the hash that it stored when that compaction
+    // finished. A Compact request waits for the end of the compaction only if `physical` is set. If it
+    // is not certain that etcd has stored the hash, set the revision to -1 instead.
     let uncertain = !state.is_compaction_physical || state.size > 1;
     if uncertain
         && (revision <= state.compacted_revision || state.compacted_revision == state.revision)
     {
         revision = -1;
     }
-    // See `deviations`: etcd treats a recreated key as deleted at this revision.
+    // Avoid the revision of a txn that may have deleted a key and put it again: etcd treats the key as
+    // deleted at that revision (see `deviations`).
     let hashed = match revision {
         0 => state.revision,
         _ => revision,
@@ -68,7 +70,7 @@ fn alarm(generator: &mut Generator) -> Request {
     let members = [0, FIRST_MEMBER, UNKNOWN_MEMBER];
     let member_id = members[generator.rng.random_range(0..3)];
     let alarm = generator.rng.random_range(0..3);
-    // See `deviations`: an unknown action crashes the etcd process that serves it.
+    // Send only valid actions: etcd crashes on an unknown one (see `deviations`).
     let action = generator.rng.random_range(0..3);
     Request::Alarm(pb::AlarmRequest {
         action,

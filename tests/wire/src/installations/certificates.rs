@@ -234,8 +234,8 @@ async fn can_form_cluster(binary: &Path, dir: &Path, cert: &str) -> Result<bool>
 }
 
 /// Like a table of `recipes`, but with flags for cipher suites and TLS versions instead of
-/// commands. The list of the CIS benchmark has suites with AES_128_GCM. Without one, etcd does not
-/// start, because Go's HTTP/2 requires it, but Mainstay starts.
+/// commands. The list of the CIS benchmark has suites with AES_128_GCM. Go's HTTP/2 requires such a
+/// suite, so etcd does not start without one. Mainstay starts without one.
 const PROTOCOLS: &str = "\
 suites of the CIS benchmark: --cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,TLS_RSA_WITH_AES_256_GCM_SHA384,TLS_RSA_WITH_AES_128_GCM_SHA256
 unknown suite: --cipher-suites=TLS_NULL

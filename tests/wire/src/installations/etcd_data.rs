@@ -57,7 +57,7 @@ pub async fn replaced(options: &Options, size: usize, separate_log: bool) -> Res
     }
     round_trip::check_logins(&cluster).await?;
 
-    // Later starts ignore the flag, so it can stay in the unit file.
+    // Later starts ignore the flag, so the flag can stay in a systemd unit file.
     fill::write_more(&cluster).await?;
     let before = Contents::read(&cluster).await?;
     cluster.kill_all()?;

@@ -143,9 +143,6 @@ pub async fn every_path(options: &Options) -> Result<()> {
         count == PATH_COUNT,
         "compared {count} paths, expected {PATH_COUNT}"
     );
-    for path in gateways.missing {
-        println!("skipped: the subject does not have {path}");
-    }
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use mainstay_proto::etcdserverpb::{
     self as pb, range_request::SortTarget, request_op::Request as OpRequest,
 };
@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 use serde_json::Value;
 use tonic::Code;
 
-use super::{Gateways, encoding, is_missing};
+use super::{Gateways, encoding};
 use crate::compare::equal;
 use crate::generate::Generator;
 use crate::known_state::KnownState;
@@ -48,7 +48,7 @@ async fn run_seed(options: &Options, seed: u64) -> Result<()> {
         state.update(&op, &outcome);
         sent += 1;
     }
-    // About half of the generated requests have a unary path.
+    // More than half of the generated requests have a unary path.
     let ops = options.flags.ops;
     ensure!(
         sent >= ops / 2,
@@ -131,9 +131,6 @@ async fn step(
         responses.push(side.comparable(path, &response));
     }
     let (reference, subject) = (responses.remove(0), responses.remove(0));
-    if is_missing(&subject) {
-        bail!("the subject does not have this path");
-    }
     let response = equal("response", reference, subject)?;
     let value = &response.value;
     let revision = value["header"]["revision"].as_str();

@@ -99,7 +99,7 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 async fn watch(gateways: &mut Gateways) -> Result<()> {
-    // etcd reads the whole body first, so the watch starts in the past, after these changes.
+    // etcd reads the whole body first. So make the changes now, and then start a watch at a past revision.
     for value in ["b25l", "dHdv"] {
         gateways
             .post("/v3/kv/put", &json!({"key": "dw==", "value": value}))
@@ -230,16 +230,15 @@ async fn invalid(gateways: &Gateways) -> Result<()> {
 }
 
 /// A snapshot is one request with a stream of responses. The bytes differ between the servers, so
-/// they are not compared. The subject is allowed to answer `Unimplemented`.
+/// they are not compared.
 async fn snapshot(gateways: &Gateways) -> Result<()> {
-    for (side, required) in gateways.sides.iter().zip([true, false]) {
+    for side in &gateways.sides {
         let mut exchange =
             StreamingPost::open(&side.endpoint, "/v3/maintenance/snapshot", &[]).await?;
         exchange.send_all(&["{}"]).await?;
         let line = exchange.line().await?.context("the snapshot is empty")?;
         let blob = line["result"]["blob"].as_str().unwrap_or_default();
-        let unknown = line["error"]["code"] == 12 && exchange.status().await? == 501;
-        if blob.is_empty() && (required || !unknown) {
+        if blob.is_empty() {
             bail!("snapshot of {}: {line}", side.cluster.label);
         }
     }

@@ -402,8 +402,8 @@ async fn post(endpoint: &HttpEndpoint, path: &str, body: &str) -> Result<Box<dyn
     Ok(socket)
 }
 
-/// A waiting client whose lease is revoked gets an error when it would own the lock. When the lease
-/// of an owner expires, the next client gets the lock.
+/// If the lease of a waiting client is revoked, this client gets an error when the owner releases the
+/// lock. When the lease of an owner expires, the next client gets the lock.
 pub async fn expiry(options: &Options) -> Result<()> {
     compare(options, 1, async |side| {
         let mut client = side.lock(0);
@@ -419,7 +419,7 @@ pub async fn expiry(options: &Options) -> Result<()> {
         steps.push(release(&mut client, "x/500").await);
         let response = tokio::time::timeout(WAIT, waiting).await;
         steps.push(response.context("the waiting client got no response")???);
-        // Grant this lease last, so that it does not expire before it owns the lock.
+        // Grant this lease last, so that it does not expire before its client has the lock.
         side.grant(0x502, 2).await?;
         steps.push(acquire(&mut client, "y", 0x502).await);
         let next = tokio::time::timeout(WAIT, side.acquire_in_background(0, "y", 0x503)).await;

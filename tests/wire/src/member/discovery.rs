@@ -8,7 +8,7 @@ const TOKEN: &str = "6c007a14875d53d9bf0ef5a6fc0257c817f0fb83";
 const REGISTRY: &str = "/_etcd/registry";
 
 /// Adds the next member without starting it. It gets all flags except those for discovery. Its client URL
-/// contains an IP address, and its peer URL the name `host`.
+/// contains an IP address, and its peer URL contains the name `host`.
 pub fn prepare_member(scenario: &mut Scenario, scheme: &str, host: &str) -> Result<()> {
     let at = scenario.add_stopped()?;
     let peer = scenario.peer(at);

@@ -178,7 +178,7 @@ impl Scenario {
     }
 
     /// Runs etcdctl on one member until it succeeds. For example, `member add` needs members that
-    /// have been connected for some seconds, and `member promote` a learner that has the log.
+    /// have been connected for some seconds, and `member promote` needs a learner that has caught up.
     pub async fn retry(&self, at: usize, line: &str) -> Result<()> {
         let done = self.run_until_success(&self.endpoint(at), line).await;
         done.map(drop)

@@ -66,7 +66,7 @@ async fn rotated_files(binary: &Path, label: &'static str) -> Result<Vec<String>
 /// When the server exits with an error, the error must be in the log file. The server writes this
 /// file on another thread.
 pub async fn check_last_line(options: &Options) -> Result<()> {
-    /// Without the wait for that thread, the line is missing in about every third attempt.
+    /// If the server does not wait for that thread, the line is missing in about every third attempt.
     const ATTEMPTS: usize = 20;
     let dir = tempfile::tempdir()?;
     let not_a_directory = dir.path().join("file");

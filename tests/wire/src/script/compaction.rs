@@ -10,7 +10,7 @@ use crate::script_runner::{ScriptRunner, StepResult};
 
 scripts! { bounds compact_at_zero reads_after_compactions tombstone_at_the_revision hashes
 many_versions
-by_revision(1, "--auto-compaction-mode=revision", "--auto-compaction-retention=1000") }
+by_revision(1, "--auto-compaction-mode=revision", "--auto-compaction-retention=1") }
 
 async fn write_history(runner: &mut ScriptRunner) -> StepResult {
     for at in 0..4 {

@@ -8,7 +8,7 @@ use crate::request::{Request, op};
 use crate::script::scripts;
 use crate::script_runner::{ScriptRunner, StepResult};
 
-scripts! { empty_store range_ends limits_and_counts old_revisions orders filters keys_only
+scripts! { empty_store ends_of_ranges limits_and_counts old_revisions orders filters keys_only
 put_options deletes stream_of_many_keys }
 
 /// Reads of an empty store, which is at revision 1.
@@ -37,7 +37,7 @@ async fn fill(runner: &mut ScriptRunner) -> StepResult {
     Ok(())
 }
 
-async fn range_ends(runner: &mut ScriptRunner) -> StepResult {
+async fn ends_of_ranges(runner: &mut ScriptRunner) -> StepResult {
     fill(runner).await?;
     for key in ["\0", "a", "a/1", "b", "x", "ÿ"] {
         for end in ["", "\0", "\0\0", "a", "a0", "b", "c", "zz", "ÿ", "ÿÿ"] {
@@ -144,7 +144,7 @@ async fn filters(runner: &mut ScriptRunner) -> StepResult {
     Ok(())
 }
 
-/// `keys_only` returns no values, and leases only if the range is sorted by value.
+/// `keys_only` returns no values. It returns lease ids only if the range is sorted by value.
 async fn keys_only(runner: &mut ScriptRunner) -> StepResult {
     let data = [grant(7, 600), leased_put("a", 7), put("b", "0")];
     runner.send_all(data).await?;

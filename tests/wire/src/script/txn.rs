@@ -240,7 +240,7 @@ async fn checks_of_both_branches(runner: &mut ScriptRunner) -> StepResult {
     Ok(())
 }
 
-/// Compares of nested transactions see the state before the outermost one.
+/// The compares of a nested transaction see the store as it was before the outermost transaction began.
 async fn nested_compares_come_first(runner: &mut ScriptRunner) -> StepResult {
     let missing = pb::Compare {
         key: bytes("k"),

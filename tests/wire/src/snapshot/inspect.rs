@@ -82,7 +82,7 @@ async fn check_damaged_log(tools: &Tools, dir: &Path, before: &str) -> Result<()
     let lost = before.lines().count() - damaged.stdout.lines().count();
     ensure!(lost < 10, "{lost} lines are missing");
     flip_bit(&file, 2 * PAGE + 60)?;
-    // The header of a segment is not needed, because each batch repeats its content.
+    // The header of a segment is not needed, because each batch repeats the content of this header.
     flip_bit(&file, 9)?;
     let without_header = tools.inspect("wal", dir).await?;
     let entries = |text: &str| text.matches("entry ").count();

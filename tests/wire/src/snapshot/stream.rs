@@ -7,7 +7,7 @@ use super::tools::Tools;
 use super::{Product, fill};
 use crate::cluster::Cluster;
 
-/// Size of the database part in every message except the last.
+/// Number of bytes of the database in one message. The last message with data may have fewer.
 const BLOB_BYTES: usize = 32 * 1024;
 /// Size of the checksum, which has its own last message.
 const CHECKSUM_BYTES: usize = 32;

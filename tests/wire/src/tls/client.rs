@@ -50,14 +50,14 @@ pub async fn dial(port: u16, config: Arc<ClientConfig>) -> std::io::Result<TlsSt
     TlsConnector::from(config).connect(name, stream).await
 }
 
-/// A connected gRPC channel without a reconnect.
+/// Connects a gRPC channel. Its requests fail after `RESPONSE_TIMEOUT` without a response.
 pub async fn channel(port: u16, config: Arc<ClientConfig>) -> Result<Channel> {
     let endpoint = Endpoint::from_static("http://127.0.0.1").timeout(RESPONSE_TIMEOUT);
-    channel_by(endpoint, port, config).await
+    channel_with_endpoint(endpoint, port, config).await
 }
 
 /// Like [`channel`], with the settings of `endpoint`.
-pub async fn channel_by(
+pub async fn channel_with_endpoint(
     endpoint: Endpoint,
     port: u16,
     config: Arc<ClientConfig>,

@@ -168,7 +168,8 @@ async fn is_refused(cluster: &TlsCluster, listener: &Listener, attempt: &Attempt
             return Ok(read.is_err() || response.first().is_none_or(|kind| *kind == 21));
         }
     };
-    // In TLS 1.3 the client's handshake ends before the server has verified the certificate.
+    // In TLS 1.3 the client's handshake ends before the server has verified the certificate. So if the
+    // handshake succeeds, send a request and check whether the server responds.
     let Ok(mut stream) = dial(port, config(&trusted, pair, alpn)?).await else {
         return Ok(true);
     };

@@ -44,8 +44,8 @@ impl BackupReconciler<'_> {
         Ok(Some(RETRY_INTERVAL))
     }
 
-    /// Stops the job that takes the backup. Otherwise the job could store the file again after its deletion. Returns whether
-    /// the job still runs.
+    /// Stops the job that takes the backup. Otherwise the job could store the file again after the file was deleted. Returns
+    /// whether the job still runs.
     async fn stop_taking(&self) -> Result<bool, Error> {
         let job = match self.job("take").await {
             Err(Error::Foreign(_)) => None,

@@ -112,7 +112,7 @@ fn backups_of_a_deleted_cluster_can_be_deleted_and_restored() {
         |job: Result<Job, serde_json::Error>| job.unwrap().spec.unwrap().template.spec.unwrap();
     let drill = pod(drill(&job_context, &schedule(), "server:1", on_node()));
     let erase = pod(erase(&job_context));
-    // A resource quota may require them.
+    // A resource quota may require limits.
     let limits = erase.containers[0]
         .resources
         .clone()
@@ -126,7 +126,7 @@ fn backups_of_a_deleted_cluster_can_be_deleted_and_restored() {
     }
 }
 
-/// Finished pods stay as long as their job. Without a limit, each backup would keep a volume.
+/// Finished pods stay as long as their job. Without a time limit for the job, each backup would keep a volume.
 #[test]
 fn only_jobs_with_a_temporary_volume_are_deleted_soon() {
     let backup = backup("nightly", json!({"volume": {"claimName": "c"}}));

@@ -98,7 +98,7 @@ impl Budget {
         if self.usage.lock().allocate(bytes, self.limits.all) {
             return Ok(());
         }
-        // Dropping the last reference to values takes the lock, so it must not be held here.
+        // Dropping the last reference to a `RenderedValues` locks `usage`. So release this lock before the loop below.
         let mut rendered: Vec<Arc<RenderedValues>> = {
             let mut usage = self.usage.lock();
             usage

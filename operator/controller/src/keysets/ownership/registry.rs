@@ -1,8 +1,8 @@
 //! All key sets that the operator manages, to find out which keys they claim.
 //!
 //! The watch of the API server reports changes late. So each reconcile also records the status that it has written, before it
-//! writes a key. If another reconcile reads this key, the claim is already here. So a reconcile must read the keys first and
-//! the claims afterwards: then it knows which set has written each key.
+//! writes a key. When another reconcile reads this key, the registry already has the claim on it. So a reconcile must read the
+//! keys first and the claims afterwards: then it knows which set has written each key.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub struct Registry {
 struct Entry {
     watched: Option<Arc<MainstayKeySet>>,
     written: Option<WrittenSet>,
-    /// The newest state from `watched` and `written`. Two sets if one of them is a deleted set with the same name.
+    /// The newest state from `watched` and `written`. Has two sets if a set was deleted and a new one has its name.
     current: Vec<Arc<MainstayKeySet>>,
 }
 

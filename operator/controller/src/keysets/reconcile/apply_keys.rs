@@ -28,7 +28,7 @@ use crate::sessions::Session;
 /// reconcile anyway.
 const AUTH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// For each hundred refused changes, their retry interval grows by one [`RETRY_INTERVAL`].
-const REFUSED_PER_WAIT: usize = 100;
+const REFUSED_PER_RETRY_INTERVAL: usize = 100;
 /// The longest retry interval for refused changes.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
@@ -113,9 +113,9 @@ impl Reconciler<'_> {
         Claims::of(self.set, others.iter().map(|set| &**set))
     }
 
-    /// Decides what to write, and announces new keys in the status. `read` must be older than the claims. Otherwise the claims
-    /// may not contain the owner of a key that was read. After an announcement, this compares again with the new claims,
-    /// because another set may have announced the same key.
+    /// Decides what to write, and announces new keys in the status. The keys in `read` must have been read before the claims.
+    /// Otherwise the claims may not contain the owner of such a key. After an announcement, this function compares again with
+    /// the new claims, because another set may have announced the same key.
     async fn decide(
         &self,
         memory: &mut Memory,
@@ -230,7 +230,7 @@ impl Reconciler<'_> {
             if memory.contested.record_correction(&change.key, now) {
                 let key = String::from_utf8_lossy(&change.key);
                 let note = format!(
-                    "{}{key} was corrected ten times within a minute: the operator pauses its correction",
+                    "{}{key} was corrected more than ten times within a minute: the operator pauses its correction",
                     self.set.spec.prefix
                 );
                 self.publish_event(true, KeySetReason::Contested.text(), note)
@@ -344,7 +344,7 @@ fn next_reconcile(memory: &Memory, retry: bool) -> Duration {
 
 /// The retry interval for this number of refused changes.
 pub fn refused_retry_interval(refused: usize) -> Duration {
-    let times = u32::try_from(refused / REFUSED_PER_WAIT).unwrap_or(u32::MAX);
+    let times = u32::try_from(refused / REFUSED_PER_RETRY_INTERVAL).unwrap_or(u32::MAX);
     RETRY_INTERVAL
         .saturating_mul(times.saturating_add(1))
         .min(MAX_WAIT)

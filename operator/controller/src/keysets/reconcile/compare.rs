@@ -34,7 +34,7 @@ pub struct Comparison<'a> {
     pub managed: &'a BTreeSet<String>,
     /// Keys of `managed` that the set has announced but not written yet.
     pub unwritten: &'a BTreeSet<String>,
-    /// Whether to delete keys that no set declares.
+    /// Whether to delete keys that neither this set nor an older set declares.
     pub prune: bool,
     /// Must be newer than `store`, so that the set that wrote each key is known.
     pub claims: &'a Claims,
@@ -113,8 +113,8 @@ impl Comparison<'_> {
         self.claims.of_key(&[self.prefix.as_bytes(), key].concat())
     }
 
-    /// Leaves a key to an older set. The key stays in `managed` until the older set has it in its own status. Otherwise nobody
-    /// would delete the key if the older set stops declaring it before that.
+    /// Leaves a key to an older set. The key stays in `managed` until the older set has it in its own status. The older set may
+    /// stop declaring the key before that, and then this set must delete it.
     fn leave_to_older(&self, key: &str, difference: &mut Difference) {
         let full_key = format!("{}{key}", self.prefix);
         if self.managed.contains(key) && !self.claims.is_managed_by_older(full_key.as_bytes()) {
@@ -175,7 +175,7 @@ impl Comparison<'_> {
         }
     }
 
-    /// Deletes the keys that no set declares.
+    /// Deletes the keys that neither this set nor an older set declares.
     fn prune_undeclared(&self, difference: &mut Difference) {
         let declared = |key: &[u8]| {
             let text = std::str::from_utf8(key).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Detects that another client always reverts the operator's correction of a key. After ten corrections within a minute,
-//! the operator pauses the correction of this key.
+//! Detects that another client always reverts the operator's correction of a key. After more than ten corrections within a
+//! minute, the operator pauses the correction of this key.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_paused_after_ten_corrections_within_a_minute() {
+    fn a_key_is_paused_after_more_than_ten_corrections_within_a_minute() {
         let (mut contested, start) = (ContestedKeys::default(), Instant::now());
         let (key, other) = (Bytes::from_static(b"k"), Bytes::from_static(b"o"));
         for second in 0..10 {

@@ -1,8 +1,8 @@
 //! Deletes the keys of a deleted set from the cluster, unless `whenDeleted` is `Retain`.
 //!
-//! If the cluster is unavailable, the set waits for it. The finalizer is removed without deleting the keys if the cluster no
-//! longer exists, or if the set's user does not exist and the set was deleted more than a minute ago. In the second case, a
-//! warning event says so.
+//! If the cluster is unavailable, the set waits for it. In two cases the operator removes the finalizer without deleting the
+//! keys. The first is that the cluster no longer exists. The second is that the set's user still does not exist one minute after
+//! the set was deleted; a warning event reports this.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

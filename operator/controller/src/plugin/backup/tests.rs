@@ -110,7 +110,7 @@ fn a_restored_cluster_is_neither_paused_nor_hibernated() {
     assert_eq!(source.backup.as_deref(), Some("nightly"));
 }
 
-/// If both clusters had the same name, external-dns, for example, would send clients to either of them.
+/// If both clusters had the same DNS name, external-dns, for example, would send clients to either of them.
 #[test]
 fn a_restored_cluster_uses_no_name_of_the_copied_one() {
     let sample = include_str!("../../../../../deploy/samples/production.yaml");

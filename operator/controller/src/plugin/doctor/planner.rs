@@ -53,8 +53,8 @@ pub async fn run(target: &Target, cluster: &MainstayCluster) -> Result<(Observed
     Ok((observed, plan))
 }
 
-/// Why no member can be reached from here, although the operator can reach them. The planner would report this as a problem
-/// of the cluster.
+/// Why no member can be reached from here, although the operator can reach them. In this case the planner must not run here,
+/// because it would wrongly report a problem of the cluster.
 pub fn unreachable_from_here(observed: &Observed) -> Option<&str> {
     let MemberView::Unknown(why) = &observed.members else {
         return None;

@@ -104,7 +104,7 @@ fn certificates(step: &TlsStep) -> String {
         TlsStep::StageCa(plane) => format!("creates the next CA for {}", ca(plane)),
         TlsStep::SwitchCa(plane) => format!("lets the next CA replace {}", ca(plane)),
         TlsStep::DropCa(plane) => format!("removes the old CA from {}", ca(plane)),
-        TlsStep::AddUsedTrust(plane) => {
+        TlsStep::TrustCasInUse(plane) => {
             format!("adds the CAs of the certificates in use to {}", ca(plane))
         }
         TlsStep::CopyLeaf(leaf) => {

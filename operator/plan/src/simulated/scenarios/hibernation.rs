@@ -58,7 +58,7 @@ fn a_claim_that_is_deleted_just_before_the_pods_stop_loses_no_data() {
 }
 
 #[test]
-fn the_only_member_is_not_stopped_if_its_claim_is_deleted_during_the_hibernation() {
+fn the_only_member_keeps_running_if_its_claim_is_deleted_just_before_hibernation() {
     let mut world = running_cluster(1);
     world.spec.hibernated = true;
     world.reconcile();

@@ -98,7 +98,8 @@ fn a_deleted_cluster_keeps_its_volumes() {
     assert_eq!(world.volumes.len(), 3);
 }
 
-/// The README gives this advice for `RecordLost`. Without a record, the operator cannot update the StatefulSet.
+/// For `RecordLost`, the README advises to delete the resource with `whenDeleted: Retain`. Without a record, the operator
+/// cannot update the StatefulSet.
 #[test]
 fn volumes_stay_if_retain_is_set_after_the_record_was_lost() {
     let mut world = running_cluster(3);

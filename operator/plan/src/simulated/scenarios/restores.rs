@@ -44,7 +44,7 @@ fn a_restored_cluster_starts_with_one_member_and_grows() {
         (record.restoring(), record.last_incarnations[&0]),
         (None, 1)
     );
-    // The first member now gets its data from the others. The backup is not used again.
+    // If the first member loses its volume now, it gets the data from the others. The backup is not used again.
     world.restore = RestoreView::Missing("there is no backup nightly".to_owned());
     world.lose_volume(0);
     world.settle();

@@ -116,7 +116,10 @@ fn both_cas_are_replaced_once_on_request() {
     let mut world = running_cluster(3);
     let before = world.tls.clone();
     world.annotate(annotation::ROTATE_CA, "today");
-    world.settle();
+    let steps = world.settle();
+    // The members load new files once in each of the three phases.
+    let refreshes = steps.iter().filter(|step| step.starts_with("refresh pods"));
+    assert_eq!(refreshes.count(), 3, "{steps:#?}");
     for plane in Plane::ALL {
         assert_ne!(world.tls.cas[&plane].signing, before.cas[&plane].signing);
     }
@@ -232,7 +235,7 @@ fn members_trust_each_other_while_an_issuer_changes_its_ca() {
     assert_ready(&world);
 }
 
-/// The operator waits until the crashing member has loaded both new certificates: that for clients and that for members.
+/// The changes of both CAs, for clients and for members, wait for the crashing member. They must not prevent its replacement.
 #[test]
 fn a_crashing_member_is_replaced_while_issuers_change_their_cas() {
     let mut world = issued_by("old");

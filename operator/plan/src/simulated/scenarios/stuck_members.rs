@@ -66,7 +66,8 @@ fn failed_members_do_not_wait_for_a_learner_on_a_silent_node() {
     assert_eq!(world.condition("Reconciling"), "False MemberUnavailable");
     let message = world.message("Reconciling");
     assert!(message.contains("kubectl delete node far"), "{message}");
-    // Now the learner is removed for a while. It is added again when its old pod has stopped, but that never happens.
+    // Now the learner is removed for a while. It would be added again after its old pod has stopped, but the pod does not stop
+    // while its node is silent.
     for ordinal in [3, 2] {
         world.lose_volume(ordinal);
         world.run_for(300);
@@ -143,7 +144,7 @@ fn a_recovery_waits_for_a_member_on_a_silent_node() {
     world.settle();
     assert_eq!(world.condition("Reconciling"), "False MemberUnavailable");
     let message = world.message("Reconciling");
-    assert!(message.contains("db-0 have stopped"), "{message}");
+    assert!(message.contains("db-0 to stop"), "{message}");
     assert!(message.contains("kubectl delete node far"), "{message}");
     let pod = world.pods.get_mut(&0).unwrap();
     (pod.silent, pod.node_gone) = (false, true);

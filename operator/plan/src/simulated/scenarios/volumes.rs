@@ -30,7 +30,7 @@ fn volumes_grow_in_place() {
     assert_eq!(world.workload.clone().unwrap().storage_request, 16 << 30);
 }
 
-/// cloudnative-pg/cloudnative-pg#9301: a disk that was full could not be made larger, as its member was down.
+/// cloudnative-pg/cloudnative-pg#9301: a disk that was full could not be made larger, because its member was down.
 #[test]
 fn full_volumes_are_enlarged_while_their_members_are_down() {
     for full_volumes in [1, 3] {

@@ -11,7 +11,7 @@ pub fn write(context: &Context, text: &mut MetricsText) {
 }
 
 fn disk(context: &Context, text: &mut MetricsText) {
-    // A commit consists of one write only.
+    // A commit consists of one write only, so this metric shows the durations of commits.
     text.histogram(
         "etcd_debugging_disk_backend_commit_write_duration_seconds",
         "The latency distributions of commit.write called by bboltdb backend.",

@@ -43,8 +43,8 @@ impl ReservedSpace {
         }
     }
 
-    /// The part of the free space that earlier backups do not need. What they have written already
-    /// is subtracted twice.
+    /// The part of the free space that earlier backups do not need. The result can be too low: bytes
+    /// that these backups have already written are missing from `free_bytes`, and are subtracted again.
     pub fn available(&self, free_bytes: u64) -> u64 {
         free_bytes.saturating_sub(self.earlier_bytes)
     }

@@ -73,8 +73,9 @@ fn a_snapshot_waits_until_the_previous_one_is_installed() {
         let lease_lock = follower.leases.begin_update();
         let mut first = Box::pin(install(raft, vote, first));
         assert!(poll!(&mut first).is_pending());
-        // Two entries of the first leader. The second leader sends them again, one at a time. Raft
-        // has them already, but it still records each time that the new leader has the same entry.
+        // Two entries of the first leader. The second leader sends them again, one at a time. The
+        // follower already has them, but for each append raft still records that the new leader has
+        // the same entry.
         let before = LogId::new_term_index(FIRST_TERM, 500);
         let [one, two] = [501, 502].map(|index| LogId::new_term_index(FIRST_TERM, index));
         let mut appends = Vec::new();

@@ -132,7 +132,8 @@ impl Backups {
     }
 }
 
-/// Compresses a file, then deletes it. An existing compressed file is incomplete and is replaced.
+/// Compresses a file, then deletes it. If a compressed copy already exists, an earlier attempt did not finish, so that copy
+/// is replaced.
 fn compress_file(path: &Path) -> io::Result<()> {
     let mut compressed = path.as_os_str().to_owned();
     compressed.push(COMPRESSED);

@@ -61,7 +61,7 @@ where
 }
 
 /// A case of authenticated clients. `in_flight` is how many bytes they send or request at the same time
-/// through one member. The budget includes them twice, because the member holds them as received and
+/// through one member. The budget includes them twice, because the member holds them once as received and once
 /// decoded.
 fn heavy<F>(name: &'static str, in_flight: usize, run: fn(Target) -> F) -> Case
 where

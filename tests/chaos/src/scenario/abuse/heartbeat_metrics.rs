@@ -45,9 +45,9 @@ impl HeartbeatMetrics {
         metrics
     }
 
-    /// The longest delays since an earlier reading. Every read of the page resets the maximum, also one
-    /// by another client. So the histogram is used too: a gap is longer than the lower bound of its
-    /// bucket.
+    /// The longest delays since an earlier reading. Every read of the page resets the maximum, even if
+    /// another client reads it. So the maximum may miss a gap, and the histogram is used too: a gap is
+    /// longer than the lower bound of its bucket.
     pub fn since(&self, earlier: &HeartbeatMetrics) -> Delays {
         let (mut longest, mut lower_bound, mut counted) = (self.max_gap, 0.0, 0);
         for (at, (bound, count)) in self.gaps.iter().enumerate() {

@@ -47,7 +47,7 @@ impl Heartbeats {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RaftHealth {
     /// The longest time without a heartbeat, from the member's metrics. If the server has no such
-    /// metric, the longest time of a status request, because a member that does not respond cannot
+    /// metric, this is the longest time of a status request: a member that does not respond cannot
     /// handle heartbeats either.
     pub heartbeat_gap: Duration,
     /// The longest time that other work blocked the consensus thread. Zero if the server has no such

@@ -23,7 +23,7 @@ use super::{
     wire::{GRPC, Http2, JSON, TRAILERS, dial},
 };
 
-/// How long the clients keep connections and streams open, and how long they repeat requests.
+/// How long the clients keep connections and streams open or repeat requests. `LONG_HOLD` is for `--long`.
 const HOLD: Duration = Duration::from_secs(2);
 const LONG_HOLD: Duration = Duration::from_secs(20);
 

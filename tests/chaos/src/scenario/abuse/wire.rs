@@ -45,7 +45,8 @@ pub async fn dial(port: u16) -> io::Result<TcpStream> {
 pub async fn dial_at(address: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.bind((ADDRESS, 0).into())?;
-    // Otherwise thousands of closed connections would occupy their ports for a minute (TIME_WAIT).
+    // Without zero linger, thousands of closed connections would occupy their ports for a minute
+    // (TIME_WAIT).
     socket.set_zero_linger()?;
     socket.set_nodelay(true)?;
     let connected = timeout(OPEN_TIMEOUT, socket.connect((address, port).into())).await;

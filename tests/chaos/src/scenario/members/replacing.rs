@@ -48,8 +48,8 @@ async fn run_on_cluster(
 ) -> anyhow::Result<()> {
     let setup = Setup {
         uses_relays,
-        // With this check each removal would wait until all members were connected for five seconds. The
-        // suite `members` runs with it.
+        // Turn off the strict check. With it, each removal would wait until all members were connected for
+        // five seconds. The suite `members` runs with the check.
         flags: vec!["--strict-reconfig-check=false".to_owned()],
         ..Setup::without_mounts(3)
     };

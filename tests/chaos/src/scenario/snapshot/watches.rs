@@ -53,7 +53,8 @@ async fn read_to(responses: &mut Responses, revision: i64) -> anyhow::Result<Vec
     Ok(events)
 }
 
-/// Waits until the watch is cancelled because of a compaction, and checks its revision. Ignores events.
+/// Waits until the watch is cancelled because of a compaction, and checks the compacted revision. Ignores
+/// events.
 async fn expect_cancelled(responses: &mut Responses, expected: i64) -> anyhow::Result<()> {
     let mut response = next(responses).await?;
     while !response.canceled {

@@ -86,7 +86,7 @@ fn check_renewal(cluster: &Cluster) -> Result<()> {
         &cluster.kubectl,
         &[&[SERVER_CERTIFICATE], OTHER_CERTIFICATES].concat(),
     )?;
-    trust.wait_exchanged(before.len())?;
+    trust.wait_replaced(before.len())?;
     times::record("cert-manager renews four certificates", since.elapsed());
     cluster.wait_ready(3)?;
     expect_same_pods(&before, &cluster.pods()?)
@@ -100,7 +100,7 @@ fn change_ca(cluster: &Cluster) -> Result<()> {
     let since = Instant::now();
     renew(&cluster.kubectl, CAS)?;
     renew(&cluster.kubectl, &[SERVER_CERTIFICATE])?;
-    trust.wait_exchanged(3)?;
+    trust.wait_replaced(3)?;
     let leader = cluster.leader()?;
     let uid = cluster.kill(&leader)?;
     cluster.wait_pod_replaced(&leader, &uid, 3)?;
@@ -108,7 +108,7 @@ fn change_ca(cluster: &Cluster) -> Result<()> {
     renew(&cluster.kubectl, OTHER_CERTIFICATES)?;
     // Without this annotation, members would trust the old client CA for another thirty days.
     cluster.annotate("rotate-ca", "now")?;
-    trust.wait_exchanged(before.len())?;
+    trust.wait_replaced(before.len())?;
     if trust.is_old_ca_trusted() {
         bail!("the members still trust an old CA");
     }

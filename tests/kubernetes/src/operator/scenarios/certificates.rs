@@ -24,7 +24,8 @@ pub fn rotate_leaves(cluster: &Cluster) -> Result<()> {
     rotate(cluster, "rotate-certificates", LEAVES)
 }
 
-/// Also requests new certificate authorities. At the end, nothing trusts the old ones any more.
+/// Like [`rotate_leaves`], but also requests new certificate authorities. At the end, nothing trusts the old
+/// ones any more.
 pub fn rotate_authorities(cluster: &Cluster) -> Result<()> {
     rotate(cluster, "rotate-ca", &[AUTHORITIES, LEAVES].concat())
 }
@@ -43,7 +44,8 @@ fn rotate(cluster: &Cluster, annotation: &str, kinds: &[&str]) -> Result<()> {
             }
         }
         let expected = certificates_in_secrets(cluster, ["server-tls", "peer-tls"])?;
-        // Each side has one certificate and trusts one CA. During the rotation it trusts two.
+        // The client port and the peer port each have one certificate and trust one CA. During the rotation
+        // each trusts two CAs.
         Ok(expected.len() == 4
             && all_members_use(&members.loaded_certificates(), before.len(), &expected))
     })?;

@@ -46,10 +46,11 @@ pub fn retain_volume(kubectl: &Kubectl) -> Result<()> {
     cluster.wait_deleted()
 }
 
-/// A new cluster adopts the volumes of a deleted one and has the same keys and revisions. The first cluster has
-/// `whenDeleted: Delete` until one change pauses it and sets `Retain`. Its volumes must stay. Two claims lack the labels
-/// of the operator, like claims that a user has created for volumes from another Kubernetes cluster. Then the operator's
-/// record is deleted, and the operator writes it again without restarting the members.
+/// A new cluster adopts the volumes of a deleted one and has the same keys and revisions. The first cluster
+/// starts with `whenDeleted: Delete`. A single change pauses it and sets `Retain`. When this cluster is then
+/// deleted, its volumes must stay. Two claims lack the labels of the operator, like claims that a user has
+/// created for volumes from another Kubernetes cluster. Then the operator's record is deleted, and the operator
+/// writes it again without restarting the members.
 pub fn adopt_volumes(kubectl: &Kubectl) -> Result<()> {
     let cluster = Cluster::new(kubectl, "adopted");
     let kubectl = &cluster.kubectl;

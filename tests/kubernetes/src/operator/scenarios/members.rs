@@ -72,11 +72,11 @@ pub fn lose_disk(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Calls `harm` with the pod and the hexadecimal id of a follower, and waits until the operator has replaced this member.
+/// Calls `inject_fault` with the pod and the hexadecimal id of a follower, and waits until the operator has replaced this member.
 /// Returns how long it took.
 pub fn replace_follower(
     cluster: &Cluster,
-    harm: impl FnOnce(&str, &str) -> Result<()>,
+    inject_fault: impl FnOnce(&str, &str) -> Result<()>,
 ) -> Result<Duration> {
     let leader = cluster.leader()?;
     let mut pods = (0..3).map(|ordinal| cluster.pod(ordinal));
@@ -85,7 +85,7 @@ pub fn replace_follower(
     let old_id = member_id(&cluster.get()?, &pod)
         .with_context(|| format!("the status has no id for {pod}"))?;
     let since = Instant::now();
-    harm(&pod, &old_id)?;
+    inject_fault(&pod, &old_id)?;
     cluster.wait_until("a new member has replaced the old one", |object| {
         member_id(object, &pod).is_some_and(|id| id != old_id)
     })?;
@@ -140,8 +140,9 @@ pub fn hibernate(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Older versions of the operator let Kubernetes delete the volumes together with the StatefulSet. When the user has set
-/// `Retain`, the volumes of a hibernated cluster must stay if somebody deletes the StatefulSet.
+/// Older versions of the operator let Kubernetes delete the volumes together with the StatefulSet. The test
+/// adds the same owner references to the claims. When the user has set `Retain`, the volumes of a hibernated
+/// cluster must stay if somebody deletes the StatefulSet.
 fn delete_stateful_set(cluster: &Cluster) -> Result<()> {
     let (kubectl, name) = (&cluster.kubectl, cluster.name);
     let owner = json!({

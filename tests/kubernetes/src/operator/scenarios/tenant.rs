@@ -55,7 +55,7 @@ pub fn check_isolation(kubectl: &Kubectl) -> Result<()> {
         tenant_kubectl.wait_field(&set, path, |reason| reason == "TooLarge")?;
     }
     cluster.wait_ready(1)?;
-    replace_objects(kubectl, &tenant_kubectl)?;
+    check_foreign_objects_unchanged(kubectl, &tenant_kubectl)?;
     let after = restarts(kubectl)?;
     ensure!(after == before, "the operator has restarted: {after}");
     tenant_kubectl.run("delete mainstaykeysets --all")?;
@@ -66,7 +66,7 @@ pub fn check_isolation(kubectl: &Kubectl) -> Result<()> {
 
 /// The tenant creates resources whose names and references lead to objects of others, and deletes
 /// these resources again. The objects must not change.
-fn replace_objects(kubectl: &Kubectl, tenant_kubectl: &Kubectl) -> Result<()> {
+fn check_foreign_objects_unchanged(kubectl: &Kubectl, tenant_kubectl: &Kubectl) -> Result<()> {
     let other_kubectl = kubectl.in_namespace(OTHER_NAMESPACE);
     kubectl.apply(&[namespace(OTHER_NAMESPACE)])?;
     let objects = objects_of_others();
@@ -205,8 +205,8 @@ fn permissions() -> [Value; 2] {
     ]
 }
 
-/// Creates a resource as the tenant. Only the API server validates it, because the tenant may not read
-/// the CRDs.
+/// Creates a resource as the tenant. kubectl skips its own validation, because the tenant may not read the
+/// CRDs.
 fn create(tenant_kubectl: &Kubectl, kind: &str, name: &str, spec: &Value) -> Result<()> {
     let command = format!("create {ACCOUNT} --validate=false -f -");
     let object = custom_resource(kind, name, spec);

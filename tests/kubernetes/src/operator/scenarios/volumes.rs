@@ -1,4 +1,4 @@
-//! Volumes grow, become full, and belong to a StorageClass that does not allow expansion.
+//! Volumes that grow, a volume that becomes full, and a StorageClass that does not allow expansion.
 
 use std::time::Instant;
 
@@ -75,8 +75,8 @@ fn check_size(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The StorageClass does not allow expansion, and the status reports this. After the user changes the
-/// class, the volume grows.
+/// The StorageClass does not allow expansion, and the status reports this. After the user allows expansion in
+/// this class, the volume grows.
 pub fn check_expansion_not_allowed(cluster: &Cluster, class: &str) -> Result<()> {
     cluster.patch(&json!({"storage": {"size": LARGER}}))?;
     let expected = ["data-classless-0", "set allowVolumeExpansion"];

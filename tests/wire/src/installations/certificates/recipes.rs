@@ -28,9 +28,9 @@ pub const STRICTER: &[(&str, &str)] = &[
 /// Variables and functions for the commands, and the first certificates: the CA that signs most of
 /// the others, a CA that is not trusted, and the certificate of the server.
 ///
-/// `v1` and `v3` create a certificate of that X.509 version. Their arguments are its name, the name
-/// of its CA, for `v3` its extensions, and options of openssl. `root` creates a self-signed
-/// certificate without extensions, and `self` one with openssl's usual extensions.
+/// `v1` and `v3` create a certificate of that X.509 version. Their arguments are the name of the
+/// certificate, the name of its CA, its extensions (only `v3`), and options of openssl. `root` creates a
+/// self-signed certificate without extensions. `self` creates one with openssl's usual extensions.
 const SHELL_FUNCTIONS: &str = r#"
 set -eu
 SAN='subjectAltName=IP:127.0.0.1,DNS:localhost\n'

@@ -107,7 +107,7 @@ async fn a_failed_job_is_reported_and_repeated() {
     assert!(deletion.contains("/jobs/nightly-erase"), "{deletion}");
 }
 
-/// The running job could store the file again after its deletion.
+/// The running job could store the file again after the file was deleted.
 #[tokio::test]
 async fn a_running_backup_is_stopped_before_its_file_is_deleted() {
     let running = Jobs {

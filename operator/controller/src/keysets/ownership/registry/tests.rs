@@ -68,7 +68,7 @@ fn a_written_status_is_not_replaced_by_an_older_one_from_the_watch() {
 }
 
 #[test]
-fn the_claims_of_a_deleted_set_end_and_those_of_a_new_set_with_its_name_stay() {
+fn removing_a_set_keeps_the_claims_of_a_new_set_with_the_same_name() {
     let mut registry = Registry::default();
     let (old, mut new) = (set("a", false, &["x"]), set("a", false, &["y"]));
     new.metadata.uid = Some("new".to_owned());
@@ -86,7 +86,7 @@ fn the_claims_of_a_deleted_set_end_and_those_of_a_new_set_with_its_name_stay() {
 }
 
 #[test]
-fn a_set_that_was_written_after_the_list_began_is_not_missing() {
+fn a_set_written_during_a_list_request_is_not_reported_as_missing() {
     let mut registry = Registry::default();
     let (old, new, kept) = (
         set("old", false, &["x"]),
@@ -109,7 +109,8 @@ fn a_set_that_was_written_after_the_list_began_is_not_missing() {
 const KEYS: [&str; 3] = ["a", "b", "c"];
 /// Name and `prune`. The first set is the oldest.
 const SETS: [(&str, bool); 3] = [("s0", false), ("s1", true), ("s2", false)];
-/// All sets write the same value, so that the key of another set can already have the desired value.
+/// All sets write the same value. So a key that one set wrote already has the right value for every
+/// other set.
 const VALUE: Bytes = Bytes::from_static(b"v");
 
 #[derive(Clone, Debug)]
@@ -347,7 +348,7 @@ proptest! {
     }
 }
 
-/// A former bug: the younger set reads a key that the older one has just written.
+/// A former bug: the younger set saw a key that the older one had just written, and deleted it.
 #[test]
 fn a_younger_set_does_not_delete_a_new_key_of_an_older_one() {
     let mut simulation = Simulation::new();
@@ -364,8 +365,8 @@ fn a_younger_set_does_not_delete_a_new_key_of_an_older_one() {
     assert_eq!(claims.of_key(b"p/a"), Claim::Older("s0"));
 }
 
-/// Another former bug. The younger set has decided to delete an existing key. The older set announces the key, but its
-/// reconcile is aborted before it writes the key.
+/// Another former bug. The younger set has decided to delete an existing key. The older set announces that it will
+/// write the key, but its reconcile is aborted before it writes the key.
 #[test]
 fn an_announced_key_is_written_by_the_next_reconcile() {
     let mut simulation = Simulation::new();

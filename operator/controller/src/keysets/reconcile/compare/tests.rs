@@ -1,4 +1,5 @@
-//! Tests `compare` with fixed cases, and with random steps of several sets, other clients, and crashes of the operator.
+//! Tests `compare` with fixed cases, and with random sequences in which several key sets reconcile, other clients
+//! change keys, and the operator crashes.
 
 use proptest::prelude::*;
 use serde_json::json;
@@ -164,13 +165,13 @@ const SETS: usize = 3;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// A set declares these keys. The values contain its number and the version.
+    /// A set declares these keys. Each value contains the index of the set and `version`.
     Declare {
         set: usize,
         keys: Vec<bool>,
         version: u8,
     },
-    /// A source of a set disappears or appears again.
+    /// A source of a set's values, such as a ConfigMap, disappears (`complete` is false) or appears again.
     Complete { set: usize, complete: bool },
     /// Another client writes or deletes a key.
     Other { key: usize, put: bool },

@@ -51,7 +51,8 @@ pub async fn run(target: Target) -> anyhow::Result<usize> {
             held.push(opened);
         }
     };
-    // Above its limit, Mainstay closes older connections, but etcd does not answer new ones.
+    // The timeout is for etcd, which does not answer new connections above its limit. Mainstay closes
+    // older connections instead.
     let _ = timeout(OPEN_TIMEOUT, open).await;
     sleep(hold_time(&target)).await;
     Ok(held.iter().flatten().flatten().count())

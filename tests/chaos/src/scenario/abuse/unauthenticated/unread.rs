@@ -42,8 +42,8 @@ pub async fn request_pages(target: Target) -> anyhow::Result<usize> {
     Ok(held.iter().map(Vec::len).sum())
 }
 
-/// Requests for unknown methods. The error response consists of headers only, which are not subject to
-/// flow control, and contains text from the request.
+/// Requests for unknown methods. The error response contains text from the request. It consists of
+/// headers only, so flow control does not limit it.
 pub async fn request_errors(target: Target) -> anyhow::Result<usize> {
     let header = request_for(&format!("/etcdserverpb.KV/{}", "a".repeat(1000)));
     let mut requests = BytesMut::from(PREFACE);

@@ -11,8 +11,8 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::{super::test_cluster::TLS_ADDRESS, dial_at};
 
-/// A client configuration that trusts one authority. Session resumption is disabled, because sessions do
-/// not survive the restart of a member.
+/// A client configuration that trusts one authority. Session resumption is disabled, so that every
+/// connection needs a full handshake.
 pub fn trusting(authority: &str) -> anyhow::Result<Arc<ClientConfig>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(authority.as_bytes())?)?;

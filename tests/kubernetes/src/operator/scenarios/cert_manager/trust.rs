@@ -23,7 +23,7 @@ const LEAVES: [(&str, &str); 4] = [
     ("peer", "peer"),
 ];
 
-/// Verifies that all members trust each other, also while their certificates and CAs are exchanged.
+/// Verifies that all members trust each other, also while their certificates and CAs are replaced.
 pub struct TrustMonitor<'a> {
     cluster: &'a Cluster,
     members: Members<'a>,
@@ -51,7 +51,7 @@ impl<'a> TrustMonitor<'a> {
 
     /// Waits until `count` members use the latest certificates of cert-manager and trust exactly the
     /// CAs of these certificates. Returns an error if members do not trust each other before that.
-    pub fn wait_exchanged(&mut self, count: usize) -> Result<()> {
+    pub fn wait_replaced(&mut self, count: usize) -> Result<()> {
         wait_until("members use the latest certificates", LIMIT, || {
             let expected = self.read_secrets()?;
             let now = self.members.loaded_certificates();

@@ -1,0 +1,34 @@
+//! The priority of the consensus thread.
+//!
+//! If all cores are busy, a thread with the normal priority can wait tens of milliseconds for its turn. So
+//! the consensus thread asks for a higher priority. Linux grants it to root, with `CAP_SYS_NICE`, or within
+//! `RLIMIT_NICE`. Without this permission, the thread keeps the normal priority.
+//!
+//! On Linux each thread has its own nice value, which starts as that of the thread that created it.
+
+use rustix::io::Result;
+use rustix::process::{getpid, getpriority_process, setpriority_process};
+
+/// Added to the nice value of the consensus thread. With -10, the thread gets about nine times as much CPU
+/// time as a normal thread, if both are busy.
+const CONSENSUS_NICENESS: i32 = -10;
+
+/// Raises the priority of the calling thread, if the process has the permission.
+pub(crate) fn raise_priority() {
+    if let Err(error) = set_niceness(CONSENSUS_NICENESS) {
+        tracing::info!(%error, "the consensus thread keeps the normal priority");
+    }
+}
+
+/// Gives the calling thread the priority of the main thread. Every thread that the consensus thread may
+/// start must call this first: otherwise it would inherit the higher priority.
+pub fn use_normal_priority() {
+    // Every thread may lower its priority. If it is lower already, nothing must change.
+    let _ = set_niceness(0);
+}
+
+/// Sets the nice value of the calling thread to that of the main thread plus `difference`.
+fn set_niceness(difference: i32) -> Result<()> {
+    let normal = getpriority_process(Some(getpid()))?;
+    setpriority_process(None, normal + difference)
+}
