@@ -26,7 +26,7 @@ pub struct StateMachine {
     pub observer: Arc<dyn Observer>,
 }
 
-fn to_applied_entry(entry: Entry) -> CommittedEntry {
+fn to_committed_entry(entry: Entry) -> CommittedEntry {
     CommittedEntry {
         term: term_of(&entry.log_id),
         index: entry.log_id.index,
@@ -60,7 +60,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let mut responders = Vec::new();
             for item in chunk {
                 let (entry, responder) = item?;
-                batch.push(to_applied_entry(entry));
+                batch.push(to_committed_entry(entry));
                 responders.extend(responder);
             }
             self.apply_thread.enqueue(batch).await?;

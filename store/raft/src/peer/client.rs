@@ -273,24 +273,24 @@ async fn write_requests<W: tokio::io::AsyncWrite + Unpin>(
     mut queue: mpsc::Receiver<BytesMut>,
     traffic: SharedTraffic,
 ) {
-    while let Some(mut out) = queue.recv().await {
+    let mut next = queue.recv().await;
+    while let Some(mut out) = next.take() {
         // Short frames share one system call. A long frame is not worth copying.
         while out.len() < PART_BYTES
             && let Ok(frame) = queue.try_recv()
         {
-            if frame.len() < PART_BYTES {
-                out.extend_from_slice(&frame);
-                continue;
+            if frame.len() >= PART_BYTES {
+                next = Some(frame);
+                break;
             }
-            traffic.count_sent(out.len());
-            if send(&mut writer, &out).await.is_err() {
-                return;
-            }
-            out = frame;
+            out.extend_from_slice(&frame);
         }
         traffic.count_sent(out.len());
         if send(&mut writer, &out).await.is_err() {
             return;
+        }
+        if next.is_none() {
+            next = queue.recv().await;
         }
     }
 }
