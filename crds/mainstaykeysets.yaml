@@ -58,8 +58,8 @@ spec:
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
               entries:
                 description: |-
-                  ConfigMaps and Secrets of the same namespace. Each of their entries becomes a key. The limits of `keys` include
-                  them.
+                  ConfigMaps and Secrets of the same namespace. Each of their entries becomes a key. These keys and their
+                  values count towards the limits that are described at the field `keys`.
                 items:
                   description: All entries of a ConfigMap or Secret. Set exactly one of `configMap` and `secret`.
                   properties:
@@ -167,7 +167,8 @@ spec:
                     template:
                       description: |-
                         A Jinja template for the value, such as `{{ host }}:{{ port | default('2379') }}`. It can use only the variables
-                        of `variables`. At most 64 KiB. The limits of `keys` include the rendered value.
+                        of `variables`. The template can have at most 64 KiB. The rendered value counts towards the limits that are
+                        described at the field `keys`.
                       maxLength: 65536
                       nullable: true
                       type: string
@@ -203,8 +204,8 @@ spec:
                 type: boolean
               user:
                 description: |-
-                  Name of the `MainstayUser` in the same namespace with which the operator reads and writes the keys. It needs a
-                  role with `ReadWrite` on the prefix. Required if the cluster has authentication, and not allowed otherwise.
+                  Name of a `MainstayUser` in the same namespace. The operator reads and writes the keys as this user. The user needs
+                  a role with `ReadWrite` on the prefix. Required if the cluster has authentication, and not allowed otherwise.
                 maxLength: 253
                 minLength: 1
                 nullable: true
@@ -305,13 +306,15 @@ spec:
             - message: 'prune: true with neither keys nor entries would delete every key under the prefix'
               rule: '!self.prune || (has(self.keys) && self.keys.size() > 0) || (has(self.entries) && self.entries.size() > 0)'
           status:
+            default:
+              observedGeneration: -1
             description: State of a key set.
             nullable: true
             properties:
               applied:
                 description: |-
-                  Digest of the versions of the spec, ConfigMaps and Secrets that were last applied completely. It contains no
-                  values. Later differences in the cluster count as drift.
+                  Digest of the versions of the spec, ConfigMaps and Secrets that were last applied completely. The digest contains
+                  no values. While these versions stay the same, a key in the cluster that differs from its declaration counts as drift.
                 nullable: true
                 type: string
               conditions:
@@ -390,8 +393,8 @@ spec:
                 type: string
               managed:
                 description: |-
-                  Keys, without the prefix, that the operator has written or is about to write for this resource. It updates this
-                  list before it writes, so that it can delete the keys later even after a crash.
+                  Keys, without the prefix, that the operator has written or is about to write for this resource. The operator
+                  updates this list before it writes, so that it can delete the keys later even after a crash.
                 items:
                   type: string
                 type: array

@@ -75,6 +75,7 @@ spec:
       type: LoadBalancer
       annotations:
         external-dns.alpha.kubernetes.io/hostname: orders.example.com
+      # ipFamilyPolicy: PreferDualStack
       # loadBalancerClass: service.k8s.aws/nlb
       # loadBalancerSourceRanges: [192.0.2.0/24]
   podTemplate:

@@ -176,7 +176,7 @@ spec:
                         - name
                         type: object
                       endpoint:
-                        description: URL of the store, if it is not Amazon's. The name of the bucket is added to its path.
+                        description: URL of the store, if it is not Amazon's. The name of the bucket is added to the path of this URL.
                         maxLength: 512
                         minLength: 8
                         nullable: true
@@ -191,7 +191,7 @@ spec:
                       region:
                         description: |-
                           Region of the bucket; `us-east-1` if left out. Without a `credentialsSecret` the default is the region that
-                          AWS gives the pod, which is that of the Kubernetes cluster.
+                          AWS sets in the pod: the region of the Kubernetes cluster.
                         maxLength: 64
                         minLength: 1
                         nullable: true
@@ -251,6 +251,8 @@ spec:
             - message: 'a backup is taken once: its spec cannot be changed'
               rule: self == oldSelf
           status:
+            default:
+              observedGeneration: -1
             description: State of a backup.
             nullable: true
             properties:
@@ -320,7 +322,6 @@ spec:
                 enum:
                 - Pending
                 - Running
-                - Verifying
                 - Complete
                 - Failed
                 nullable: true
@@ -533,7 +534,7 @@ spec:
                         - name
                         type: object
                       endpoint:
-                        description: URL of the store, if it is not Amazon's. The name of the bucket is added to its path.
+                        description: URL of the store, if it is not Amazon's. The name of the bucket is added to the path of this URL.
                         maxLength: 512
                         minLength: 8
                         nullable: true
@@ -548,7 +549,7 @@ spec:
                       region:
                         description: |-
                           Region of the bucket; `us-east-1` if left out. Without a `credentialsSecret` the default is the region that
-                          AWS gives the pod, which is that of the Kubernetes cluster.
+                          AWS sets in the pod: the region of the Kubernetes cluster.
                         maxLength: 64
                         minLength: 1
                         nullable: true
@@ -626,8 +627,8 @@ spec:
               suspend:
                 default: false
                 description: |-
-                  Start no further backups and no restore drills. If backups were due in the meantime, one backup starts when you
-                  set this field to `false` again. Default: `false`.
+                  Start no further backups and no restore drills. If backups become due while this field is `true`, one backup
+                  starts when you set it to `false` again. Default: `false`.
                 type: boolean
             required:
             - cluster
@@ -635,6 +636,8 @@ spec:
             - schedule
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: State of a schedule.
             nullable: true
             properties:
@@ -830,8 +833,8 @@ spec:
                     default: false
                     description: |-
                       Continue with the volumes of a deleted cluster that had the same name and namespace. All keys, users and
-                      revisions are kept. If there are no such volumes, this has no effect, so it may stay set. It has precedence over
-                      `restoreFrom`. Default: `false`.
+                      revisions are kept. If there are no such volumes, this field has no effect, so you can leave it set. If there are
+                      such volumes, the cluster uses them instead of `restoreFrom`. Default: `false`.
                     type: boolean
                   restoreFrom:
                     description: Start with the content of a backup. This field cannot be changed later.
@@ -972,7 +975,7 @@ spec:
                                     - name
                                     type: object
                                   endpoint:
-                                    description: URL of the store, if it is not Amazon's. The name of the bucket is added to its path.
+                                    description: URL of the store, if it is not Amazon's. The name of the bucket is added to the path of this URL.
                                     maxLength: 512
                                     minLength: 8
                                     nullable: true
@@ -987,7 +990,7 @@ spec:
                                   region:
                                     description: |-
                                       Region of the bucket; `us-east-1` if left out. Without a `credentialsSecret` the default is the region that
-                                      AWS gives the pod, which is that of the Kubernetes cluster.
+                                      AWS sets in the pod: the region of the Kubernetes cluster.
                                     maxLength: 64
                                     minLength: 1
                                     nullable: true
@@ -1073,8 +1076,8 @@ spec:
               deletionProtection:
                 default: false
                 description: |-
-                  Prevent the deletion of the cluster while this is `true`. Without the admission policy of the chart, a foreground
-                  deletion still stops its pods for a short time. Default: `false`.
+                  Prevent the deletion of the cluster while this is `true`. If the admission policy of the Helm chart is not
+                  installed, a foreground deletion still stops the cluster's pods for a short time. Default: `false`.
                 type: boolean
               disruptionBudget:
                 default:
@@ -1562,8 +1565,8 @@ spec:
               quota:
                 description: |-
                   Maximum size of the database, such as `4Gi`. Beyond it the cluster rejects writes. Default: 2Gi, but at most half
-                  of `storage.maxSize` or `storage.size`. The volumes must be larger: they also contain the log, and a full volume
-                  stops its member.
+                  of `storage.maxSize`, or half of `storage.size` if `maxSize` is not set. The volumes must be larger than the quota:
+                  they also contain the log, and a full volume stops its member.
                 maxLength: 20
                 nullable: true
                 pattern: ^[1-9][0-9]*(Ki|Mi|Gi|Ti|k|M|G|T)?$
@@ -1579,8 +1582,8 @@ spec:
                   failedMember:
                     default: Automatic
                     description: |-
-                      Replace a member and its volume after it has failed for `replaceAfterSeconds`, if the others have a quorum. If
-                      its volume is lost, replace it immediately. Default: `Automatic`.
+                      Replace a member and its volume after it has failed for `replaceAfterSeconds`, if the others have a quorum. A
+                      member whose volume is lost is replaced immediately. Default: `Automatic`.
                     enum:
                     - Automatic
                     - Manual
@@ -2374,6 +2377,13 @@ spec:
                         description: Annotations of the Service, for example for a load balancer.
                         maxProperties: 32
                         type: object
+                      ipFamilyPolicy:
+                        description: The IP families of a Service.
+                        enum:
+                        - SingleStack
+                        - PreferDualStack
+                        nullable: true
+                        type: string
                       loadBalancerClass:
                         description: 'Class of the load balancer, such as `service.k8s.aws/nlb`. Default: the class of the cloud provider.'
                         maxLength: 253
@@ -2416,6 +2426,13 @@ spec:
                         description: Annotations of the Service, for example for a load balancer.
                         maxProperties: 32
                         type: object
+                      ipFamilyPolicy:
+                        description: The IP families of a Service.
+                        enum:
+                        - SingleStack
+                        - PreferDualStack
+                        nullable: true
+                        type: string
                       loadBalancerClass:
                         description: 'Class of the load balancer, such as `service.k8s.aws/nlb`. Default: the class of the cloud provider.'
                         maxLength: 253
@@ -2475,8 +2492,8 @@ spec:
                     type: string
                   scratchStorageClassName:
                     description: |-
-                      Storage class of the temporary volumes on which backups are verified. By default, a backup that needs at most 8Gi uses
-                      the disk of its node, and a larger one uses a volume of `storageClassName`.
+                      Storage class of the temporary volumes on which backups are verified. By default, a backup job that needs at most 8Gi of
+                      temporary space uses the disk of its node, and a job that needs more uses a volume of `storageClassName`.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -2626,7 +2643,7 @@ spec:
                     default: 30
                     description: |-
                       Certificates are renewed this many days before they expire: 1 to 365, and at most half of `certificateDays`.
-                      CAs are renewed three times as many days before they expire, but at most a third of `caDays`. Default: 30.
+                      Default: 30. For CAs the number of days is three times this value, but at most a third of `caDays`.
                     format: int32
                     maximum: 365
                     minimum: 1
@@ -2645,8 +2662,8 @@ spec:
                           rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                       peer:
                         description: |-
-                          Secret with the certificate for connections between members. It must have the DNS name
-                          `*.<cluster>-peer.<namespace>.svc`; members accept no other certificate on the peer port.
+                          Secret with the certificate for connections between members. The certificate must have the DNS name
+                          `*.<cluster>-peer.<namespace>.svc`; on the peer port, members accept no certificate without this name.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -2655,9 +2672,9 @@ spec:
                           rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                       server:
                         description: |-
-                          Secret with the certificate for the client port and with the CA that signs client certificates. It must have the
-                          DNS names `*.<cluster>-peer.<namespace>.svc` and `<cluster>-client.<namespace>.svc`, with which the operator
-                          connects, and those that your clients use.
+                          Secret with the certificate for the client port and with the CA that signs client certificates. The certificate
+                          must have the DNS names that your clients use, and those that the operator uses: `*.<cluster>-peer.<namespace>.svc`
+                          and `<cluster>-client.<namespace>.svc`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -2704,11 +2721,13 @@ spec:
             - message: 'quota must be below the size of the volumes: a full volume stops its member, a full quota only rejects writes'
               rule: '!has(self.quota) || quantity(self.quota).compareTo(quantity(has(self.storage.maxSize) ? self.storage.maxSize : self.storage.size)) < 0'
           status:
+            default:
+              observedGeneration: -1
             description: State of a cluster.
             nullable: true
             properties:
               certificatesUntil:
-                description: Date on which the first certificate expires.
+                description: The earliest date on which a certificate of the cluster expires.
                 nullable: true
                 type: string
               clusterID:
@@ -2768,7 +2787,7 @@ spec:
                   description: State of a member.
                   properties:
                     certificatesUntil:
-                      description: When the first certificate of the cluster expires. All members have the same value.
+                      description: The earliest time at which a certificate of the cluster expires. All members have the same value.
                       format: date-time
                       nullable: true
                       type: string
@@ -2808,7 +2827,7 @@ spec:
                       description: Whether the member serves clients.
                       type: boolean
                     role:
-                      description: '`leader`, `follower`, `learner`, or `none` if it has no leader or does not take part in the cluster.'
+                      description: '`leader`, `follower`, `learner`, or `none` if the member has no leader or does not take part in the cluster.'
                       nullable: true
                       type: string
                     updated:
@@ -2832,8 +2851,8 @@ spec:
               operatorUpgrade:
                 default: false
                 description: |-
-                  Whether pods are being replaced because of a new version of the operator. Other clusters wait until this one is
-                  ready.
+                  Whether pods are being replaced because of a new version of the operator. Other clusters wait with this
+                  replacement of their pods until this cluster is ready.
                 type: boolean
               phase:
                 description: Summary of the state of a cluster.
@@ -2860,7 +2879,7 @@ spec:
                 nullable: true
                 type: string
               ready:
-                description: Number of voting members that serve clients, and `spec.replicas`, such as `2/3`.
+                description: 'Two numbers, such as `2/3`: the voting members that serve clients, and `spec.replicas`.'
                 nullable: true
                 type: string
               readyReplicas:
@@ -2975,8 +2994,8 @@ spec:
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
               entries:
                 description: |-
-                  ConfigMaps and Secrets of the same namespace. Each of their entries becomes a key. The limits of `keys` include
-                  them.
+                  ConfigMaps and Secrets of the same namespace. Each of their entries becomes a key. These keys and their
+                  values count towards the limits that are described at the field `keys`.
                 items:
                   description: All entries of a ConfigMap or Secret. Set exactly one of `configMap` and `secret`.
                   properties:
@@ -3084,7 +3103,8 @@ spec:
                     template:
                       description: |-
                         A Jinja template for the value, such as `{{ host }}:{{ port | default('2379') }}`. It can use only the variables
-                        of `variables`. At most 64 KiB. The limits of `keys` include the rendered value.
+                        of `variables`. The template can have at most 64 KiB. The rendered value counts towards the limits that are
+                        described at the field `keys`.
                       maxLength: 65536
                       nullable: true
                       type: string
@@ -3120,8 +3140,8 @@ spec:
                 type: boolean
               user:
                 description: |-
-                  Name of the `MainstayUser` in the same namespace with which the operator reads and writes the keys. It needs a
-                  role with `ReadWrite` on the prefix. Required if the cluster has authentication, and not allowed otherwise.
+                  Name of a `MainstayUser` in the same namespace. The operator reads and writes the keys as this user. The user needs
+                  a role with `ReadWrite` on the prefix. Required if the cluster has authentication, and not allowed otherwise.
                 maxLength: 253
                 minLength: 1
                 nullable: true
@@ -3222,13 +3242,15 @@ spec:
             - message: 'prune: true with neither keys nor entries would delete every key under the prefix'
               rule: '!self.prune || (has(self.keys) && self.keys.size() > 0) || (has(self.entries) && self.entries.size() > 0)'
           status:
+            default:
+              observedGeneration: -1
             description: State of a key set.
             nullable: true
             properties:
               applied:
                 description: |-
-                  Digest of the versions of the spec, ConfigMaps and Secrets that were last applied completely. It contains no
-                  values. Later differences in the cluster count as drift.
+                  Digest of the versions of the spec, ConfigMaps and Secrets that were last applied completely. The digest contains
+                  no values. While these versions stay the same, a key in the cluster that differs from its declaration counts as drift.
                 nullable: true
                 type: string
               conditions:
@@ -3307,8 +3329,8 @@ spec:
                 type: string
               managed:
                 description: |-
-                  Keys, without the prefix, that the operator has written or is about to write for this resource. It updates this
-                  list before it writes, so that it can delete the keys later even after a crash.
+                  Keys, without the prefix, that the operator has written or is about to write for this resource. The operator
+                  updates this list before it writes, so that it can delete the keys later even after a crash.
                 items:
                   type: string
                 type: array
@@ -3459,6 +3481,8 @@ spec:
             - message: 'cluster and roleName cannot be changed: create another MainstayRole'
               rule: self.cluster == oldSelf.cluster && has(self.roleName) == has(oldSelf.roleName) && (!has(self.roleName) || self.roleName == oldSelf.roleName)
           status:
+            default:
+              observedGeneration: -1
             description: State of a role.
             nullable: true
             properties:
@@ -3671,6 +3695,8 @@ spec:
             - message: 'password and certificate need different Secrets: otherwise the operator would overwrite the password'
               rule: '!has(self.password) || !has(self.certificate) || self.password.secret.name != self.certificate.secretName'
           status:
+            default:
+              observedGeneration: -1
             description: State of a user.
             nullable: true
             properties:

@@ -4,8 +4,8 @@
 //! removes a field, the field disappears from this list. So an object has drifted if and only if its list has changed.
 //! The operator does not need to compare fields, and values that defaults or webhooks add do not count as drift.
 //!
-//! The lists are only in memory. After a restart the operator applies every object once, which changes nothing if there
-//! is no drift.
+//! The operator remembers the lists only in memory. After a restart the operator applies every object once, which changes
+//! nothing if there is no drift.
 
 use std::collections::HashMap;
 
@@ -82,7 +82,7 @@ impl AppliedObjects {
         known == Some(&current)
     }
 
-    /// Removes a deleted cluster.
+    /// Forgets the objects of a deleted cluster.
     pub fn forget(&self, cluster: &str) {
         self.clusters.lock().remove(cluster);
     }

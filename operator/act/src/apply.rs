@@ -18,7 +18,7 @@ pub struct DesiredObject {
 }
 
 impl DesiredObject {
-    /// Converts an object of Kubernetes or of a CRD.
+    /// Converts a typed object: a built-in Kubernetes object or a custom resource.
     pub fn of<K>(object: &K) -> Result<DesiredObject, serde_json::Error>
     where
         K: kube::Resource<DynamicType = ()> + Serialize,

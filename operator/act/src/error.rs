@@ -61,11 +61,12 @@ impl Error {
     }
 
     /// Whether the step failed only because something has changed. Then the next reconcile plans again.
-    pub fn is_change(&self) -> bool {
+    pub fn is_concurrent_change(&self) -> bool {
         matches!(self, Error::Changed(_))
     }
 
-    /// Whether the API server has refused this request. Then it can still accept other requests.
+    /// Whether the API server has refused this request. If so, the API server is reachable and can still accept other
+    /// requests.
     pub(crate) fn is_refusal(&self) -> bool {
         matches!(self, Error::Api { source, .. } if matches!(**source, kube::Error::Api(_)))
     }
@@ -125,7 +126,7 @@ mod tests {
 
     #[test]
     fn a_conflict_is_a_change() {
-        assert!(refused("Service a", 409).is_change());
-        assert!(!refused("Service a", 500).is_change());
+        assert!(refused("Service a", 409).is_concurrent_change());
+        assert!(!refused("Service a", 500).is_concurrent_change());
     }
 }

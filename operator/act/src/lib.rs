@@ -11,6 +11,7 @@ pub mod finalizer;
 pub mod labels;
 pub mod parts;
 pub mod render;
+pub mod replace;
 pub mod step;
 pub mod tls;
 

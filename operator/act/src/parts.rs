@@ -45,15 +45,15 @@ pub fn static_objects(info: &ClusterInfo<'_>, part: Part) -> Result<Vec<DesiredO
     Ok(vec![DesiredObject::of(&service)?])
 }
 
-/// The minimum number of members during a drain. `None` if the cluster needs no PodDisruptionBudget: it is too small,
-/// the spec disables it, or there are no pods because there is no record yet.
+/// The minimum number of members during a drain. `None` if the cluster needs no PodDisruptionBudget: the cluster has only
+/// one member, the spec disables the budget, or there are no pods because there is no record yet.
 pub fn min_available(observed: &Observed) -> Option<u32> {
     let record = &observed.record.as_ref()?.record;
     disruption::min_available(&observed.spec.disruption_budget, record)
 }
 
-/// The values of the StatefulSet that do not come from the spec. They come from the existing StatefulSet, or from the
-/// record if there is none.
+/// The values of the StatefulSet that do not follow changes of the spec. They come from the existing StatefulSet, or, if
+/// there is no StatefulSet yet, from the record and the storage settings of the spec.
 pub fn workload_state(
     info: &ClusterInfo<'_>,
     observed: &Observed,
@@ -109,7 +109,7 @@ pub fn requested_storage(live: &StatefulSet) -> Option<String> {
     requests.get("storage").map(|quantity| quantity.0.clone())
 }
 
-/// Removes the number of replicas, because another step changes it.
+/// Removes `replicas` from a StatefulSet, so that a different number does not count as drift. A separate step changes it.
 pub fn without_replicas(object: &Value) -> Value {
     let mut object = object.clone();
     if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) {

@@ -20,8 +20,8 @@ pub const MOVE_LEADER: &str = "mainstay.dev/move-leader";
 pub const REPLACE_MEMBER: &str = "mainstay.dev/replace-member";
 /// Forms a cluster from one surviving member after the quorum was lost. The value is the number that
 /// the status shows as `recoveries`, optionally followed by `:<ordinal>` to choose the survivor.
-/// Writes that only the lost members had are lost. While a quorum serves, the annotation has no effect,
-/// and its number becomes invalid.
+/// Writes that only the lost members had are lost. If the cluster has a quorum, the operator discards the request: it increases
+/// `recoveries`, so the annotation has no effect later either.
 pub const RECOVER_QUORUM: &str = "mainstay.dev/recover-quorum";
 
 /// Annotation on pods. A new value makes the kubelet update the mounted files immediately. The operator changes it when it must
@@ -33,7 +33,7 @@ pub const ROLE_LABEL: &str = "mainstay.dev/role";
 /// does not come from a member.
 pub const ADOPTED_LABEL: &str = "mainstay.dev/adopted";
 /// Label on adopted or restored claims whose volume has the data of a member of a healthy cluster. The value is the uid of the
-/// claim. If a backup tool restores the claim, it gets another uid, and its volume must be checked again.
+/// claim. If a backup tool restores the claim, the claim gets another uid, and its volume must be checked again.
 pub const CHECKED_LABEL: &str = "mainstay.dev/checked";
 
 /// A value of [`MOVE_LEADER`] that differs from all earlier ones, so that the operator also acts if the same member was

@@ -107,8 +107,6 @@ pub enum BackupPhase {
     Pending,
     /// The job takes, stores and verifies the snapshot.
     Running,
-    /// The file is restored into a scratch directory.
-    Verifying,
     /// The file is stored and verified.
     Complete,
     /// The job failed; the message says why.

@@ -11,8 +11,8 @@ use crate::name_schema::NameSchema;
 #[serde(rename_all = "camelCase")]
 pub struct BootstrapSpec {
     /// Continue with the volumes of a deleted cluster that had the same name and namespace. All keys, users and
-    /// revisions are kept. If there are no such volumes, this has no effect, so it may stay set. It has precedence over
-    /// `restoreFrom`. Default: `false`.
+    /// revisions are kept. If there are no such volumes, this field has no effect, so you can leave it set. If there are
+    /// such volumes, the cluster uses them instead of `restoreFrom`. Default: `false`.
     #[serde(default)]
     pub adopt_volumes: bool,
     /// Start with the content of a backup. This field cannot be changed later.

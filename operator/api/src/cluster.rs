@@ -95,8 +95,8 @@ pub struct MainstayClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compaction: Option<CompactionSpec>,
     /// Maximum size of the database, such as `4Gi`. Beyond it the cluster rejects writes. Default: 2Gi, but at most half
-    /// of `storage.maxSize` or `storage.size`. The volumes must be larger: they also contain the log, and a full volume
-    /// stops its member.
+    /// of `storage.maxSize`, or half of `storage.size` if `maxSize` is not set. The volumes must be larger than the quota:
+    /// they also contain the log, and a full volume stops its member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(max = 20),
@@ -118,8 +118,8 @@ pub struct MainstayClusterSpec {
     /// When the operator may restart healthy members. Default: at any time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance_window: Option<MaintenanceWindow>,
-    /// Prevent the deletion of the cluster while this is `true`. Without the admission policy of the chart, a foreground
-    /// deletion still stops its pods for a short time. Default: `false`.
+    /// Prevent the deletion of the cluster while this is `true`. If the admission policy of the Helm chart is not
+    /// installed, a foreground deletion still stops the cluster's pods for a short time. Default: `false`.
     #[serde(default)]
     pub deletion_protection: bool,
     /// Stop the operator from changing anything. It still updates the status. Default: `false`.
@@ -136,8 +136,8 @@ pub struct MainstayClusterSpec {
     pub bootstrap: Option<BootstrapSpec>,
 }
 
-/// Rejects the names of the Secrets that the operator writes (`operator/act/src/tls/requests.rs`). Otherwise the
-/// operator would use its own copies as the source.
+/// `tls.secrets` must not name a Secret that the operator writes (`operator/act/src/tls/requests.rs`). The operator copies
+/// the certificates from `tls.secrets` into its own Secrets, so it would use its own copy as the source.
 const OWN_SECRETS: &str = "!has(self.spec.tls.secrets) || ['ca', 'peer-ca', 'server-tls', 'peer-tls', 'client-tls', 'operator-tls'].all(suffix, !((self.metadata.name + '-' + suffix) in [self.spec.tls.secrets.server, self.spec.tls.secrets.peer, self.spec.tls.secrets.operator]))";
 
 /// Image of the server.

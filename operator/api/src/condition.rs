@@ -94,7 +94,7 @@ reasons! {
     Resizing,
     /// Pods are stopping; the volumes stay.
     Hibernating,
-    /// Pods are starting again on their volumes.
+    /// Pods are starting again on their volumes, after a hibernation.
     Waking,
     /// No pods run, because `spec.hibernated` is set.
     Hibernated,
@@ -106,7 +106,7 @@ reasons! {
     FreeingSpace,
     /// The cluster is being deleted.
     Deleting,
-    /// Somebody has deleted a cluster with deletion protection. The operator keeps it running.
+    /// Somebody has deleted a cluster that has deletion protection. The operator keeps it running.
     DeletionRefused,
     /// The next step waits until the members are healthy.
     WaitingForMembers,
@@ -142,7 +142,7 @@ reasons! {
     RecordLost,
     /// The operator's record belongs to a former cluster with this name.
     RecordForeign,
-    /// An object that the cluster needs exists already, but does not belong to it.
+    /// An object that the cluster needs exists already, but does not belong to the cluster.
     ObjectForeign,
     /// The annotation `mainstay.dev/recover-quorum` has an invalid value.
     RecoveryRefused,

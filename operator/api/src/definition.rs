@@ -2,7 +2,7 @@
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{
     MainstayBackup, MainstayBackupSchedule, MainstayCluster, MainstayKeySet, MainstayRole,
@@ -39,9 +39,20 @@ pub fn all() -> anyhow::Result<Vec<Value>> {
     for definition in definitions {
         let mut value = serde_json::to_value(definition)?;
         replace_unsigned_formats(&mut value);
+        add_initial_status(&mut value)?;
         written.push(value);
     }
     Ok(written)
+}
+
+/// Flux treats a resource without a status as ready. With this default, Flux waits until the operator has written a status:
+/// <https://github.com/fluxcd/kustomize-controller/issues/387>.
+fn add_initial_status(definition: &mut Value) -> anyhow::Result<()> {
+    let path = "/spec/versions/0/schema/openAPIV3Schema/properties/status";
+    let status = definition.pointer_mut(path).and_then(Value::as_object_mut);
+    let status = status.ok_or_else(|| anyhow::anyhow!("a definition has no status"))?;
+    status.insert("default".to_owned(), json!({"observedGeneration": -1}));
+    Ok(())
 }
 
 /// Replaces unsigned integer formats: API servers know only the signed ones and print warnings for others.

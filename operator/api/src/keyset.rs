@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use crate::name_schema::{NAME_MAX, NameSchema, name_length};
 use crate::storage::Retention;
 
-/// Maximum number of keys in one resource, including those of `entries`.
+/// Maximum number of keys in one key set, including those of `entries`.
 pub const KEYS_MAX: usize = 1000;
-/// Maximum size of the keys and values of one resource plus the ConfigMaps and Secrets that it reads, in bytes.
+/// Maximum size of the keys and values of one key set plus the ConfigMaps and Secrets that it reads, in bytes.
 pub const SET_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Maximum size of the keys and values of all resources in a namespace, in bytes.
+/// Maximum size of the keys and values of all key sets in a namespace, in bytes.
 pub const NAMESPACE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Keys of a cluster that the operator keeps as declared.
@@ -62,8 +62,8 @@ pub struct MainstayKeySetSpec {
     /// Prefix of all keys, such as `apps/web/`. The operator changes no keys outside of it. It cannot be changed.
     #[schemars(length(min = 1, max = 256))]
     pub prefix: String,
-    /// Name of the `MainstayUser` in the same namespace with which the operator reads and writes the keys. It needs a
-    /// role with `ReadWrite` on the prefix. Required if the cluster has authentication, and not allowed otherwise.
+    /// Name of a `MainstayUser` in the same namespace. The operator reads and writes the keys as this user. The user needs
+    /// a role with `ReadWrite` on the prefix. Required if the cluster has authentication, and not allowed otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<NameSchema>")]
     pub user: Option<String>,
@@ -74,8 +74,8 @@ pub struct MainstayKeySetSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1000), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["key"]))]
     pub keys: Vec<DeclaredKey>,
-    /// ConfigMaps and Secrets of the same namespace. Each of their entries becomes a key. The limits of `keys` include
-    /// them.
+    /// ConfigMaps and Secrets of the same namespace. Each of their entries becomes a key. These keys and their
+    /// values count towards the limits that are described at the field `keys`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub entries: Vec<Entries>,
@@ -112,7 +112,8 @@ pub struct DeclaredKey {
     #[schemars(regex(pattern = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$"))]
     pub base64: Option<String>,
     /// A Jinja template for the value, such as `{{ host }}:{{ port | default('2379') }}`. It can use only the variables
-    /// of `variables`. At most 64 KiB. The limits of `keys` include the rendered value.
+    /// of `variables`. The template can have at most 64 KiB. The rendered value counts towards the limits that are
+    /// described at the field `keys`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 65536))]
     pub template: Option<String>,
@@ -208,16 +209,16 @@ pub struct MainstayKeySetStatus {
     /// When the operator last corrected a key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_drift_at: Option<Time>,
-    /// Keys, without the prefix, that the operator has written or is about to write for this resource. It updates this
-    /// list before it writes, so that it can delete the keys later even after a crash.
+    /// Keys, without the prefix, that the operator has written or is about to write for this resource. The operator
+    /// updates this list before it writes, so that it can delete the keys later even after a crash.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub managed: Vec<String>,
     /// Declared keys that belong to another `MainstayKeySet`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1000))]
     pub conflicts: Vec<KeyConflict>,
-    /// Digest of the versions of the spec, ConfigMaps and Secrets that were last applied completely. It contains no
-    /// values. Later differences in the cluster count as drift.
+    /// Digest of the versions of the spec, ConfigMaps and Secrets that were last applied completely. The digest contains
+    /// no values. While these versions stay the same, a key in the cluster that differs from its declaration counts as drift.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied: Option<String>,
     /// `Ready`: true if all declared keys have the declared values.

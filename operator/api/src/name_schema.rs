@@ -13,7 +13,8 @@ const RULE: &str =
     "self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')";
 const MESSAGE: &str = "must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit";
 
-/// Replaces the schema of a text: `#[schemars(with = "NameSchema")]`, or `Option<NameSchema>` for an optional field.
+/// The schema for a `String` field that names an object.
+/// Usage: `#[schemars(with = "NameSchema")]`, or `Option<NameSchema>` for an optional field.
 pub struct NameSchema;
 
 impl JsonSchema for NameSchema {
@@ -37,12 +38,12 @@ impl JsonSchema for NameSchema {
 
 /// The maximum length of a name that is also the value of a label.
 pub(crate) const LABEL_MAX: u32 = 63;
-/// The maximum length of other names. It leaves space for what the operator adds in the names of files and events. A
-/// `MainstayUser` can refer to roles with names of this length.
+/// The maximum length of other resource names. The operator builds the names of files and events from them, and needs space
+/// for its additions. The role names in the spec of a `MainstayUser` have the same limit.
 pub(crate) const NAME_MAX: u32 = 128;
 
 /// Limits the length of a resource's name. Kubernetes allows 253 characters, which is too long for labels, and for the
-/// names of files and objects that contain it.
+/// names of files and objects that are built from the resource's name.
 pub(crate) fn name_length(max: u32) -> Rule {
     let message = format!("the name of this resource can have at most {max} characters");
     Rule::new(format!("self.metadata.name.size() <= {max}")).message(message.as_str())

@@ -25,11 +25,11 @@ pub fn takes_over(spec: &MainstayClusterSpec, selector: &str, object: &ObjectMet
 /// Kinds of objects whose deletion can delete data: Kubernetes may delete volumes together with their StatefulSet.
 const KINDS_WITH_DATA: [&str; 2] = ["PersistentVolumeClaim ", "StatefulSet "];
 
-/// What to do if an object already has a name that the operator needs. `what` is the kind and name of the object, `needed_by` the
-/// resource that needs the name, such as `MainstayCluster db`, and `rename` says how to use another name.
+/// Returns advice for the user if an existing object has a name that the operator needs. `what` is the kind and name of the
+/// object. `needed_by` is the resource that needs the name, such as `MainstayCluster db`. `rename` says how to use another name.
 ///
 /// Never advises to delete data, because there may be no other copy. Never advises to delete an object of another Mainstay
-/// resource either. For example, the clusters `db` and `db-peer` both need the Secret `db-peer-ca`.
+/// resource either. Two resources can need the same name: the clusters `db` and `db-peer` both need the Secret `db-peer-ca`.
 pub fn foreign_object_advice(
     what: &str,
     object: &ObjectMeta,

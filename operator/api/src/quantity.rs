@@ -26,8 +26,9 @@ const DECIMAL: &[(&str, i32)] = &[
     ("E", 18),
 ];
 
-/// Parses a quantity in every format that Kubernetes writes. For example, it writes `0.1Gi` as `107374182400m`, and `1e9` stays
-/// `1e9`. Rounds up to whole bytes. The patterns of the CRDs allow only integers.
+/// Parses a quantity in every format that Kubernetes writes. For example, Kubernetes writes `0.1Gi` as `107374182400m`,
+/// and `1e9` stays `1e9`. Rounds up to whole bytes. Sizes in our own resources are always integers with an optional suffix,
+/// because the patterns of the CRDs allow nothing else.
 pub fn bytes(text: &str) -> Option<u64> {
     let end = text.find(|c: char| !c.is_ascii_digit() && c != '.');
     let (number, suffix) = text.split_at(end.unwrap_or(text.len()));
@@ -101,7 +102,7 @@ mod tests {
         }
     }
 
-    /// Kubernetes changes `100.3Gi` to the first of these quantities.
+    /// Kubernetes writes `100.3Gi` as `107696304947200m`.
     #[test]
     fn quantities_with_a_small_unit_or_an_exponent_are_parsed() {
         assert_eq!(bytes("107696304947200m"), Some(107_696_304_948));

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoverySpec {
-    /// Replace a member and its volume after it has failed for `replaceAfterSeconds`, if the others have a quorum. If
-    /// its volume is lost, replace it immediately. Default: `Automatic`.
+    /// Replace a member and its volume after it has failed for `replaceAfterSeconds`, if the others have a quorum. A
+    /// member whose volume is lost is replaced immediately. Default: `Automatic`.
     #[serde(default = "automatic")]
     pub failed_member: Repair,
     /// How long a member must have failed before it is replaced, in seconds: 60 to 86400. Default: 600. A member has

@@ -64,10 +64,11 @@ pub struct ServerSpec {
     pub extra_args: Vec<String>,
 }
 
-/// The check of the server (`store/server/src/flags/check.rs`), with the defaults of its flags for fields that are not set.
+/// Repeats the check that the server makes on its flags (`store/server/src/flags/check.rs`). For a field that is not set, the
+/// rule uses the default of the flag.
 const ELECTION_TIMEOUT: &str = "(has(self.electionMillis) ? self.electionMillis : 1000) >= 5 * (has(self.heartbeatMillis) ? self.heartbeatMillis : 100)";
 
-/// Rejects all flags that `operator/act` sets, by prefix.
+/// Rejects all flags that `operator/act` sets. The list contains prefixes of their names.
 const NO_OPERATOR_FLAGS: &str = "self.all(a, !['--name', '--data-dir', '--wal-dir', '--config-file', '--membership-intent-file', '--initial-', '--force-new-cluster', '--listen-', '--advertise-', '--discovery', '--cert-file', '--key-file', '--trusted-ca-file', '--client-', '--peer-', '--auto-tls', '--quota-backend-bytes', '--auto-compaction-', '--heartbeat-interval', '--election-timeout', '--max-request-bytes', '--max-txn-ops', '--log-'].exists(p, a.startsWith(p)))";
 
 /// Log level of the server.

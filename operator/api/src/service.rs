@@ -30,6 +30,9 @@ pub struct ServiceSpec {
     /// Type of the Service. Default: `ClusterIP`.
     #[serde(default, rename = "type")]
     pub kind: ServiceType,
+    /// Whether the Service gets both an IPv4 and an IPv6 address. Default: `SingleStack`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ip_family_policy: Option<IpFamilyPolicy>,
     /// Annotations of the Service, for example for a load balancer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32, "additionalProperties" = {"type": "string", "maxLength": 262144}))]
@@ -57,4 +60,13 @@ pub enum ServiceType {
     NodePort,
     /// Also reachable through a load balancer.
     LoadBalancer,
+}
+
+/// The IP families of a Service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum IpFamilyPolicy {
+    /// Only the default family of the Kubernetes cluster.
+    SingleStack,
+    /// Both families, if the Kubernetes cluster has both.
+    PreferDualStack,
 }

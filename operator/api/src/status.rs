@@ -16,7 +16,7 @@ pub struct MainstayClusterStatus {
     /// Summary for people. Programs should read `conditions`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub phase: Option<Phase>,
-    /// Number of voting members that serve clients, and `spec.replicas`, such as `2/3`.
+    /// Two numbers, such as `2/3`: the voting members that serve clients, and `spec.replicas`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready: Option<String>,
     /// Number of members, including learners.
@@ -40,15 +40,15 @@ pub struct MainstayClusterStatus {
     /// Size of the largest database of all members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub db_size: Option<String>,
-    /// Date on which the first certificate expires.
+    /// The earliest date on which a certificate of the cluster expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates_until: Option<String>,
     /// Number that the annotation `mainstay.dev/recover-quorum` must have to take effect. It increases with each
     /// recovery, and also if a recovery was requested while a quorum served.
     #[serde(default)]
     pub recoveries: u32,
-    /// Whether pods are being replaced because of a new version of the operator. Other clusters wait until this one is
-    /// ready.
+    /// Whether pods are being replaced because of a new version of the operator. Other clusters wait with this
+    /// replacement of their pods until this cluster is ready.
     #[serde(default)]
     pub operator_upgrade: bool,
     /// State of each member.
@@ -120,7 +120,7 @@ pub struct MemberStatus {
     /// ID of the member, hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// `leader`, `follower`, `learner`, or `none` if it has no leader or does not take part in the cluster.
+    /// `leader`, `follower`, `learner`, or `none` if the member has no leader or does not take part in the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
     /// Whether the member serves clients.
@@ -144,7 +144,7 @@ pub struct MemberStatus {
     /// Size of the database in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub db_size: Option<i64>,
-    /// When the first certificate of the cluster expires. All members have the same value.
+    /// The earliest time at which a certificate of the cluster expires. All members have the same value.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates_until: Option<Time>,
     /// Why the member does not serve clients.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::name_schema::NameSchema;
 
-/// A volume on which a backup is restored needs this many times the size of the backup: for the file, for the restored
+/// To restore a backup, a volume needs the size of the backup multiplied by this factor: space for the file, for the restored
 /// data, and for what the member writes meanwhile.
 pub const RESTORE_FACTOR: u64 = 3;
 
@@ -50,8 +50,8 @@ pub struct StorageSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<NameSchema>")]
     pub storage_class_name: Option<String>,
-    /// Storage class of the temporary volumes on which backups are verified. By default, a backup that needs at most 8Gi uses
-    /// the disk of its node, and a larger one uses a volume of `storageClassName`.
+    /// Storage class of the temporary volumes on which backups are verified. By default, a backup job that needs at most 8Gi of
+    /// temporary space uses the disk of its node, and a job that needs more uses a volume of `storageClassName`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<NameSchema>")]
     pub scratch_storage_class_name: Option<String>,

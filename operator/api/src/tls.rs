@@ -42,7 +42,7 @@ pub struct TlsSpec {
     #[schemars(range(min = 30, max = 36500))]
     pub ca_days: u32,
     /// Certificates are renewed this many days before they expire: 1 to 365, and at most half of `certificateDays`.
-    /// CAs are renewed three times as many days before they expire, but at most a third of `caDays`. Default: 30.
+    /// Default: 30. For CAs the number of days is three times this value, but at most a third of `caDays`.
     #[serde(default = "default_renew_before")]
     #[schemars(range(min = 1, max = 365))]
     pub renew_before_days: u32,
@@ -60,8 +60,8 @@ pub enum TlsSource {
     Secrets,
 }
 
-/// Issuers of cert-manager. They must have different CAs, and no other cluster should use them: a client with a
-/// certificate of the client CA for the name `root` is the user `root`.
+/// Issuers of cert-manager. They must have different CAs, and no other cluster should use them: a client is the user
+/// `root` if it has a certificate with the common name `root` that the client CA has signed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("self.clientIssuer.name != self.peerIssuer.name || self.clientIssuer.kind != self.peerIssuer.kind || self.clientIssuer.group != self.peerIssuer.group")
     .message("tls.certManager.clientIssuer and peerIssuer must differ: a client certificate must not give access to the peer port"))]
@@ -100,19 +100,19 @@ pub enum IssuerKind {
 }
 
 /// Secrets of type `kubernetes.io/tls` that also contain `ca.crt`. The CA of `server` should sign for this cluster
-/// only: a client with a certificate of this CA for the name `root` is the user `root`.
+/// only: a client is the user `root` if it has a certificate with the common name `root` that this CA has signed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("self.server != self.peer && self.operator != self.peer")
     .message("tls.secrets.peer must differ from the other two Secrets: a client certificate must not give access to the peer port"))]
 #[serde(rename_all = "camelCase")]
 pub struct SecretsSpec {
-    /// Secret with the certificate for the client port and with the CA that signs client certificates. It must have the
-    /// DNS names `*.<cluster>-peer.<namespace>.svc` and `<cluster>-client.<namespace>.svc`, with which the operator
-    /// connects, and those that your clients use.
+    /// Secret with the certificate for the client port and with the CA that signs client certificates. The certificate
+    /// must have the DNS names that your clients use, and those that the operator uses: `*.<cluster>-peer.<namespace>.svc`
+    /// and `<cluster>-client.<namespace>.svc`.
     #[schemars(with = "NameSchema")]
     pub server: String,
-    /// Secret with the certificate for connections between members. It must have the DNS name
-    /// `*.<cluster>-peer.<namespace>.svc`; members accept no other certificate on the peer port.
+    /// Secret with the certificate for connections between members. The certificate must have the DNS name
+    /// `*.<cluster>-peer.<namespace>.svc`; on the peer port, members accept no certificate without this name.
     #[schemars(with = "NameSchema")]
     pub peer: String,
     /// Secret with the client certificate of the operator. Its common name must be `root`.

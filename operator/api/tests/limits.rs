@@ -1,4 +1,5 @@
-//! Every text in a spec has a maximum length, and the name of a Kubernetes object has only valid characters.
+//! Every string field in a spec has a maximum length, and the name of a Kubernetes object has only valid
+//! characters.
 //!
 //! Without a maximum length, a tenant could create resources of 1.5 MB, which is the limit of the API server, and the
 //! operator would need much memory for them.
@@ -6,8 +7,9 @@
 use mainstay_operator_api::definition;
 use serde_json::Value;
 
-/// Fields with a type of Kubernetes, which has no limits, and the values of keys, which have a common limit
-/// (`MainstayKeySetSpec::keys`). The operator keeps none of them in a cache.
+/// Fields that need no maximum length. Most have a type that Kubernetes defines without maximum lengths.
+/// The others are the values of keys: only their total size is limited (`MainstayKeySetSpec::keys`). The
+/// operator keeps none of these fields in a cache.
 const WITHOUT_LIMIT: &[&str] = &[
     "resources",
     "affinity",
@@ -38,7 +40,8 @@ const WITHOUT_PATTERN: &[&str] = &[
     "container",
     "region",
     "path",
-    // Settings with a rule of their own, or that Kubernetes checks in the objects of the cluster.
+    // Settings that have their own validation rule, or that Kubernetes validates when the operator copies them into an
+    // object such as a Service.
     "retention",
     "extraArgs[]",
     "annotations{}",

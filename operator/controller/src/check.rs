@@ -1,5 +1,5 @@
 //! The command `check`: waits until an operator is ready. `helm test` runs it, because the image of the operator contains
-//! no HTTP client.
+//! no other HTTP client, such as `curl`.
 
 use std::time::Duration;
 

@@ -30,7 +30,8 @@ const DEBOUNCE: Duration = Duration::from_millis(50);
 /// A reconcile that takes longer is cancelled, so that one cluster cannot block others forever.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Steps follow each other without a delay for this long. Then other clusters get their turn, and a shutdown can begin.
+/// For at most this long, the steps of one cluster follow each other without a delay. Then other clusters get their turn, and
+/// a shutdown of the operator can begin.
 const CONSECUTIVE_STEPS_LIMIT: Duration = Duration::from_secs(2);
 
 type GuardedCluster = DeserializeGuard<MainstayCluster>;
@@ -60,7 +61,8 @@ pub async fn run(
             meta(),
         )
         .owns(context.api::<PartialObjectMeta<Secret>>(scope), meta())
-        // Pods are owned by the StatefulSet, and claims have no owner. Both have a label with the name of the cluster.
+        // `owns` does not work for pods and claims: the StatefulSet owns the pods, and claims have no owner. But pods and
+        // claims have a label with the name of the cluster.
         .watches(
             context.api::<PartialObjectMeta<Pod>>(scope),
             meta(),
@@ -71,7 +73,8 @@ pub async fn run(
             meta(),
             cluster_of,
         )
-        // Secrets that cert-manager or a person has created have no label. So watch the metadata of all Secrets.
+        // Secrets that cert-manager or a person has created do not have the labels of the operator. So watch the metadata
+        // of all Secrets.
         .watches(
             context.api::<PartialObjectMeta<Secret>>(scope),
             watches::metadata(),
@@ -82,8 +85,8 @@ pub async fn run(
         .for_each(|outcome| {
             match outcome {
                 Ok((object, _)) => tracing::debug!(object = object.name, "reconciled"),
-                // An object of a deleted cluster has changed. If somebody removed the finalizer, there was no last
-                // reconcile that dropped the state of the cluster.
+                // An object of a deleted cluster has changed. Drop the state of the cluster here, because no last
+                // reconcile has done so if somebody else removed the finalizer.
                 Err(ControllerError::ObjectNotFound(deleted)) => context.forget(&ObjectName {
                     namespace: deleted.namespace.unwrap_or_default(),
                     name: deleted.name,
@@ -118,7 +121,7 @@ async fn run_reconcile(
 ) -> Result<Action, Error> {
     let object_name = name(&object);
     // If the resource is invalid, no reconcile ever succeeds. The alert for stale clusters reports that, but only if
-    // this metric exists.
+    // the metric with the time of the last success exists.
     context.metrics.init_last_success(&object_name);
     if let Err(invalid) = &object.0 {
         tracing::warn!(
@@ -209,7 +212,7 @@ mod tests {
         .unwrap()
     }
 
-    /// After a downgrade, the operator may not know a value that a newer version has written.
+    /// After a downgrade of the operator, a resource can contain a value that only the newer version knows.
     #[tokio::test]
     async fn an_unreadable_resource_can_trigger_the_alert_for_stale_clusters() {
         let (client, _) = fake_api::client(|_, _| fake_api::failure(404, "NotFound", ""));

@@ -35,7 +35,7 @@ pub struct Context {
     /// The memory budget for all key sets.
     pub keyset_budget: Arc<Budget>,
     pub backoff: Backoff<(&'static str, ObjectName)>,
-    /// Limits rollouts after an upgrade of the operator to one cluster at a time.
+    /// After an upgrade of the operator, lets only one cluster at a time replace its pods.
     pub upgrade_lock: UpgradeLock,
     /// The results of the recent steps of each cluster.
     pub step_results: Mutex<HashMap<ObjectName, StepResults>>,

@@ -29,7 +29,7 @@ impl Requests {
 /// The status code and the content of a response.
 pub type Answer = (u16, Value);
 
-/// Returns a client for an API server that answers with `respond`, and the log of its requests.
+/// Returns a client and the log of its requests. `respond` answers the requests in place of an API server.
 pub fn client(
     respond: impl Fn(&Method, &Uri) -> Answer + Send + Sync + 'static,
 ) -> (Client, Requests) {

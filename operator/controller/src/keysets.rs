@@ -5,7 +5,7 @@
 //! - `desired`: renders the desired keys from the spec, ConfigMaps and Secrets, with a memory limit.
 //! - `ownership`: decides which key set owns a key that several sets declare.
 //! - `store`: reads and writes the keys in the cluster.
-//! - `set_state`: what is cached for each key set between two reconciles. Because of it, the correction of a drift needs
+//! - `set_state`: what is cached for each key set between two reconciles. With this cache, the correction of a drift needs
 //!   no request to the API server.
 
 mod desired;

@@ -15,9 +15,9 @@ use kube::{Api, Client};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// Others may take the Lease after it has not changed for this time.
+/// Another process may take the Lease when the Lease has not changed for this long.
 const LEASE_DURATION: Duration = Duration::from_secs(15);
-/// The holder stops this long after the start of its last successful renewal.
+/// Without a further renewal, the holder stops its work this long after the start of its last successful renewal.
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 /// The time between two renewals, or between two attempts to take the Lease.
 const RETRY_PERIOD: Duration = Duration::from_secs(3);
@@ -33,7 +33,7 @@ impl Leadership {
         self.0.borrow().is_some_and(|until| Instant::now() < until)
     }
 
-    /// Returns when this process holds the Lease.
+    /// Waits until this process holds the Lease.
     pub async fn acquired(&mut self) {
         while !self.holds() {
             if self.0.changed().await.is_err() {
@@ -42,7 +42,7 @@ impl Leadership {
         }
     }
 
-    /// Returns when this process no longer holds the Lease.
+    /// Waits until this process no longer holds the Lease.
     pub async fn lost(&mut self) {
         loop {
             // Copy the value: the lock must not be held while waiting.
@@ -230,7 +230,7 @@ mod tests {
         until.send_replace(Instant::now().checked_add(Duration::from_millis(80)));
         leadership.acquired().await;
         assert!(leadership.holds());
-        // A renewal extends it.
+        // A renewal extends the leadership.
         until.send_replace(Instant::now().checked_add(Duration::from_millis(160)));
         let since = Instant::now();
         leadership.lost().await;

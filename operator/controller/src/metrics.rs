@@ -81,7 +81,7 @@ metrics! {
     success: Family<ObjectName, Gauge<f64, AtomicU64>>, "cluster_last_success_timestamp_seconds",
         "Time of the last successful reconcile of the cluster, since unix epoch.";
     expiry: ObjectGauges, "cluster_certificate_expiry_timestamp_seconds",
-        "Time when the first certificate of the cluster expires, since unix epoch.";
+        "Earliest expiry time of the cluster's certificates, since unix epoch.";
     drifts: Family<KindLabel, Counter>, "drifts_corrected",
         "Changes by others in a store that were corrected, by kind of resource.";
     declared: Family<DeclaredLabels, Gauge>, "declared_ready",
@@ -101,7 +101,8 @@ metrics! {
         "1 if the last restore drill of a schedule failed.";
 }
 
-/// Returns the durations of reconciles (from 5 ms to 10 s) and of corrections (from 1 ms to 16 s).
+/// Registers and returns two histograms: the durations of reconciles (buckets from 5 ms to 10 s), and the durations of drift
+/// corrections in key sets (buckets from 1 ms to 16 s).
 fn register_histograms(registry: &mut Registry) -> (Family<KindLabel, Histogram>, Histogram) {
     let histogram: fn() -> Histogram = || Histogram::new(exponential_buckets(0.005, 2.0, 12));
     let duration = Family::new_with_constructor(histogram);

@@ -18,7 +18,7 @@ pub struct Options {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Tasks that run in the jobs of the operator.
+    /// Tasks that run in the Kubernetes Jobs that the operator creates.
     #[command(subcommand)]
     Agent(crate::agent::Task),
     /// Checks whether an operator is ready.
@@ -49,12 +49,12 @@ pub struct Run {
     /// Image of the operator, for the jobs that it creates.
     #[arg(long)]
     pub operator_image: Option<String>,
-    /// Secret with credentials for the registry of the images; can be repeated. The jobs for a backup use it if the cluster was
-    /// deleted. It must exist in the namespace of the backup.
+    /// Secret with credentials for the registry of the images; can be repeated. Only the jobs for backups of deleted clusters
+    /// use it. The Secret must exist in the namespace of the backup.
     #[arg(long = "image-pull-secret")]
     pub image_pull_secrets: Vec<String>,
-    /// Taint that the jobs for a backup tolerate if the cluster was deleted; can be repeated. The value is a toleration in
-    /// JSON: `{"key":"dedicated","operator":"Exists"}`.
+    /// Toleration for the jobs for backups of deleted clusters; can be repeated. The value is JSON, such as
+    /// `{"key":"dedicated","operator":"Exists"}`.
     #[arg(long = "job-toleration", value_parser = toleration)]
     pub job_tolerations: Vec<Toleration>,
     /// Create pods without a user id, because the platform assigns one. Always active on OpenShift.
@@ -78,7 +78,7 @@ fn toleration(json: &str) -> Result<Toleration, serde_json::Error> {
     serde_json::from_str(json)
 }
 
-/// Finds the DNS domain of the Kubernetes cluster in the search list of a pod.
+/// Finds the DNS domain of the Kubernetes cluster in the `search` line of a pod's `/etc/resolv.conf`.
 pub fn domain(resolv_conf: &str) -> Option<String> {
     let searches = resolv_conf
         .lines()

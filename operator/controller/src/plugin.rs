@@ -54,7 +54,7 @@ enum Command {
     /// Changes a member.
     #[command(subcommand)]
     Member(Member),
-    /// Writes the client certificate of root into files, and shows how to use it.
+    /// Writes the client certificate of the user `root` into files, and shows how to use it.
     Certificate {
         cluster: String,
         /// Directory for the files.
@@ -68,17 +68,17 @@ enum Command {
         #[arg(long)]
         wake: bool,
     },
-    /// Pauses the operator for a cluster: it only reports, repairs nothing and renews no certificates.
+    /// Pauses the operator for a cluster: it still reports the status, but repairs nothing and renews no certificates.
     Pause { cluster: String },
-    /// Ends `pause`.
+    /// Lets the operator manage a paused cluster again.
     Resume { cluster: String },
     /// Takes a backup and verifies it.
     Backup(backup::Backup),
     /// Creates a cluster from a backup.
     Restore(backup::Restore),
-    /// Recovers a cluster from one survivor after a majority was lost. Shows what will be lost and asks first.
+    /// Recovers a cluster from one survivor after a majority was lost. First shows what will be lost and asks for confirmation.
     Recover(recover::Recover),
-    /// Collects objects, events and logs for a support request. Contains no Secrets.
+    /// Collects objects, events and logs for a support request. The report contains no Secrets.
     Report {
         cluster: String,
         /// File for the YAML documents. Default: standard output.

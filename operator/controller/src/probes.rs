@@ -30,7 +30,7 @@ pub struct State {
     pub leadership: Leadership,
 }
 
-/// Serves until the runtime ends.
+/// Starts a task that serves until the runtime ends. Returns as soon as the port is open.
 pub async fn serve(address: SocketAddr, state: Arc<State>) -> std::io::Result<()> {
     let listener = listen(address).await?;
     tracing::info!(address = %listener.local_addr()?, "serving probes and metrics");
@@ -54,7 +54,8 @@ pub async fn serve(address: SocketAddr, state: Arc<State>) -> std::io::Result<()
     Ok(())
 }
 
-/// For `0.0.0.0` and `[::]`, listens on all IPv4 and IPv6 addresses. Some pods have only IPv4 addresses.
+/// For `0.0.0.0` and `[::]`, listens on all IPv4 and IPv6 addresses. If IPv6 fails, listens only on IPv4, because some pods
+/// have no IPv6.
 async fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
     if !address.ip().is_unspecified() {
         return TcpListener::bind(address).await;

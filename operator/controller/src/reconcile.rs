@@ -25,10 +25,11 @@ use crate::{events, labels, status, unobserved};
 
 /// The delay after a step that was carried out for the second time in a row.
 const AFTER_REPETITION: Duration = Duration::from_millis(40);
-/// The delay if an object has changed since the step was planned.
+/// The delay until the next reconcile if an object has changed since the step was planned, if another cluster holds the
+/// upgrade lock, or if this process has lost the Lease.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// The longest delay while there are problems.
+/// The longest delay until the next reconcile while the cluster has problems and no step is planned.
 const WITH_PROBLEMS: Duration = Duration::from_secs(5);
 /// The StatefulSet, which contains the template of the pods.
 const TEMPLATE: ObjectGroup = ObjectGroup::Part(Part::Workload);
@@ -53,7 +54,7 @@ pub enum Error {
 }
 
 /// Returns the time until the next reconcile. `None` if the cluster no longer exists. The time is zero after a successful step,
-/// unless the same step is repeated. No delay is needed: the next reconcile reads no cache, so it sees the result.
+/// because the next reconcile reads no cache and so sees the result of the step. Only a repeated step is followed by a delay.
 pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<Duration>, Error> {
     let api = context.api::<MainstayCluster>(Some(&object_name.namespace));
     let found = api.get_opt(&object_name.name).await;
@@ -140,7 +141,7 @@ pub async fn observe_cluster<'a>(
 ) -> Result<(Observation, Cow<'a, MainstayClusterSpec>), Error> {
     let selector = mainstay_operator_act::labels::selector(info.name);
     let issued = tls::issued_secrets(info.name, &info.spec.tls);
-    // With `tls.source: Secrets` there are fewer certificates. Ignore others that an earlier source has created.
+    // With `tls.source: Secrets` there is no `Leaf::Client`. Ignore its Secret, which can remain from an earlier `tls.source`.
     let leaves = Leaf::ALL.into_iter();
     let leaves = leaves.filter(|leaf| issued.is_empty() || issued.contains_key(leaf));
     let leaves = leaves.map(|leaf| (leaf, tls::leaf_secret(info.name, leaf)));
@@ -200,7 +201,7 @@ pub async fn observe_cluster<'a>(
     Ok((observation, spec))
 }
 
-/// Adds the objects that the operator may not read, or that belong to something else.
+/// Adds a problem for each object that the operator is not allowed to read, or that does not belong to this cluster.
 fn add_problems(problems: &mut Vec<Problem>, drift: &parts::Drift) {
     let foreign = drift.foreign.iter().map(|message| Problem {
         reason: Reason::ObjectForeign,
@@ -246,7 +247,9 @@ async fn act(
         .steps
         .get_or_create(&StepLabel { step: kind })
         .inc();
-    let is_refused = outcome.as_ref().is_err_and(|error| !error.is_change());
+    let is_refused = outcome
+        .as_ref()
+        .is_err_and(|error| !error.is_concurrent_change());
     let is_upgrade = *step == Step::Apply(vec![Part::Workload]) && is_operator_upgrade(observed);
     if is_upgrade && (is_refused || observed.postponed.contains(&TEMPLATE)) {
         // The pods probably keep their old template, so other clusters do not need to wait.
@@ -260,7 +263,7 @@ async fn act(
                 context.with_step_results(object_name, |results| results.record(step, Ok(())));
             Ok(delay_after_step(count))
         }
-        Err(error) if error.is_change() => {
+        Err(error) if error.is_concurrent_change() => {
             tracing::debug!(cluster = object_name.name, step = kind, %error, "an object has changed; retrying");
             Ok(RETRY)
         }
@@ -283,7 +286,7 @@ fn delay_without_step(
     plan: &Plan,
 ) -> Duration {
     context.with_step_results(object_name, StepResults::record_idle);
-    // Some problems end without an event, for example when a StorageClass is created.
+    // Some problems end without a watch event that starts a reconcile, for example when a StorageClass is created.
     match observed.problems.is_empty() {
         true => plan.requeue,
         false => plan.requeue.min(WITH_PROBLEMS),

@@ -14,7 +14,8 @@ use kube::{Resource, ResourceExt};
 use crate::context::Context;
 use crate::metrics::ObjectName;
 
-/// Returns the name of the object. `None` if it is invalid or this process does not hold the Lease.
+/// Begins a reconcile and returns the name of the object. `None` means that the reconcile must be skipped: the object is
+/// invalid, or this process does not hold the Lease.
 pub fn begin<K>(object: &DeserializeGuard<K>, context: &Context) -> Option<ObjectName>
 where
     K: Resource<DynamicType = ()>,
@@ -31,7 +32,7 @@ where
     context.leadership.holds().then_some(object_name)
 }
 
-/// The resources that refer to an object in the same namespace by its name.
+/// The resources in `known` that are in the namespace of `object` and refer to it by name.
 pub fn referencing<K, O>(
     known: &Store<DeserializeGuard<K>>,
     object: &O,

@@ -4,7 +4,7 @@
 //! patch also triggers a reconcile of the cluster. For a short time, the label can be wrong. That is harmless, because every
 //! member accepts every request.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -28,8 +28,8 @@ use crate::{labels, watches};
 const MANAGER: &str = "mainstay-operator-roles";
 /// The delay before a stream is opened again or a patch is retried.
 const RETRY: Duration = Duration::from_millis(250);
-/// The delay for a member that has not answered for longer than `STARTUP_TIME`. It is still short, because the member may
-/// become the leader as soon as it is back.
+/// Replaces `RETRY` for a member that has not answered for longer than `STARTUP_TIME`. This delay is still short, because the
+/// member may become the leader as soon as it is back.
 const SLOW_RETRY: Duration = Duration::from_secs(2);
 const STARTUP_TIME: Duration = Duration::from_secs(60);
 /// How long [`Roles::freeze_label`] keeps a label. One reconcile takes much less time.
@@ -111,22 +111,42 @@ impl Roles {
         let config = watches::objects().labels(&labels::selector());
         let changes = watch_objects(pods, config).default_backoff();
         pin_mut!(changes);
+        let mut listed = HashSet::new();
         loop {
             match changes.try_next().await {
-                Ok(Some(Event::Apply(pod) | Event::InitApply(pod))) => self.update(&pod),
-                Ok(Some(Event::Delete(pod))) => self.forget(&pod.uid().unwrap_or_default()),
-                Ok(Some(Event::Init | Event::InitDone)) => {}
+                Ok(Some(event)) => self.handle(event, &mut listed),
                 Ok(None) => return,
                 Err(error) => tracing::warn!(%error, "cannot watch pods"),
             }
         }
     }
 
-    /// Keeps the label of a pod that the operator is about to delete, until its member stops or [`FREEZE_TIME`] has passed.
+    /// `listed` collects the uids of pods while the watch lists all of them.
+    fn handle(&self, event: Event<Pod>, listed: &mut HashSet<String>) {
+        match event {
+            Event::Apply(pod) => self.update(&pod),
+            Event::Delete(pod) => self.forget(&pod.uid().unwrap_or_default()),
+            Event::Init => listed.clear(),
+            Event::InitApply(pod) => {
+                listed.extend(pod.uid());
+                self.update(&pod);
+            }
+            // A pod that was deleted while the watch was broken has no event. It is only missing from the new list.
+            Event::InitDone => {
+                let mut tasks = self.0.tasks.lock();
+                for (_, task) in tasks.extract_if(|uid, _| !listed.contains(uid)) {
+                    task.handle.abort();
+                }
+            }
+        }
+    }
+
+    /// Stops updates of the role label of a pod that the operator is about to delete, until its member stops or
+    /// [`FREEZE_TIME`] has passed.
     ///
-    /// After each change of a pod, the kubelet waits for its next list of containers before it handles another change. It
-    /// lists them once a second. A leader that steps down changes its role twice. Two patches of its label would delay SIGTERM
-    /// by up to two seconds.
+    /// After each change of a pod, the kubelet handles no other change of that pod until it has listed the containers again,
+    /// which it does once a second. A leader that steps down changes its role twice. Two patches of its label would delay
+    /// SIGTERM by up to two seconds.
     pub fn freeze_label(&self, uid: &str) {
         if let Some(task) = self.0.tasks.lock().get(uid) {
             *task.frozen_at.lock() = Some(Instant::now());
@@ -264,7 +284,8 @@ fn update_leader(leader: &mut Option<Leader>, uid: &str, info: Option<&MemberInf
     has_changed
 }
 
-/// Only one pod may have the label `leader`: ignores a member that still claims to lead in an old term.
+/// The role label for a pod. Only one pod may have the label `leader`, so a member that still claims to lead in an old term
+/// gets `follower`.
 fn role(info: &MemberInfo, leader: Option<&Leader>, uid: &str) -> Option<&'static str> {
     match info.role {
         Role::Leader if leader.is_none_or(|leader| leader.uid != uid) => Role::Follower.label(),
@@ -272,7 +293,7 @@ fn role(info: &MemberInfo, leader: Option<&Leader>, uid: &str) -> Option<&'stati
     }
 }
 
-/// Patches the label if it differs. Returns false if that failed.
+/// Patches the pod if `role` differs from its current `label`. Returns false if the patch failed.
 async fn set_label(
     api: &Api<Pod>,
     pod: &WatchedPod,
@@ -346,6 +367,25 @@ mod tests {
         assert!(!update_leader(&mut leader, "other", None));
         assert!(update_leader(&mut leader, "old", None), "the pod has ended");
         assert_eq!(label(&mut leader, "new", Role::Leader, 1), Some("leader"));
+    }
+
+    #[tokio::test]
+    async fn a_pod_that_is_missing_from_a_new_list_is_forgotten() {
+        let pod = |uid: &str| {
+            let pod = json!({
+                "metadata": {"uid": uid, "name": uid, "labels": {labels::INSTANCE: "db"}},
+                "status": {"phase": "Running", "podIP": "127.0.0.1"},
+            });
+            Event::InitApply(serde_json::from_value(pod).unwrap())
+        };
+        let (client, _) = crate::fake_api::client(|_, _| (200, json!({})));
+        let (roles, mut listed) = (Roles::new(client), HashSet::new());
+        let first_list = [Event::Init, pod("a"), pod("b"), Event::InitDone];
+        let second_list = [Event::Init, pod("b"), Event::InitDone];
+        for event in first_list.into_iter().chain(second_list) {
+            roles.handle(event, &mut listed);
+        }
+        assert_eq!(Vec::from_iter(roles.0.tasks.lock().keys()), ["b"]);
     }
 
     #[test]

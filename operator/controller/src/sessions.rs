@@ -26,14 +26,14 @@ const FILES: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
 /// The largest response that is accepted from a cluster, in bytes. Tenants control the values, and possibly the server.
 const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// The reason in the conditions of users, roles and key sets of a hibernated cluster. Like the cluster itself, they count as
-/// ready while they wait.
+/// The reason in the conditions of users, roles and key sets of a hibernated cluster. Like the cluster itself, these resources
+/// count as ready during the hibernation.
 pub const HIBERNATED: &str = "ClusterHibernated";
 
 /// The user with which a controller connects.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Identity {
-    /// Root.
+    /// The user `root`.
     Operator,
     /// The `MainstayUser` of this name in the same namespace.
     User(String),
@@ -94,7 +94,7 @@ struct Credentials {
 }
 
 impl Sessions {
-    /// Returns a client for the cluster. Checks the current objects in the API server first.
+    /// Returns a client for the cluster. First reads the cluster, the user and their Secrets from the API server.
     ///
     /// # Errors
     /// [`SessionError`], with the reason for the condition of the caller's resource.
@@ -118,14 +118,15 @@ impl Sessions {
         let status =
             status.map_err(|error| SessionError::new("StoreUnreachable", error.to_string()))?;
         if *identity != Identity::Operator && !status.enabled {
-            // Refuse this identity: a client that logs in with a password also uses the certificate of root. If authentication
-            // was enabled later, the client could act as root.
+            // Refuse this identity. A client that logs in with a password uses the certificate of root for TLS. Without
+            // authentication it does not log in. So if somebody enables authentication later, the client could act as root.
             let name = cluster.name_any();
             // Drop the client: it may have cached that no login is needed.
             let key = (namespace.to_owned(), name.clone(), identity.clone());
             self.clients.lock().remove(&key);
-            let message =
-                format!("MainstayCluster {name} has authentication disabled: set its spec.auth");
+            let message = format!(
+                "MainstayCluster {name} has authentication disabled: enable it in spec.auth"
+            );
             return Err(SessionError::new("AuthDisabled", message));
         }
         Ok(Session {

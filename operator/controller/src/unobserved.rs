@@ -16,7 +16,7 @@ use crate::{events, status};
 /// Most errors of the API server end soon. An error is reported after this many failed reconciles in a row.
 const MIN_FAILURES: u32 = 4;
 
-/// Writes the error into the status, if the last reconciles have failed too.
+/// Writes the error into the status, if the previous [`MIN_FAILURES`] reconciles have failed too.
 pub async fn report(
     context: &Context,
     object_name: &ObjectName,

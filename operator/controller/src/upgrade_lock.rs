@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use crate::metrics::ObjectName;
 use crate::watches;
 
-/// The cluster whose pods are being replaced. It holds the lock until it is ready again, so a broken template affects only
-/// one cluster. The status of the holder has `operatorUpgrade: true`, so the next process of the operator finds it.
+/// Names the cluster whose pods are being replaced. That cluster holds the lock until it is ready again, so a broken pod
+/// template affects only one cluster. Its status has `operatorUpgrade: true`, so the operator finds the holder after a restart.
 #[derive(Debug, Default)]
 pub struct UpgradeLock(Mutex<Option<ObjectName>>);
 
@@ -46,7 +46,7 @@ impl UpgradeLock {
         self.0.lock().as_ref() == Some(cluster)
     }
 
-    /// The other cluster that holds the lock.
+    /// The holder of the lock. `None` if the lock is free or `cluster` holds it.
     pub fn blocked_by(&self, cluster: &ObjectName) -> Option<ObjectName> {
         self.0.lock().clone().filter(|holder| holder != cluster)
     }

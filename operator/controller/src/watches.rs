@@ -1,7 +1,7 @@
 //! Watches of Mainstay's own resources.
 //!
-//! A tenant can create many resources, each as large as the API server allows. So a response has only a few of them, and
-//! the caches keep only what the controllers use. A reconcile reads the complete resource from the API server.
+//! A tenant can create many resources, each as large as the API server allows. So the operator lists them in small pages,
+//! and the caches keep only what the controllers use. A reconcile reads the complete resource from the API server.
 
 use std::fmt::Debug;
 
@@ -20,14 +20,14 @@ use serde::de::DeserializeOwned;
 
 /// Number of complete objects in one response of the API server. Each can have 1.5 MB.
 pub const PAGE: u32 = 4;
-/// Number of objects in one response if only their metadata is read, which can have 256 KB of annotations.
+/// Number of objects in one response if only their metadata is read. Each can have 256 KB of annotations.
 const METADATA_PAGE: u32 = 32;
 
 /// A resource that is kept in a cache.
 pub trait CachedResource:
     Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned + Send + Sync + 'static
 {
-    /// Drops everything large that no controller reads from the cache.
+    /// Clears the large fields that no controller needs in the cached copy.
     fn drop_unused(&mut self);
 }
 
@@ -76,7 +76,7 @@ impl CachedResource for MainstayRole {
 }
 
 impl CachedResource for MainstayKeySet {
-    /// Drops the values. A reconcile reads the set again when it renders them.
+    /// Drops the values of keys and variables. A reconcile reads the set from the API server when it needs to render them.
     fn drop_unused(&mut self) {
         for key in &mut self.spec.keys {
             (key.value, key.base64, key.template) = (None, None, None);

@@ -102,7 +102,7 @@ impl Member {
         let mut client = ClusterClient::new(self.channel.clone());
         let call = client.member_promote(MemberPromoteRequest { id });
         match self.call("MemberPromote", RAFT_TIMEOUT, call).await {
-            // Check this first: both error texts begin with the same words.
+            // This arm must come first: the error text with `NOT_IN_SYNC` also contains the text of the next arm.
             Err(error) if error.contains(NOT_IN_SYNC) => Err(error),
             Err(error) if error.contains("can only promote a learner member") => Ok(()),
             other => other.map(drop),
@@ -219,7 +219,7 @@ impl Member {
         self.call("AuthDisable", RAFT_TIMEOUT, call).await.map(drop)
     }
 
-    /// Whether this is the password of `root`.
+    /// Tries a login to find out whether `password` is the password of `root`.
     pub async fn is_root_password(&self, password: &str) -> Result<bool, Error> {
         let request = AuthenticateRequest {
             name: "root".to_owned(),

@@ -35,7 +35,7 @@ pub struct MemberInfo {
     pub cluster_id: u64,
     pub role: Role,
     pub term: u64,
-    /// The end of the log on disk. Only set for a process that does not take part in its cluster.
+    /// The end of the log on disk. Only set while the process runs but does not take part in its cluster.
     #[serde(default)]
     pub log: Option<LogEnd>,
     /// The incarnation of the member that wrote the data; `None` without an intent file.

@@ -1,5 +1,5 @@
 //! Reads values that only the metrics of a member contain: the certificates in use, the compacted revision, and the
-//! free disk space. The page has thousands of lines. The operator needs only a few of them, so it does not parse the rest.
+//! free disk space. The page `/metrics` has thousands of lines. The operator parses only the few that it needs.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use crate::error::Error;
 use crate::probe_port;
 
-/// One line for each certificate in use.
+/// The start of a line in `/metrics`. There is one such line for each certificate in use.
 const CERTIFICATE: &str = "mainstay_tls_certificate_expiry_timestamp_seconds{";
 
 /// The last compacted revision.

@@ -23,7 +23,7 @@ const BODY_BYTES_MAX: usize = 4 << 20;
 /// The maximum length of a line in a stream.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
-/// Returns the status and the body of a GET request. Error statuses are returned too.
+/// Returns the status and the body of a GET request. An HTTP error status is also returned as `Ok`.
 pub async fn get(socket: SocketAddr, path: &str) -> Result<(StatusCode, Bytes), Error> {
     let response = async {
         let response = open(socket, path).await?;

@@ -22,7 +22,7 @@ use crate::objects::Objects;
 use crate::observation::Source;
 use crate::problems;
 
-/// Secrets that the operator must write but that do not belong to this cluster, by name.
+/// Secrets that the operator must write but that do not belong to this cluster. Maps the name of each to its plane.
 pub fn foreign_secrets<'a>(source: &Source<'a>, objects: &Objects) -> BTreeMap<&'a str, Plane> {
     let uid = source.cluster.metadata.uid.as_deref().unwrap_or_default();
     let leaves = source
@@ -128,7 +128,7 @@ pub fn missing_names<'a>(
 }
 
 /// Whether a certificate has this DNS name or IP address, or a wildcard that covers the name. Some CAs issue no wildcards.
-/// So instead of the wildcard for the members, a certificate can have the names of all members.
+/// So if `name` is the wildcard `*.<cluster>-peer.<domain>`, it is also enough that the certificate has the name of each member.
 fn has_name(cluster: &MainstayCluster, certificate: &ParsedCertificate, name: &str) -> bool {
     let cluster_name = cluster.name_any();
     let member_domain = name.strip_prefix("*.").filter(|domain| {
@@ -155,7 +155,7 @@ fn covers(certificate: &ParsedCertificate, name: &str) -> bool {
 fn issuer(chain: &[CertificateDer<'_>], trusted: &[CertificateDer<'_>]) -> Option<String> {
     let (first, between) = chain.split_first()?;
     let mut signed = first;
-    // Each step uses one certificate of the chain, so this cannot loop forever.
+    // At most one iteration for each certificate of the chain, so the loop ends even if certificates have signed each other.
     for _ in chain {
         if let Some(root) = signer(signed, trusted) {
             return Some(ParsedCertificate::read(root)?.fingerprint);

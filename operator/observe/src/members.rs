@@ -13,7 +13,7 @@ use mainstay_operator_member::pb::{MemberListResponse, StatusResponse};
 use mainstay_operator_member::{Address, Credentials, Error, Member, probe_port};
 
 /// The time limit of requests to a pod that is being deleted. Its IP address can disappear at any moment, and then nothing
-/// answers. With the usual time limits, the operator would notice the new pod seconds later.
+/// answers. With the usual time limits, the operator would notice the pod that replaces it several seconds too late.
 const STOPPING_POD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A pod that may run a member.
@@ -36,7 +36,7 @@ pub struct MemberResponses {
     /// The connection to the member.
     pub member: Result<Member, String>,
     pub status: Result<StatusResponse, String>,
-    /// `Ok(None)` if the pod has answered that it has no member.
+    /// `Ok(None)` if the process has answered that it runs no member.
     pub info: Result<Option<MemberInfo>, String>,
     /// `Ok(None)` if the member is ready, or `Ok` with the reason why it is not.
     pub unready_reason: Result<Option<String>, String>,
@@ -154,13 +154,13 @@ pub async fn list(
 
 /// Whether to ask a member for a list that a quorum has confirmed. During an election, the member responds as soon as there is
 /// a new leader. But if the quorum is lost, every reconcile would wait for the timeout, and the clusters without a quorum
-/// would delay all others. In this case, the operator asks only members with a leader.
+/// would delay all others. So while the quorum is lost, the operator asks only members that report a leader.
 fn may_confirm(response: &MemberResponses, is_quorum_lost: bool) -> bool {
     let status = response.status.as_ref();
     status.is_ok_and(|status| status.leader != 0 || !is_quorum_lost)
 }
 
-/// Why the first member cannot be reached.
+/// The error of the first member whose status could not be read.
 fn connection_error(responses: &BTreeMap<u32, MemberResponses>) -> String {
     let mut errors = responses
         .values()
@@ -169,8 +169,8 @@ fn connection_error(responses: &BTreeMap<u32, MemberResponses>) -> String {
     first.unwrap_or_else(|| "no member responds".to_owned())
 }
 
-/// The alarms in the status of a member, in the form `memberID:1 alarm:NOSPACE`. The id is missing if it is 0. Unlike the
-/// `Alarm` call, this needs no quorum.
+/// The member id and the kind of each alarm in the status of a member. The status has them as texts such as
+/// `memberID:1 alarm:NOSPACE`, without `memberID` if the id is 0. Unlike the `Alarm` call, the status needs no quorum.
 pub fn alarms(status: &StatusResponse) -> Vec<(u64, String)> {
     let texts = status.errors.iter();
     texts.filter_map(|text| alarm(text)).collect()

@@ -48,8 +48,8 @@ fn state_of(node: &Node) -> NodeState {
     }
 }
 
-/// Whether a volume is on the disks of nodes that no longer exist. Nodes that are only out of service still exist here: they
-/// can come back with their disks.
+/// Whether a volume is on the disks of nodes that no longer exist. Unlike in [`state`], a node that is only out of service does
+/// not count as gone: it can come back with its disks.
 pub async fn are_volume_nodes_gone(client: &Client, volume: &str) -> bool {
     let found = Api::<PersistentVolume>::all(client.clone())
         .get_opt(volume)

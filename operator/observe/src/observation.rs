@@ -50,8 +50,9 @@ impl Source<'_> {
         takes_over(&self.cluster.spec, self.selector, object)
     }
 
-    /// Removes restored Secrets from `objects` if only the operator may write them. Anybody could have created them, so their
-    /// CAs must not be trusted. The operator then treats these Secrets as missing and writes them again.
+    /// Removes from `objects` the operator's own TLS Secrets that seem to be restored by a backup tool. They have no owner, so
+    /// anybody could have created them, and their CAs must not be trusted. The operator then treats these Secrets as missing
+    /// and writes them again.
     fn drop_restored_secrets(&self, objects: &mut Objects) {
         for name in self.leaves.values().chain(self.authorities.values()) {
             let found = objects.secrets.get(name);
@@ -137,7 +138,7 @@ pub async fn observe(source: &Source<'_>) -> Result<Observation, Error> {
     let problems = problems::find(source, &objects, &pods).await;
     let problems = record_problem.into_iter().chain(problems).collect();
     let leader = leader(&responses);
-    // The backup matters only until the first record is written.
+    // The backup to restore matters only until the first record is written.
     let restore = match &record {
         Some(_) => RestoreView::None,
         None => restore::read(source.client, cluster).await,
@@ -369,7 +370,8 @@ fn leader(responses: &BTreeMap<u32, MemberResponses>) -> Option<u64> {
 fn probes(responses: &BTreeMap<u32, MemberResponses>, objects: &Objects) -> BTreeMap<u32, Probe> {
     let mut probes = BTreeMap::new();
     for (ordinal, response) in responses {
-        // Without the member's information, a held member would look like one with an empty volume.
+        // Skip the pod if either request has failed. Without `info`, a member whose intent is `hold` would look like a member
+        // with an empty volume.
         let (Ok(unready_reason), Ok(info)) = (&response.unready_reason, &response.info) else {
             continue;
         };

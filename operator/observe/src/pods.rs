@@ -72,8 +72,8 @@ fn read_pod(pod: &ApiPod) -> Pod {
     }
 }
 
-/// Why the init container could not fetch the snapshot that the member must restore. `None` if it has succeeded or has not
-/// failed yet.
+/// Why the init container could not fetch the snapshot that the member must restore. `None` if the fetch has succeeded or has
+/// not failed yet.
 pub fn fetch_error(pod: &ApiPod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let mut containers = status.init_container_statuses.iter().flatten();

@@ -25,7 +25,7 @@ const IMAGE_REASONS: &[&str] = &[
     "ImageInspectError",
 ];
 
-/// A volume that is pending for longer is reported as a problem.
+/// A volume that is pending for longer than this is reported as a problem.
 const PENDING_LIMIT: SignedDuration = SignedDuration::from_secs(20);
 
 pub async fn find(

@@ -12,9 +12,9 @@ use crate::observation::Source;
 /// Key of the record in the ConfigMap `<cluster>-members`.
 const RECORD: &str = "record.json";
 
-/// `None` if there is no record, or only a restored one of a former cluster, which the operator replaces. If the record cannot
-/// be read, the planner gets the problem and changes nothing. If the ConfigMap belongs to something else, the planner gets the
-/// problem and forms no cluster.
+/// `None` if there is no record, or if a backup tool has restored the record of a former cluster. The operator replaces such a
+/// record. If the record cannot be read, the planner gets the problem and changes nothing. If the ConfigMap belongs to
+/// something else, the planner gets the problem and forms no cluster.
 pub(crate) fn read(
     source: &Source<'_>,
     map: Option<&ConfigMap>,
@@ -37,7 +37,7 @@ pub(crate) fn read(
     }))
 }
 
-/// Whether the record belongs to a former cluster and was restored. The operator then writes a new one.
+/// Whether the record belongs to a former cluster and a backup tool has restored it. The operator then writes a new record.
 fn is_restored(source: &Source<'_>, map: &ConfigMap, record: &Record) -> bool {
     let uid = source.cluster.metadata.uid.as_deref();
     uid != Some(record.uid.as_str()) && source.takes_over(&map.metadata)

@@ -1,4 +1,4 @@
-//! Finds the backup that a new cluster restores, and checks that everything for it exists.
+//! Finds the backup that a new cluster restores, and checks that the objects that the restore needs exist.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::{Api, Client, ResourceExt};
@@ -65,7 +65,7 @@ async fn snapshot_of_backup(
 }
 
 /// Checks that the volume claim or Secret of a destination exists. The error says what is missing and what to do.
-/// A pod that mounts a missing object would never start and give no reason.
+/// A pod that mounts a missing object would never start, and it would give no reason.
 pub async fn check_destination(
     client: &Client,
     namespace: &str,

@@ -26,7 +26,7 @@ pub async fn read(
     let mut all = BTreeMap::new();
     for (ordinal, claim) in claims {
         let mut volume = volume(claim);
-        // If the pod runs, its volume is available.
+        // If the pod runs, its volume is available. So look up the volume's nodes only for a missing or unschedulable pod.
         let may_be_lost = pods.get(ordinal).is_none_or(Pod::is_unschedulable);
         let bound_to = claim
             .spec
@@ -49,7 +49,8 @@ pub struct UnlabelledClaims {
     pub foreign: BTreeSet<u32>,
 }
 
-/// Finds claims without the labels of the operator by their names. If all members exist, this needs no request.
+/// Finds the claims that have the name of a member's claim but lack the labels of the operator. If all members exist, this
+/// function sends no request to the API server.
 pub async fn find_unlabelled(
     source: &Source<'_>,
     selector: &ObjectSelector<'_>,
@@ -90,8 +91,8 @@ pub async fn find_unlabelled(
     Ok(unlabelled)
 }
 
-/// Whether a claim without the labels of the operator belongs to something else: it has an owner, or a label names another
-/// application. A claim that a person creates to move a volume has no owner and no such label.
+/// Whether a claim without the labels of the operator belongs to something else: it has an owner, or it has a label with the
+/// name of another application. If a person creates a claim to move a volume, that claim has no owner and no such label.
 fn is_foreign(claim: &PersistentVolumeClaim) -> bool {
     let labels = claim.labels();
     let has_other_application = match labels.get("app.kubernetes.io/name") {
@@ -149,7 +150,7 @@ fn volume(claim: &PersistentVolumeClaim) -> Volume {
     }
 }
 
-/// Whether Velero has restored the claim, or its volume was created from a snapshot or from another volume.
+/// Whether the claim is a copy: Velero has restored it, or its volume was created from a snapshot or from another volume.
 fn is_copy(claim: &PersistentVolumeClaim) -> bool {
     let has_source = claim
         .spec

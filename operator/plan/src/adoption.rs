@@ -1,11 +1,12 @@
-//! Creates the record of a cluster that exists already. It finds out what the record must contain from:
+//! Creates the record of a cluster that exists already. The planner finds out what the record must contain from:
 //!
 //! - the volumes of a deleted cluster, if the spec has `bootstrap.adoptVolumes`,
 //! - the volumes of a cluster with deletion protection, after Kubernetes has deleted its other objects,
 //! - the members of a running cluster whose record was lost.
 //!
 //! The volumes may also come from a backup tool, or from another Kubernetes cluster. Then claims can lack the labels of the
-//! operator, and an old StatefulSet can exist. If its pods run and are members, they keep running.
+//! operator, and an old StatefulSet can exist. If the pods of that StatefulSet run and are members of the cluster, they keep
+//! running.
 //!
 //! A member only continues with its data if its intent contains the incarnation of that data. The operator asks the
 //! members for this incarnation: with the intent `hold`, a member reports what its volume contains. Then the members start and
@@ -27,7 +28,7 @@ use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
 use crate::{bootstrap, deletion, recovery, volume_copies};
 
-/// The ordinals of all members are below this number. No cluster can have that many members.
+/// The ordinals of all members are below this number. The spec does not allow a cluster with that many members.
 pub(crate) const MAX_ORDINALS: u32 = 32;
 
 fn adopting(message: impl Into<String>) -> Activity {
@@ -99,7 +100,8 @@ pub(crate) fn begin(view: &ClusterView<'_>) -> Option<Decision> {
     adopting(message).with(Step::WriteRecord(Box::new(record)))
 }
 
-/// The members of a cluster without a record. `None` if no quorum answers, or if the status has another cluster id.
+/// The members of a cluster without a record. `None` if no quorum answers, or if the status of the MainstayCluster does not
+/// have the cluster id that the members report.
 pub(crate) fn members_without_record<'a>(view: &ClusterView<'a>) -> Option<&'a Members> {
     let formed = view.observed.status.as_ref()?.cluster_id.as_ref()?;
     let members = view.confirmed_members();
@@ -113,7 +115,8 @@ pub(crate) fn rebuild(view: &ClusterView<'_>) -> Option<Decision> {
     }
     let status = view.observed.status.as_ref()?;
     let members = members_without_record(view)?;
-    // An intent with a wrong incarnation would stop a running member. Older servers do not report their incarnation.
+    // An intent with a wrong incarnation would stop a running member. Older servers do not report their incarnation. So do not
+    // write the record while a member answers but its incarnation is not known.
     let is_unclear = |ordinal: u32| {
         let listed = view
             .member_at(ordinal)
@@ -150,7 +153,8 @@ fn empty_record(view: &ClusterView<'_>) -> Record {
         // Higher than any incarnation that a member can have had.
         incarnation_floor: u64::try_from(view.now().as_second()).unwrap_or(0),
         accepted_release: Some(Release::of(&view.observed.spec)),
-        // The operator does not know which of these requests it has already carried out, so it treats all of them as done.
+        // Annotations can request actions. If the record was lost, the operator does not know which of these requests it has
+        // already carried out, so it treats all of them as done.
         handled: match had_record {
             true => annotations.clone(),
             false => BTreeMap::new(),
@@ -189,7 +193,7 @@ fn unidentified_members(record: &Record) -> Vec<u32> {
     unknown.map(|(ordinal, _)| *ordinal).collect()
 }
 
-/// Lets members continue with their data when they have reported it.
+/// Lets members continue with their data after they have reported what their volumes contain.
 pub(crate) fn identify(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
     let unknown = unidentified_members(record);
@@ -222,7 +226,7 @@ pub(crate) fn identify(view: &ClusterView<'_>) -> Option<Decision> {
         if forms_again {
             recovery::begin_with_newest_log(view, record);
         }
-        // `compare` finds out later which of them are voters.
+        // `compare` finds out later which of the members in `found` are really voters.
         record.adopting = true;
         for (ordinal, (id, data)) in &found {
             let volume = view.volume(*ordinal).map(|volume| volume.uid.clone());
@@ -277,8 +281,8 @@ pub(crate) fn has_no_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
     }
 }
 
-/// The id of the cluster to which the volumes belong. If the id is not known yet, the error contains the decision that
-/// `identify` returns.
+/// The id of the cluster to which the volumes belong. If the id is not known yet, `Err` contains the decision that `identify`
+/// must return.
 fn agree_on_cluster(
     view: &ClusterView<'_>,
     record: &Record,
@@ -324,7 +328,7 @@ fn several_clusters(view: &ClusterView<'_>, found: &BTreeMap<u32, (u64, DataIden
     )
 }
 
-/// Whether a person has created the claim of a member whose data is not identified. The claim may belong to another
+/// For a member whose data is not identified: whether a person has created its claim. Such a claim may belong to another
 /// application, and its volume may have the only copy of that application's data.
 fn may_have_other_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let volume = view.volume(ordinal);
@@ -365,8 +369,8 @@ fn form_new_cluster(view: &ClusterView<'_>) -> Option<Decision> {
     adopting("the volumes are empty: forming a new cluster on them").with(step)
 }
 
-/// Compares the record with the member list, once there is a quorum. A listed member that does not report its data
-/// before the deadline is treated as one without data, unless its volume may have other data.
+/// Compares the record with the member list, once there is a quorum. A listed member that does not report its data within
+/// `STALL_TIMEOUT` is treated as one without data, unless its volume may have other data.
 pub(crate) fn compare(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
     view.confirmed_members()?;
@@ -419,8 +423,8 @@ fn phase_of(listed: Option<&Member>) -> MemberPhase {
     }
 }
 
-/// Replaces the members in the record by those in the member list. If an ordinal is missing in the list, the record gets a
-/// member without data for it.
+/// Replaces the members in the record by those in the member list. If the list has a gap in its ordinals, the record gets a
+/// member in phase `Held` at each missing ordinal.
 fn compare_with_list(view: &ClusterView<'_>, record: &mut Record) {
     let last = (0..MAX_ORDINALS).rfind(|ordinal| view.member_at(*ordinal).is_some());
     let members = (0..=last.unwrap_or(0)).map(|ordinal| {

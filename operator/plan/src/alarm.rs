@@ -22,7 +22,7 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     disarm_obsolete(view).or_else(|| free_space(view))
 }
 
-/// Disarms an alarm CORRUPT if its member was removed, or if there is only one member. The store of a restored or
+/// Disarms a CORRUPT alarm if its member was removed, or if the cluster has only one member. The store of a restored or
 /// recovered cluster still has the alarms of former members.
 fn disarm_obsolete(view: &ClusterView<'_>) -> Option<Decision> {
     let list = &view.confirmed_members()?.list;
@@ -68,8 +68,8 @@ fn free_space(view: &ClusterView<'_>) -> Option<Decision> {
     None
 }
 
-/// Whether the store was full in the last ten minutes. If so, members may restart outside the maintenance window, because
-/// a larger quota needs a restart.
+/// Whether the operator has begun to compact a full store in the last ten minutes. If so, members may restart outside the
+/// maintenance window, because a larger quota needs a restart.
 pub(crate) fn was_full_recently(view: &ClusterView<'_>) -> bool {
     let compaction = view
         .record()

@@ -16,7 +16,7 @@ use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
 use crate::{adoption, deletion, volume};
 
-/// The problem if the cluster needs a name that an object of somebody else already has.
+/// The problem to report if the cluster needs to create an object, but an object of somebody else already has that name.
 fn foreign_object(view: &ClusterView<'_>) -> Option<(Reason, String)> {
     let mut problems = view.observed.problems.iter();
     let found = problems.find(|problem| problem.reason == Reason::ObjectForeign)?;
@@ -77,7 +77,7 @@ pub(crate) fn obstacle(view: &ClusterView<'_>) -> Option<(Reason, String)> {
     Some((Reason::RecordLost, message))
 }
 
-/// A cluster that was created with `hibernated: true` is formed when this is set to `false`.
+/// A cluster that was created with `hibernated: true` is formed only when `hibernated` is set to `false`.
 pub(crate) fn created_hibernated(view: &ClusterView<'_>) -> Option<Decision> {
     let is_hibernated = view.observed.spec.hibernated && view.observed.record.is_none();
     if !is_hibernated || obstacle(view).is_some() {
@@ -179,7 +179,7 @@ pub(crate) fn confirm_formed(view: &ClusterView<'_>) -> Option<Decision> {
             return doing(record, lost).stalled(Reason::VolumeLost).wait();
         }
         let activity = doing(record, progress_message(view, record));
-        // Restoring a large backup takes long. `finding.rs` reports problems with it.
+        // Restoring a large backup takes long. So a restore has no time limit here; `finding.rs` reports its problems.
         let is_late =
             record.restoring().is_none() && view.time_since(record.bootstrap.at) > STALL_TIMEOUT;
         return if is_late {
@@ -201,8 +201,8 @@ pub(crate) fn confirm_formed(view: &ClusterView<'_>) -> Option<Decision> {
     doing(record, format!("cluster {id} is formed")).with(step)
 }
 
-/// A volume was lost with its node before the operator has seen the formed cluster. Its member may have served
-/// already, so a person must decide whether the data was important.
+/// The message if a volume was lost with its node before the operator has seen the formed cluster. The member on that volume
+/// may have served already, so a person must decide whether the data was important.
 fn lost_volume(view: &ClusterView<'_>, record: &Record) -> Option<String> {
     let mut ordinals = record.members.keys();
     let is_lost = |ordinal: &&u32| {
@@ -216,7 +216,8 @@ fn lost_volume(view: &ClusterView<'_>, record: &Record) -> Option<String> {
     ))
 }
 
-/// A member that answers becomes a voter in the record. If its directory is empty later, its data is lost.
+/// A member that answers becomes a voter in the record. From then on, an empty data directory means that the member has lost
+/// its data.
 fn confirm_started(view: &ClusterView<'_>, ordinal: u32, member: &mut MemberRecord) {
     let answers = member.id().is_some_and(|id| view.status(id).is_some());
     if member.is_forming() && answers {

@@ -1,6 +1,6 @@
 //! Creates missing CAs, and issues certificates that are missing, about to expire, or signed by an old CA. This is
-//! safe at any time: members load new files without a restart, and during a rotation they trust the new CA before
-//! it signs.
+//! safe at any time: members load new files without a restart, and during a rotation they trust the new CA before it signs
+//! certificates.
 
 use std::time::Duration;
 
@@ -73,8 +73,8 @@ fn renewal(view: &ClusterView<'_>, leaf: Leaf) -> Option<TlsStep> {
     (certificate.bundle != authority.bundle).then_some(TlsStep::Distribute(leaf))
 }
 
-/// Whether a certificate of another CA can be replaced now: all members trust the current CA, or nobody trusts the
-/// old certificate.
+/// Whether a certificate that the current CA has not signed can be replaced now: all members trust the current CA, or nobody
+/// trusts the old certificate.
 fn can_replace(view: &ClusterView<'_>, leaf: Leaf, certificate: &Certificate) -> bool {
     let old_certificate_is_untrusted = !certificate.bundle.contains(&certificate.issuer);
     let rotation = view
@@ -85,9 +85,9 @@ fn can_replace(view: &ClusterView<'_>, leaf: Leaf, certificate: &Certificate) ->
     old_certificate_is_untrusted || current_ca_is_trusted
 }
 
-/// Whether a certificate of another CA must be replaced before all members trust the current CA. True if it expires within a
-/// day. Also true if a required host name is missing from it and the operator cannot confirm that the cluster has a quorum.
-/// The connections may be failing because of the missing name.
+/// Whether a certificate of another CA must be replaced although some members do not trust the current CA yet. True if the
+/// certificate expires within a day. Also true if a required host name is missing from it and the operator cannot confirm that
+/// the cluster has a quorum: the missing name may be the reason why connections fail.
 fn cannot_wait(view: &ClusterView<'_>, certificate: &Certificate) -> bool {
     let is_unreachable = certificate.missing_names && view.confirmed_members().is_none();
     is_unreachable || view.time_until(certificate.not_after) <= DAY
@@ -99,8 +99,8 @@ fn expires_soon(view: &ClusterView<'_>, certificate: &Certificate) -> bool {
     left <= jiff::SignedDuration::try_from(before).unwrap_or_default()
 }
 
-/// Issues all certificates again if the annotation requests it. The request is done when all certificates have
-/// changed.
+/// Issues all certificates again if the annotation `ROTATE_CERTIFICATES` requests it. The request is done when all certificates
+/// have changed.
 pub(crate) fn reissue_on_request(view: &ClusterView<'_>) -> Option<Decision> {
     let text = view
         .observed
@@ -117,7 +117,7 @@ pub(crate) fn reissue_on_request(view: &ClusterView<'_>) -> Option<Decision> {
     {
         return None;
     }
-    // First record the fingerprints of the old certificates. The times of certificates are not precise enough to
+    // First record the fingerprints of the old certificates. The timestamps in certificates are not precise enough to
     // distinguish old and new ones.
     let key = format!("{}@{text}", annotation::ROTATE_CERTIFICATES);
     let Some(former) = record.handled.get(&key) else {

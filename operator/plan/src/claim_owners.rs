@@ -1,7 +1,8 @@
 //! Removes owner references from claims, so that Kubernetes does not delete the volumes together with the StatefulSet.
 //!
-//! Older versions of the operator wrote `whenDeleted: Delete` into the StatefulSet. Then its controller makes the StatefulSet
-//! an owner of the claims. After a change to `Retain`, the controller corrects only claims whose pods exist.
+//! Older versions of the operator wrote `whenDeleted: Delete` into the StatefulSet. With that setting, the StatefulSet
+//! controller makes the StatefulSet an owner of the claims. After a change to `Retain`, the controller removes this owner only
+//! from claims whose pods exist.
 
 use crate::decision::{Decision, step_without_status};
 use crate::step::{Part, Step};

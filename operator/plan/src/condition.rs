@@ -63,11 +63,11 @@ pub(crate) fn all(
         .collect()
 }
 
-/// After a step without a status, keeps the old condition if the new one would say that all work is done. Often several steps
-/// belong together, and the cluster must not become ready between them.
+/// If the decision has no activity (see `step_without_status`), keeps the old condition where the new one would say that all
+/// work is done. Often several steps belong together, and the cluster must not become ready between them.
 ///
-/// Also keeps the old reason why there is no quorum, for example a recovery. Without an activity, the new condition would say
-/// that the cluster has not been formed yet.
+/// Also keeps the old condition if it explains why there is no quorum, for example because a recovery is in progress. Without
+/// an activity, the new condition would say that the cluster has not been formed yet.
 fn keep_during_step_without_status(
     view: &ClusterView<'_>,
     decision: Option<&Decision>,
@@ -273,14 +273,14 @@ fn tls(view: &ClusterView<'_>) -> ConditionState {
     )
 }
 
-/// The condition warns this many days before a certificate expires. Also returns what to do about it. `None` if the operator
-/// renews the certificates.
+/// Returns how many days before the expiry of a certificate the condition warns, and the advice for the user. `None` if the
+/// operator renews the certificates.
 fn expiry_warning(view: &ClusterView<'_>) -> Option<(u32, &'static str)> {
     let spec = &view.observed.spec;
     match spec.tls.source {
         _ if spec.paused => Some((
             spec.tls.renew_before_days,
-            "the cluster is paused; to renew it, set paused to false",
+            "the cluster is paused; to renew the certificate, set paused to false",
         )),
         TlsSource::Operator => None,
         TlsSource::CertManager => Some((
@@ -301,7 +301,8 @@ fn quorum_lost(quorum: &Quorum) -> ConditionState {
     }
 }
 
-/// `True` if the cluster matches its spec and is not degraded. Also `True` for clusters that are hibernated or paused.
+/// `True` if the cluster matches its spec and is not degraded. Also `True` for a hibernated or paused cluster, unless it is
+/// degraded or a certificate has expired.
 fn ready(
     view: &ClusterView<'_>,
     decision: Option<&Decision>,

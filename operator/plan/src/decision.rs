@@ -1,4 +1,4 @@
-//! What a rule returns: a step, or that the operator must wait. A rule returns `None` if it has nothing to
+//! What a rule returns: a step, or the decision to wait. A rule returns `None` if it has nothing to
 //! do; then the next rule is asked.
 
 use mainstay_operator_api::condition::Reason;

@@ -48,14 +48,14 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     doing("everything is deleted").with(Step::RemoveFinalizer)
 }
 
-/// Whether the volumes belong to this cluster. Without a record, or while their adoption is not complete, they belong to a
-/// former cluster and are kept.
+/// Whether the volumes belong to this cluster. They belong to a former cluster, and are kept, while their adoption is not
+/// complete or if there is no record (except in a foreground deletion).
 fn owns_volumes(view: &ClusterView<'_>) -> bool {
     if let Some(record) = view.record() {
         return !record.adopting;
     }
-    // In a foreground deletion, Kubernetes deletes the record first. Then use the status instead: it has a cluster id if the
-    // cluster has formed, and a version if all members were healthy.
+    // In a foreground deletion, Kubernetes deletes the record first. So use the status instead of the record: the status has a
+    // cluster id if the cluster has formed, and a version if all members were healthy at some time.
     let adopts = view.observed.spec.adopts_volumes();
     let status = view.observed.status.as_ref();
     view.observed.cluster.foreground
@@ -70,15 +70,15 @@ pub(crate) fn is_in_progress(view: &ClusterView<'_>) -> bool {
 }
 
 /// Whether deletion protection refuses the deletion. The finalizer then keeps the cluster running. Usually the admission
-/// policy of the chart refuses the deletion earlier; this is for installations without that policy.
+/// policy of the chart refuses the deletion earlier; this check is for installations without that policy.
 pub(crate) fn is_refused(view: &ClusterView<'_>) -> bool {
     let (spec, cluster) = (&view.observed.spec, &view.observed.cluster);
     cluster.deleting && cluster.finalizer && spec.deletion_protection
 }
 
 /// In a foreground deletion, Kubernetes deletes the objects of a cluster even if the cluster has deletion protection.
-/// Kubernetes would also delete new objects, so the operator waits until Kubernetes has finished. Then `adoption` continues
-/// with the volumes.
+/// Kubernetes would also delete objects that the operator creates meanwhile, so the operator waits until Kubernetes has
+/// finished. Then `adoption` continues with the volumes.
 pub(crate) fn wait_for_kubernetes(view: &ClusterView<'_>) -> Option<Decision> {
     if !is_refused(view) || !view.observed.cluster.foreground {
         return None;
@@ -101,7 +101,8 @@ pub(crate) fn only_volumes_are_left(view: &ClusterView<'_>) -> bool {
     is_refused(view) && is_deleted && observed.pods.is_empty() && !observed.volumes.is_empty()
 }
 
-/// Deletes the volumes after all pods have stopped. Keeps a volume that was not identified: it may have other data.
+/// Deletes the volumes after all pods have stopped. Keeps the volume of a member in phase `Identifying`: that volume may have
+/// data that does not belong to this cluster.
 fn delete_volumes(view: &ClusterView<'_>, doing: impl Fn(&str) -> Activity) -> Option<Decision> {
     let members = view.member_records();
     let is_ours = |ordinal: &u32| {

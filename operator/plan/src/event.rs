@@ -1,4 +1,4 @@
-//! One event for each condition whose status or reason has changed.
+//! Events for the conditions whose status or reason has changed. Conditions with the same reason share one event.
 
 use mainstay_operator_api::MainstayClusterStatus;
 use mainstay_operator_api::condition::{ConditionType, Reason};
@@ -32,9 +32,9 @@ pub(crate) fn transitions(
             reason: *reason,
             note: condition.message.clone(),
         };
-        // Several conditions can have the same reason.
-        if !events.iter().any(|known| known.reason == event.reason) {
-            events.push(event);
+        match events.iter_mut().find(|known| known.reason == event.reason) {
+            Some(known) => known.warning |= event.warning,
+            None => events.push(event),
         }
     }
     events
@@ -44,4 +44,27 @@ fn is_warning(kind: &str, status: &str) -> bool {
     let bad_if_true = [ConditionType::Degraded, ConditionType::QuorumLost];
     let is_bad = |kinds: &[ConditionType]| kinds.iter().any(|bad| bad.to_string() == kind);
     status == "True" && is_bad(&bad_if_true) || status == "Unknown"
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_event_is_a_warning_if_any_of_its_conditions_is() {
+        let conditions = [("Available", "False"), ("QuorumLost", "True")].map(|(kind, status)| {
+            json!({
+                "type": kind, "status": status, "reason": "PodsDown", "message": "",
+                "lastTransitionTime": "2026-01-02T03:04:05Z",
+            })
+        });
+        let status = serde_json::from_value(json!({"conditions": conditions})).unwrap();
+        let events = transitions(None, &status);
+        assert_eq!(
+            Vec::from_iter(events.iter().map(|event| event.warning)),
+            [true]
+        );
+    }
 }

@@ -3,13 +3,13 @@
 //!
 //! 1. Every member first trusts the CAs of the old and the new certificates. The Secret with the certificate for clients also
 //!    gets both CAs.
-//! 2. Then the operator copies the new certificates. If a server certificate has another CA, Kubernetes first gets time to
+//! 2. Then the operator copies the new certificates. If the new server certificate has a new CA, Kubernetes first gets time to
 //!    update the files in the pods of clients.
 //! 3. When every member uses the new certificate, the old CA is removed. If it is a CA for clients, members trust it for some
 //!    more time, so that clients can continue with their old certificates.
 //!
 //! So the CA of an issuer may change, and `tls.source` may change. If the CA stays the same, a new certificate is
-//! copied immediately. Only the times in steps 2 and 3 are in the record: everything else follows from the observed state.
+//! copied immediately. Only the deadlines of steps 2 and 3 are in the record: everything else follows from the observed state.
 //!
 //! Step 2 does not wait until clients have restarted. Some clients get their own certificates from the same issuer and trust
 //! only its new CA: they could not connect during such a wait.
@@ -30,7 +30,7 @@ use crate::rotation;
 use crate::step::{Step, TlsStep};
 use crate::view::ClusterView;
 
-/// The time that Kubernetes gets to update the files in the pods of clients. It needs up to 90 seconds.
+/// The time that Kubernetes gets to update the files in the pods of clients. Kubernetes needs up to 90 seconds.
 const FILE_UPDATE: Duration = Duration::from_secs(120);
 
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
@@ -121,8 +121,8 @@ fn replace_certificates(view: &ClusterView<'_>, plane: Plane) -> Option<Decision
     if let Some((leaf, _, _)) = distrusting {
         return step_without_status(Step::ChangeTls(TlsStep::AddTrust(*leaf)));
     }
-    // Replace the server certificate last, because that may wait for clients. It is the first in the list, so search from the
-    // end.
+    // Replace the server certificate last, because its replacement may have to wait for clients. It is the first in `used`, so
+    // search from the end.
     let old = used
         .iter()
         .rfind(|(_, new, current)| new.fingerprint != current.fingerprint);
@@ -153,7 +153,7 @@ fn replace_certificates(view: &ClusterView<'_>, plane: Plane) -> Option<Decision
     confirm(view, plane, |loaded| loaded.fingerprint == expected, drop)
 }
 
-/// Removes old CAs from the Secret of a leaf, if clients had time to load their new certificates.
+/// Removes old CAs from the Secret of a leaf. In the plane `Client`, clients first get time to load their new certificates.
 fn drop_trust(view: &ClusterView<'_>, leaf: Leaf, old_cas: BTreeSet<String>) -> Option<Decision> {
     let drop = step_without_status(Step::ChangeTls(TlsStep::DropTrust(leaf)));
     match leaf.plane() {
@@ -192,8 +192,8 @@ fn after_client_update(
     }
 }
 
-/// The issued certificate. `None` if it does not exist, or if it lacks required names: the operator could then not reach the
-/// members. The new certificate is used nevertheless if the old one also lacks names, or is about to expire.
+/// The issued certificate. `None` if it does not exist, or if it lacks required names: with such a certificate, the operator
+/// could not reach the members. Missing names are accepted if the certificate in use also lacks names, or is about to expire.
 fn usable<'a>(view: &ClusterView<'a>, leaf: Leaf) -> Option<&'a Certificate> {
     let tls = &view.observed.tls;
     let current = tls.leaves.get(&leaf);

@@ -63,8 +63,8 @@ pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Failure> {
     failures
 }
 
-/// The annotation requests a replacement. It contains the incarnation to replace. The only voter of a cluster cannot be
-/// replaced.
+/// The annotation `REPLACE_MEMBER` requests a replacement. Its value is `<ordinal>:<incarnation>` of the member to replace. The
+/// only voter of a cluster cannot be replaced.
 fn replacement_request(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
     let text = view
         .observed
@@ -163,8 +163,8 @@ fn is_late(view: &ClusterView<'_>, pod: &Pod) -> bool {
     since.is_some_and(|since| view.time_since(since) >= limit)
 }
 
-/// The member has crashed repeatedly, for longer than the spec allows. A lack of memory does not count, because a new volume
-/// would not help. A lost node does not count either: Kubernetes creates the pod again on another node.
+/// The member has crashed repeatedly, for longer than the spec allows. Crashes for lack of memory do not count, because a new
+/// volume would not help. A lost node does not count either: Kubernetes creates the pod again on another node.
 fn crash_loop(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
     let pod = view.pod(ordinal)?;
     let crashes =
@@ -174,7 +174,7 @@ fn crash_loop(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
     }
     let is_late = is_late(view, pod);
     let serves = view.takes_part(ordinal);
-    // During a rollout, the new template may be the cause. Then a new volume does not help, and the old one has an intact
+    // During a rollout, the new template may be the cause. Then a new volume does not help, and the old volume has an intact
     // copy of the data.
     let mut pods = view.observed.pods.values();
     let is_rolling_out = pods.any(|pod| view.is_outdated(pod));
@@ -204,7 +204,7 @@ pub(crate) fn others_down(view: &ClusterView<'_>, ordinal: u32) -> Vec<Failure> 
     failures
 }
 
-/// Whether another member must be replaced first, and can be.
+/// Whether another member must be replaced before this one, and the cluster keeps its quorum without that other member.
 pub(crate) fn has_other_failure(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let failures = others_down(view, ordinal);
     failures.iter().any(|failure| can_replace(view, failure))
@@ -243,7 +243,7 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
                 failure.message
             ),
             false => format!(
-                "{name}: {}. It is replaced once the others are a quorum without it",
+                "{name}: {}. It will be replaced when the others are a quorum without it",
                 failure.message
             ),
         };
@@ -287,7 +287,8 @@ fn begin(view: &ClusterView<'_>, failure: &Failure) -> Option<Decision> {
         record.replacements = recent.into_iter().chain([view.now()]).collect();
         if let Some(member) = record.members.get_mut(&failure.ordinal) {
             if member.phase == MemberPhase::Joining {
-                // The record does not contain the volume of a learner yet. The volume may be the cause, so it is deleted too.
+                // The record does not contain the volume of a learner yet. The volume may be the cause of the failure, so
+                // record it here: then the replacement deletes it too.
                 member.volume_uid = volume;
             }
             member.phase = MemberPhase::Replacing;

@@ -16,7 +16,7 @@ pub(crate) enum Fault {
     DeleteEarly,
     /// A learner is never promoted.
     NeverPromote,
-    /// The planner continues although the members cannot be asked.
+    /// The planner continues although it cannot confirm that the cluster has a quorum.
     ActBlindly,
     /// The intent of a running member gets a cluster id, which makes the member restart.
     SetClusterIdWhileRunning,

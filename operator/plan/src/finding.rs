@@ -171,7 +171,7 @@ fn full_volumes(view: &ClusterView<'_>) -> Option<Finding> {
             "they are being enlarged. If this takes long, see the events of the PersistentVolumeClaims. Some storage \
              drivers enlarge a volume only while no pod uses it: then set hibernated to true until the volumes are larger"
         }
-        Some(_) => "they have the size of storage.maxSize: raise it, or storage.size",
+        Some(_) => "they have reached storage.maxSize: raise storage.maxSize or storage.size",
         None => "raise storage.size, or set storage.maxSize to let them grow by themselves",
     };
     (!names.is_empty()).then(|| {

@@ -1,4 +1,4 @@
-//! Hibernation: stops all pods but keeps the volumes, and starts the pods again.
+//! Hibernation: stops all pods but keeps the volumes. When the hibernation ends, starts the pods again.
 
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
@@ -53,16 +53,18 @@ fn begin(view: &ClusterView<'_>) -> Option<Decision> {
                        before they stop";
         return doing(message).stalled(Reason::StateUnknown).wait();
     }
-    // A rule with a lower priority records the new cluster first. Only then does the operator know which claims have data.
+    // If the record has no cluster id yet, let a rule with a lower priority record the id first. Only then does the operator
+    // know which claims have data.
     record.cluster_id.as_ref()?;
     if !volume::with_deleted_claims(view).is_empty() {
-        // Rules with a lower priority replace these members. `report_refused` reports those that cannot be replaced.
+        // Rules with a lower priority replace the members whose claims were deleted. `report_refused` reports those that cannot
+        // be replaced.
         return None;
     }
     doing("stopping the pods").with(view.update_record(|record| record.hibernated = true))
 }
 
-/// Reports that the cluster is not hibernated, because data would be lost.
+/// Reports that the operator refuses to hibernate the cluster, because the data on a deleted claim would be lost.
 pub(crate) fn report_refused(view: &ClusterView<'_>) -> Option<Decision> {
     let is_requested = view.observed.spec.hibernated && !view.record()?.hibernated;
     if !is_requested || volume::with_deleted_claims(view).is_empty() {

@@ -1,4 +1,4 @@
-//! Makes members load an intent that lets them run.
+//! Makes members that still follow the intent `hold` load their new intent, which lets them run.
 //!
 //! The kubelet updates the mounted files of a pod only about once a minute. A member with the intent `hold` would wait that
 //! long before it continues, for example after its volume was adopted or after it was chosen as the survivor of a recovery.

@@ -47,7 +47,7 @@ fn all_pods_match_spec(view: &ClusterView<'_>) -> bool {
         .as_ref()
         .is_some_and(|workload| !workload.update_revision.is_empty());
     let members = view.member_records();
-    // The pod of a learner that does not run may be missing.
+    // Every member must have a pod, except a stuck learner (one that has been down for a long time).
     let stuck = view.stuck_learner().map(|(ordinal, _)| ordinal);
     let pods_are_updated = members.keys().all(|ordinal| match view.pod(*ordinal) {
         Some(pod) => !view.is_outdated(pod),

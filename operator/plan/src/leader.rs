@@ -28,8 +28,8 @@ pub(crate) fn move_away_from(view: &ClusterView<'_>, id: u64) -> Option<Step> {
     })
 }
 
-/// Moves the leadership to the member that the annotation names. A text after a slash makes the value unique, so
-/// that the same request can be repeated.
+/// Moves the leadership to the member whose name is in the annotation `MOVE_LEADER`. The name may be followed by a slash and
+/// any text. With a new text, a user can request the same member again.
 pub(crate) fn move_on_request(view: &ClusterView<'_>) -> Option<Decision> {
     let text = view
         .observed

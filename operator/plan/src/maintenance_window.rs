@@ -7,8 +7,8 @@ use crate::alarm;
 use crate::calendar::Calendar;
 use crate::view::ClusterView;
 
-/// Why healthy members must not be interrupted now. `None` if the window is open, if the spec has none, or if the store was full
-/// recently.
+/// Why healthy members must not be interrupted now. `None` if the window is open, if the spec has no window, or if the store
+/// was full recently.
 pub(crate) fn why_closed(view: &ClusterView<'_>) -> Option<String> {
     let window = view.observed.spec.maintenance_window.as_ref()?;
     if alarm::was_full_recently(view) {

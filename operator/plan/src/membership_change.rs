@@ -17,7 +17,7 @@ use crate::{failure, leader};
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let (ordinal, member) = view.record()?.in_flight()?;
     let next = advance(view, ordinal, member)?;
-    // A learner that does not run does not delay other work. `report_stuck` reports it at the end.
+    // A learner that does not run does not delay other work. A later rule, `report_stuck`, reports it.
     let ends_reconcile = next.step.is_some() || view.stuck_learner().is_none();
     ends_reconcile.then_some(next)
 }
@@ -131,10 +131,10 @@ fn add(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<De
         });
     }
     if !view.learners().is_empty() {
-        return doing("waiting for another learner").wait();
+        return doing("waiting until the other learner is promoted or removed").wait();
     }
     if view.serving() < quorum_size(view.voters().len()) {
-        return doing("it is added once a quorum of voters is healthy").wait();
+        return doing("it will be added when a quorum of voters is healthy").wait();
     }
     let peer_url = view.observed.cluster.peer_url(ordinal);
     doing("adding it as a learner").with(Step::AddLearner { ordinal, peer_url })
@@ -204,8 +204,8 @@ fn join(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<D
 /// gone before the new member is added.
 ///
 /// Kubernetes never has two pods with the same name. So if the record names a former pod, each other pod is newer and has
-/// the new intent. The creation time alone is not precise enough: the operator would also delete the next pod if Kubernetes
-/// creates it within a few seconds.
+/// the new intent. The creation time alone is not precise enough: a new pod that is created a few seconds after the change
+/// of the record would count as old, and the operator would delete it too.
 fn former_pod<'a>(view: &ClusterView<'a>, ordinal: u32, member: &MemberRecord) -> Option<&'a Pod> {
     let pod = view.pod(ordinal)?;
     let former = member.former_pod.as_ref();
@@ -237,8 +237,9 @@ fn wait_until_stopped(
     }
 }
 
-/// How many entries a learner lacks until it may become a voter. `None` if it does not answer. It needs nine
-/// tenths of the leader's log, as in etcd; the server checks this too.
+/// How many more entries a learner must apply before it can be promoted. As in etcd, a learner needs nine
+/// tenths of the leader's entries; the server checks this too. `None` if the learner or the leader does not
+/// answer, or if the learner knows no leader.
 fn missing_entries(view: &ClusterView<'_>, id: u64) -> Option<u64> {
     let learner = view.status(id).filter(|status| status.leader != 0)?;
     let leader = view.status(view.leader()?)?;
@@ -290,7 +291,7 @@ fn removal(view: &ClusterView<'_>, member: &MemberRecord) -> Result<Option<Step>
         return Ok(None);
     };
     if !listed.learner && !view.can_remove(listed.id) {
-        return Err("it is removed once the others are a quorum without it");
+        return Err("it will be removed when the others are a quorum without it");
     }
     if view.leader() == Some(listed.id) && view.serves(listed) {
         let moved = leader::move_away_from(view, listed.id);
@@ -377,7 +378,7 @@ fn clean_up(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Opti
     let step = view.update_record(|record| {
         record.members.remove(&ordinal);
     });
-    doing("it is removed").with(step)
+    doing("its removal is complete").with(step)
 }
 
 /// Replaces a member: removes it from the cluster, deletes its pod and volume, and starts a new incarnation.
@@ -428,13 +429,14 @@ fn replace(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Optio
     }
     if failure::has_other_failure(view, ordinal) {
         let step = set_phase(view, ordinal, MemberPhase::Held);
-        return doing("it is added once the others are healthy").with(step);
+        return doing("it will be added when the others are healthy").with(step);
     }
-    doing("its old data is deleted").with(begin_incarnation(view, ordinal))
+    doing("adding it again, without its old data").with(begin_incarnation(view, ordinal))
 }
 
-/// Deletes the volume and the pod of a removed member. Returns `None` while the pod stops: the next incarnation begins then,
-/// so that the next pod has the new intent from the start. Otherwise the operator would have to delete that pod too.
+/// Deletes the volume and the pod of a removed member. Returns `None` while the pod is still stopping, so that the caller
+/// begins the next incarnation before Kubernetes creates the next pod. Otherwise that pod would start with the old intent,
+/// and the operator would have to delete it too.
 fn delete_volume_and_pod(
     view: &ClusterView<'_>,
     ordinal: u32,

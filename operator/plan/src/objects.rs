@@ -75,9 +75,10 @@ pub(crate) fn apply_workload(view: &ClusterView<'_>) -> Option<Decision> {
     step_without_status(Step::Apply(vec![Part::Workload]))
 }
 
-/// Whether the StatefulSet differs although the spec has not changed. Usually a newer version of the operator
-/// renders another template. Then healthy clusters replace their pods one after another, so that not all of them restart at the
-/// same time. A cluster that does not serve is not delayed: it may need the new template to recover.
+/// Whether the StatefulSet of a healthy cluster differs from the rendered one although the spec has not changed. The usual
+/// cause is that a newer version of the operator renders another template. Then healthy clusters replace their pods one after
+/// another, so that not all of them restart at the same time. A cluster that is not healthy is not delayed: it may need the new
+/// template to recover.
 pub fn is_operator_upgrade(observed: &Observed) -> bool {
     let view = ClusterView::new(observed);
     let reported = observed.status.as_ref();
@@ -90,7 +91,7 @@ pub fn is_operator_upgrade(observed: &Observed) -> bool {
 }
 
 /// Whether pods must still be replaced because of a new template. False if the template cannot be written, so that other
-/// clusters do not wait for it.
+/// clusters do not wait for this cluster.
 pub fn is_rolling_out(observed: &Observed) -> bool {
     let view = ClusterView::new(observed);
     let is_suspended =

@@ -1,5 +1,5 @@
-//! The state of one cluster, as `operator/observe` has read it. The members have answered in this reconcile. But the status
-//! of a Kubernetes object may be outdated, because other controllers write it.
+//! The state of one cluster, as `operator/observe` has read it. The responses of the members are from this reconcile. But the
+//! status of a Kubernetes object may be outdated, because other controllers write it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,7 @@ pub struct Observed {
     pub pods: BTreeMap<u32, Pod>,
     /// The PersistentVolumeClaims `data-<cluster>-<ordinal>`, by ordinal.
     pub volumes: BTreeMap<u32, Volume>,
-    /// Ordinals that have no member, but a claim that does not belong to the cluster. A new pod would use this claim.
+    /// Ordinals that have no member but do have a claim, which does not belong to the cluster. A new pod would use this claim.
     pub foreign_volumes: BTreeSet<u32>,
     /// The uids of claims that the cluster must adopt but that lack the labels of the operator, by ordinal. People
     /// create such claims when they move volumes to another Kubernetes cluster.
@@ -118,7 +118,8 @@ pub struct Pod {
     pub ready: bool,
     pub deleting: bool,
     pub restarts: u32,
-    /// Why the container waits, such as `CrashLoopBackOff`, or `Unschedulable`. `None` if it runs.
+    /// Why the container waits (such as `CrashLoopBackOff`), or why the pod has no node (such as `Unschedulable`). `None` if
+    /// Kubernetes reports no such reason.
     pub waiting: Option<String>,
     /// Whether a container was killed recently because it ran out of memory.
     pub out_of_memory: bool,
@@ -127,10 +128,10 @@ pub struct Pod {
     /// Whether its node was deleted or is marked as out of service. One minute after a node was deleted,
     /// Kubernetes deletes its pods.
     pub node_gone: bool,
-    /// The name of its node, if that node does not report to Kubernetes. The pod may still run there, so
-    /// Kubernetes does not finish deleting it.
+    /// The name of its node, if that node does not report to Kubernetes. The pod may still run there, so Kubernetes does not
+    /// complete a deletion of the pod.
     pub silent_node: Option<String>,
-    /// When it was created.
+    /// When the pod was created.
     pub created: Option<Timestamp>,
     /// Since when it has not been ready. `None` if it is ready.
     pub unready_since: Option<Timestamp>,
@@ -318,7 +319,7 @@ impl Probe {
         self.has_reason(reason::CANNOT_RESTORE)
     }
 
-    /// The volume is too small for the file of the snapshot and the restored data.
+    /// The volume is too small to hold both the snapshot file and the restored data.
     pub fn lacks_space_to_restore(&self) -> bool {
         self.cannot_restore() && self.has_reason(NO_SPACE)
     }
@@ -385,7 +386,8 @@ pub struct TlsView {
     pub foreign: BTreeSet<Plane>,
     /// The certificates that members, clients and the operator use.
     pub leaves: BTreeMap<Leaf, Certificate>,
-    /// The certificates that cert-manager or users have issued, in other Secrets. The operator copies them.
+    /// The certificates that cert-manager or users have issued. They are in separate Secrets, from which the operator copies
+    /// them into the Secrets of `leaves`.
     pub issued: BTreeMap<Leaf, Certificate>,
     /// The certificates that members have loaded, by ordinal and plane. Pods that did not answer are missing.
     pub loaded: BTreeMap<u32, BTreeMap<Plane, LoadedCertificate>>,
@@ -440,13 +442,13 @@ pub enum AuthView {
 /// The result of a login as `root`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PasswordView {
-    /// The version of the Secret. It does not reveal the password.
+    /// The version of the Secret. The password cannot be derived from this value.
     pub version: String,
     /// Whether the login succeeded.
     pub is_valid: bool,
 }
 
-/// The backup that `spec.bootstrap.restoreFrom` names.
+/// The state of the backup in `spec.bootstrap.restoreFrom`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum RestoreView {
     /// The spec names no backup.

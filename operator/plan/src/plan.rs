@@ -14,12 +14,13 @@ use crate::{event, rules, status};
 
 /// While the planner waits for something.
 const WAITING: Duration = Duration::from_secs(3);
-/// While members must load new TLS files. They check their files once a second, and no watch reports that they have loaded them.
+/// While members must load new TLS files. They check their files once a second, and no watch tells the operator when they have
+/// loaded the files.
 const ROTATING: Duration = Duration::from_secs(1);
 /// While a person must act first.
 const STALLED: Duration = Duration::from_secs(15);
-/// While there is nothing to do. No watch reports an expiring certificate, a failing member or a full store, so the operator
-/// checks for them regularly.
+/// While there is nothing to do. No watch tells the operator about an expiring certificate, a failing member or a full store,
+/// so the operator checks for them regularly.
 const IDLE: Duration = Duration::from_secs(30);
 /// While the cluster is hibernated.
 const HIBERNATED: Duration = Duration::from_secs(600);

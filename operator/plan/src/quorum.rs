@@ -22,7 +22,7 @@ pub(crate) enum Quorum {
     /// The cluster has not formed yet, is hibernated, or is being recovered or deleted.
     NotExpected,
     Present,
-    /// Enough pods are ready, but the operator cannot ask the members. The operator may be the problem.
+    /// Enough pods are ready, but the operator cannot ask the members. The fault may be on the operator's side.
     Unknown(String),
     /// Too few members run, but enough volumes exist. The cluster recovers when its pods start.
     PodsDown(String),
@@ -109,7 +109,7 @@ fn only_removed_members(view: &ClusterView<'_>) -> Option<String> {
     })
 }
 
-/// Whether the member reports that it was removed from the cluster. The record may not say so yet.
+/// Whether the member reports that it was removed from the cluster. It is possible that the record does not show the removal yet.
 fn was_removed(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let probe = view.observed.probes.get(&ordinal);
     probe.is_some_and(Probe::was_removed)
@@ -171,8 +171,8 @@ pub(crate) fn is_data_gone(view: &ClusterView<'_>, ordinal: u32) -> bool {
         || volume.is_some_and(|volume| volume.node_gone)
 }
 
-/// Whether the member has certainly lost its volume: it has another claim than before, or reports that its
-/// directory is empty.
+/// Whether the member has certainly lost its volume: its claim was replaced or is in phase `Lost`, the member reports that its
+/// directory is empty, or `never_joined` is true.
 pub(crate) fn has_lost_its_volume(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let member = view.member_records().get(&ordinal).copied();
     let known = member.and_then(|member| member.volume_uid.as_ref());

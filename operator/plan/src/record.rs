@@ -19,8 +19,8 @@ pub const SNAPSHOT_PATH: &str = "/var/lib/mainstay/restore.db";
 /// The init container that downloads or copies the backup file.
 pub const RESTORE_CONTAINER: &str = "restore";
 /// A restore raises the revision by this number. So a client that used the old cluster learns that its revision is
-/// compacted and reads everything again. Otherwise it would miss that newer changes were undone. etcd recommends
-/// the same for clusters that Kubernetes uses.
+/// compacted and reads everything again. Otherwise the client would not notice that the restore has undone the changes made
+/// after the backup. etcd recommends the same for clusters that store the data of Kubernetes.
 pub const BUMP_REVISION: u64 = 1_000_000_000;
 /// The incarnation of the first members of a cluster.
 pub const FIRST_INCARNATION: u64 = 1;
@@ -41,7 +41,7 @@ pub struct Record {
     /// The last incarnation at each ordinal, including ordinals that have no member now.
     #[serde(rename = "lives", default)]
     pub last_incarnations: BTreeMap<u32, u64>,
-    /// No member had a higher incarnation than this before the record was written.
+    /// No member had a higher incarnation than this before the record was created. Every new incarnation gets a higher number.
     #[serde(rename = "formerLives", default)]
     pub incarnation_floor: u64,
     /// The operator has found the members by their volumes, and has not yet compared them with the member list.
@@ -116,19 +116,20 @@ pub struct MemberRecord {
     pub incarnation: u64,
     /// How this incarnation started.
     pub origin: Origin,
-    /// Whether this incarnation replaces a member. False if it is an additional member, even if the ordinal had one before.
+    /// Whether this incarnation replaces a member. False if it is an additional member, even if the ordinal had a member before.
     #[serde(default)]
     pub is_replacement: bool,
     pub phase: MemberPhase,
     /// When the phase began.
     pub since: Timestamp,
-    /// Uid of the pod that existed after this incarnation had begun, and may have the old intent. All other pods are newer.
+    /// Uid of the old pod, which still existed after this incarnation had begun and may have the old intent. Any other pod at
+    /// this ordinal is newer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_pod: Option<String>,
     /// Hexadecimal.
     #[serde(rename = "memberID", default, skip_serializing_if = "Option::is_none")]
     pub member_id: Option<String>,
-    /// Uid of the claim that contains its data.
+    /// Uid of the claim that contains the member's data.
     #[serde(rename = "volumeUID", default, skip_serializing_if = "Option::is_none")]
     pub volume_uid: Option<String>,
 }
@@ -148,7 +149,7 @@ pub enum Origin {
     Adopted,
 }
 
-/// The phase of a member. Each comment says what ends the phase.
+/// The phase of a member. Each comment describes the member ("it"), and then says when the phase ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MemberPhase {
     /// Forms the cluster with others. Ends when the operator has seen it in the cluster.
@@ -160,7 +161,7 @@ pub enum MemberPhase {
     Voter,
     /// Must be removed because the cluster is scaled down. Ends when it is not in the member list.
     Leaving,
-    /// Removed from the member list. Ends when its pod is gone, and also its volume if the spec says so.
+    /// Removed from the member list. Ends when its pod is gone. If the spec says to delete its volume, that must be gone too.
     Removed,
     /// Must be removed and added again. Ends when it is not in the member list and its old volume is gone or being deleted.
     Replacing,
@@ -197,12 +198,12 @@ pub struct Rotation {
     pub since: Timestamp,
     /// Fingerprint of the old CA.
     pub from: String,
-    /// Whether a person has requested it. Then it does not wait until clients have loaded the new files.
+    /// Whether a person has requested the rotation. If so, the rotation does not wait until clients have loaded the new files.
     #[serde(default)]
     pub requested: bool,
 }
 
-/// A step in the replacement of CAs that waits until clients had time to load new files.
+/// A wait during the replacement of external CAs: the next step is delayed so that clients have time to load new files.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClientCaChange {
@@ -280,7 +281,8 @@ impl Record {
         rows.collect()
     }
 
-    /// Members with the intent `hold` get no initial cluster: a server refuses a list that lacks its own member.
+    /// Members with the intent `hold` get no initial cluster: a server refuses an initial cluster in which it is not listed
+    /// itself.
     fn intent(&self, ordinal: u32, member: &MemberRecord, initial_cluster: &str) -> Intent {
         let mode = self.mode(ordinal, member);
         let joins = member.origin == Origin::Join && mode == Mode::Join;
@@ -363,8 +365,8 @@ impl MemberRecord {
         !matches!(self.phase, MemberPhase::Removed | MemberPhase::Held)
     }
 
-    /// Whether the member forms the cluster with others and has not been seen in it yet. Until then its initial
-    /// cluster must not change, because the member ids are derived from it.
+    /// Whether the member forms the cluster with others and has not been seen in it yet. Until the operator has seen it there,
+    /// the initial cluster in its intent must not change, because the member ids are derived from that list.
     pub fn is_forming(&self) -> bool {
         self.phase == MemberPhase::Bootstrapping && self.origin != Origin::ForceNew
     }

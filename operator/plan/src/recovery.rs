@@ -60,8 +60,8 @@ pub(crate) fn begin(view: &ClusterView<'_>) -> Option<Decision> {
     doing(format!("recovery {number}: stopping all members")).with(step)
 }
 
-/// The number of the first recovery of an adopted cluster. If the annotation exists already, it was meant for the former
-/// cluster.
+/// The number of the first recovery of an adopted cluster. If the annotation `RECOVER_QUORUM` exists already, it was meant for
+/// the former cluster. So the result is higher than the number in that annotation.
 pub(crate) fn first_number(view: &ClusterView<'_>) -> u32 {
     let annotations = &view.observed.cluster.annotations;
     let former = annotations.get(annotation::RECOVER_QUORUM);
@@ -100,7 +100,7 @@ fn may_recover_automatically(view: &ClusterView<'_>) -> bool {
 }
 
 /// Reads the annotation that requests a recovery: `<number>` or `<number>:<survivor>`. `None` if there is no
-/// annotation, or if its recovery is done. The error says what is wrong with it.
+/// annotation, or if its recovery is done. The error says what is wrong with the annotation.
 fn requested_survivor(view: &ClusterView<'_>) -> Option<Result<Option<u32>, String>> {
     let record = view.record()?;
     let text = view
@@ -162,14 +162,16 @@ fn has_no_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
     }
 }
 
-/// Continues with another survivor if a person names one, because the former one cannot start.
+/// Continues with another survivor if a person names one in the annotation. A person does that if the former survivor cannot
+/// start.
 fn change_survivor(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decision> {
     let survivor = survivor_with_data(view)?.ok()??;
     if recovery.survivor == Some(survivor) {
         return None;
     }
     let step = view.update_record(|record| {
-        // The former survivor must stop first: it may be forming a cluster now.
+        // The former survivor must stop first: it may be forming a cluster now. The new number changes the refresh annotation
+        // in `fence`, so the pods get the intent `hold` again without delay.
         if recovery.phase == RecoveryPhase::Forming {
             record.recoveries += 1;
         }
@@ -183,7 +185,7 @@ fn change_survivor(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decisi
     doing(format!("{name} was named as the survivor")).with(step)
 }
 
-/// Discards a request that was made while the cluster has a quorum. Otherwise it would start a recovery later, as
+/// Discards a request for a recovery if the cluster has a quorum. Otherwise the request would start a recovery later, as
 /// soon as the quorum is lost for a moment.
 pub(crate) fn discard_request(view: &ClusterView<'_>) -> Option<Decision> {
     view.confirmed_members()?;
@@ -208,7 +210,8 @@ pub(crate) fn resume(view: &ClusterView<'_>) -> Option<Decision> {
     }
 }
 
-/// Members that cannot start delay the recovery. They may need a corrected spec or larger volumes.
+/// Runs the rules that help pods to start, because the recovery must wait for members that cannot start. Such members may need
+/// a corrected spec or larger volumes.
 fn help_pods_start(view: &ClusterView<'_>) -> Option<Decision> {
     objects::apply_workload(view)
         .or_else(|| objects::scale_workload(view))
@@ -292,7 +295,7 @@ fn is_crashing(view: &ClusterView<'_>, ordinal: u32) -> bool {
     pod.is_some_and(|pod| pod.waiting.as_deref() == Some("CrashLoopBackOff"))
 }
 
-/// Whether the recovery can continue without a member that crashes. By the deadline, its pod has the intent `hold`, so the
+/// Whether the recovery can continue without a member that crashes. After `STALL_TIMEOUT`, its pod has the intent `hold`, so the
 /// server cannot return to the old cluster. The member may have the newest log, so a person must have named another survivor.
 fn may_ignore(view: &ClusterView<'_>, recovery: &Recovery, ordinal: u32) -> bool {
     let is_late = view.time_since(recovery.since) > STALL_TIMEOUT;
@@ -300,7 +303,7 @@ fn may_ignore(view: &ClusterView<'_>, recovery: &Recovery, ordinal: u32) -> bool
     is_late && other_is_named && is_crashing(view, ordinal)
 }
 
-/// How a person names the survivor, and why a named one was refused.
+/// Text for a message: how to name the survivor in the annotation. If the annotation was refused, the text also says why.
 fn survivor_advice(view: &ClusterView<'_>) -> String {
     let recoveries = view.record().map_or(0, |record| record.recoveries);
     let refused = match survivor_with_data(view) {

@@ -1,7 +1,8 @@
 //! A restore needs space for the file of the backup and for the restored data on one volume. If the volume is too small,
 //! the operator stops the member, enlarges the volume, and starts the member again.
 //!
-//! The pod must stop because some storage drivers enlarge a volume only while no pod uses it. The member has no data yet.
+//! The pod must stop because some storage drivers enlarge a volume only while no pod uses it. Stopping is safe, because the
+//! member has no data yet.
 
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::quantity::Bytes;
@@ -27,7 +28,7 @@ fn lacks_space(view: &ClusterView<'_>, ordinal: u32) -> bool {
         || pod.is_some_and(|pod| pod.lacks_space_to_fetch)
 }
 
-/// The member that cannot restore its backup although its volume already has the desired size.
+/// The member that has too little space to restore its backup, although its volume already has the desired size.
 pub(crate) fn member_without_space(view: &ClusterView<'_>) -> Option<u32> {
     let ordinal = restoring_member(view)?;
     let is_too_small = lacks_space(view, ordinal) && volume::has_desired_size(view, ordinal);

@@ -1,8 +1,8 @@
 //! Replaces pods that have an old template, one by one.
 //!
-//! The order is: members that do not serve, then followers from the highest ordinal down, then the leader, after the
-//! leadership has moved to a member with the new template. If a new pod does not become healthy, the rollout stops. If the
-//! user then restores the old template, this pod is replaced first.
+//! The order is: members that do not serve, then followers from the highest ordinal down, then the leader. Before the pod of
+//! the leader is replaced, the leadership moves to a member with the new template. If a new pod does not become healthy, the
+//! rollout stops. If the user then restores the old template, the unhealthy pod is replaced first.
 
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
@@ -17,8 +17,8 @@ use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
 use crate::volume;
 
-/// Replaces pods with an old template in which no process runs. This is always safe. It is necessary if pods crashed or could
-/// not start with a template, and a user has corrected it. Without a quorum no other rule would replace these pods.
+/// Replaces pods that have an old template and run no process. This is always safe. It is necessary if pods crashed or could
+/// not start with a template, and a user has corrected that template. Without a quorum no other rule would replace these pods.
 pub(crate) fn replace_stuck_pods(view: &ClusterView<'_>) -> Option<Decision> {
     // If enough pods are ready but no member answers, the operator may be wrong about a pod that crashed.
     let is_known = !matches!(quorum::state(view), Quorum::Unknown(_));
@@ -152,7 +152,8 @@ fn replace_leader(view: &ClusterView<'_>, outdated: &[(u32, &Pod)]) -> Option<De
     }
 }
 
-/// Replaces the pod of a member that does not seem to serve. The operator may be wrong, so the others must be a quorum.
+/// Replaces the pod of a member that does not seem to serve. The operator may be wrong, so the other members must be a quorum
+/// without this one.
 fn replace_idle_pod(view: &ClusterView<'_>, ordinal: u32, pod: &Pod) -> Option<Decision> {
     if pod.deleting {
         return rolling("waiting for a pod to stop".to_owned()).wait();
@@ -169,7 +170,7 @@ fn replace_pod(view: &ClusterView<'_>, ordinal: u32, pod: &Pod, id: u64) -> Opti
     let name = view.observed.cluster.member(ordinal);
     if !view.can_stop(id) {
         return rolling(format!(
-            "the pod of {name} is replaced once the others are a quorum"
+            "the pod of {name} will be replaced when the others are a quorum"
         ))
         .wait();
     }

@@ -55,8 +55,9 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     begin(view, &[*due], None)
 }
 
-/// If both CAs are being replaced, the operator changes the Secrets of both before it makes the members load them. So it waits
-/// for the members once in each phase, instead of once for each CA.
+/// The priority of a decision; the lowest number comes first. If the CAs of both planes are being replaced, the operator
+/// changes the Secrets of both before it makes the members load them. So it waits for the members once in each phase, instead
+/// of once for each CA.
 fn order(decision: &Decision) -> u8 {
     match decision.step {
         Some(Step::AnnotatePods { .. }) => 1,
@@ -73,7 +74,8 @@ pub(crate) fn request<'a>(view: &ClusterView<'a>) -> Option<&'a String> {
     text.filter(|text| handled != Some(text))
 }
 
-/// Completes the rotations that wait for clients. Then the requested one can begin.
+/// Marks the rotations in progress as requested, so that they no longer wait for clients. When they have ended, the rotation
+/// that the annotation requests can begin.
 fn stop_waiting_for_clients(view: &ClusterView<'_>) -> Option<Decision> {
     let mut rotations = view.record()?.rotation.values();
     let waits = rotations.any(|rotation| !rotation.requested);
@@ -86,8 +88,9 @@ fn stop_waiting_for_clients(view: &ClusterView<'_>) -> Option<Decision> {
     step_without_status(step?)
 }
 
-/// The time that clients get to load new files. It is the same as after the renewal of a certificate. When a rotation begins, the
-/// old CA is still valid for three times as long, and the rotation needs two thirds of that.
+/// The time that clients get to load new files. As after the renewal of a certificate, it is `tls.renewBeforeDays`, but at most
+/// a ninth of `tls.caDays`. When a rotation becomes due, the old CA is still valid for three such periods, and the rotation
+/// needs two of them.
 pub(crate) fn time_for_clients(tls: &TlsSpec) -> Duration {
     DAY * tls
         .renew_before_days
@@ -111,7 +114,7 @@ fn min_duration(
     time_for_clients(&view.observed.spec.tls).min(half)
 }
 
-/// Until when clients must load new files because their CA is being replaced.
+/// While the CA for clients is being replaced: a message with the deadline by which clients must load their new files.
 pub(crate) fn notice_for_clients(view: &ClusterView<'_>) -> Option<String> {
     let record = view.record()?;
     let until = match view.observed.spec.tls.source {
@@ -213,7 +216,7 @@ fn resume(
     rotation: &Rotation,
     authority: &Authority,
 ) -> Option<Decision> {
-    // Nobody trusts an expired CA, so there is nothing to wait for.
+    // Nobody trusts an expired CA. So if the CA has expired, the rotation does not wait for the members.
     let is_expired = authority.signing.not_after <= view.now();
     let (age, min_duration) = (
         view.time_since(rotation.since),
@@ -291,7 +294,8 @@ fn reissue(
         );
     }
     if authority.signing.fingerprint == rotation.from {
-        // The next CA is missing, or the Secret was read from an old cache. The old CA still signs, so it must stay.
+        // The next CA is missing, or the Secret was read from an old cache. The old CA still signs, so it must not be dropped:
+        // go back to the phase `Trusting`.
         let step = view.update_record(|record| {
             if let Some(rotation) = record.rotation.get_mut(&plane) {
                 rotation.phase = RotationPhase::Trusting;
@@ -305,7 +309,7 @@ fn reissue(
         leaf.is_some_and(|leaf| leaf.issuer == authority.signing.fingerprint)
     });
     if !all_new {
-        // The rule `certificate::next` issues them.
+        // The rule `certificate::next` issues the new certificates.
         return Progress::Wait("new certificates are being issued".to_owned());
     }
     let used = leaves(plane)

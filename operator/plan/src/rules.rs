@@ -27,7 +27,7 @@ const RULES: &[Rule] = &[
     objects::apply_objects,
     bootstrap::create_record,
     intent_refresh::next,
-    // The rules below do not run while a recovery is in progress.
+    // While a recovery is in progress, the rules end with `recovery::resume`.
     recovery::resume,
     storage_class::correct,
     objects::apply_workload,
@@ -40,10 +40,10 @@ const RULES: &[Rule] = &[
     adoption::identify,
     bootstrap::confirm_formed,
     claim_owners::remove,
-    // For a hibernated cluster the rules end here.
+    // For a hibernated cluster, the rules end with `hibernated`.
     hibernated,
     recovery::begin,
-    // The rules below run only while the cluster has a quorum.
+    // The rules after `quorum::next` run only while the cluster has a quorum.
     quorum::next,
     recovery::discard_request,
     adoption::compare,
@@ -69,7 +69,8 @@ const RULES: &[Rule] = &[
     hibernation::report_refused,
 ];
 
-/// These rules write objects that most other work does not need.
+/// The rules whose failed writes can be postponed, because most other work does not need their objects. `retry_postponed` asks
+/// these rules again.
 const WRITERS: &[Rule] = &[
     external_certificates::next,
     certificate::next,
@@ -137,7 +138,7 @@ fn hibernated(view: &ClusterView<'_>) -> Option<Decision> {
     rotation::next(view).or_else(|| hibernation::hibernated(view))
 }
 
-/// The member list differs from the record. No member is changed until a person has looked at it.
+/// The member list differs from the record. No member is changed until a person has resolved the difference.
 fn unknown_members(view: &ClusterView<'_>) -> Option<Decision> {
     if view.is_settled() || planted(Fault::ChangeTwice) {
         return None;

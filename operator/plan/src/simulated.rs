@@ -2,7 +2,7 @@
 //! histories.
 //!
 //! The simulation includes the StatefulSet controller, pods, volumes, servers with their intents, and the member list.
-//! It models what these really do, not what the planner expects.
+//! It models what these components really do, not what the planner expects them to do.
 
 mod act;
 mod argocd;

@@ -54,9 +54,9 @@ pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> Main
     }
 }
 
-/// The generation of the spec that the status describes. Keeps the old generation after a step that the status does
-/// not show (`decision::step_without_status`), and until the StatefulSet controller has processed the template. Otherwise a
-/// changed cluster would look ready before anything was done.
+/// The generation of the spec that the status describes. The old generation stays in two cases: the status does not show
+/// the planned step (`decision::step_without_status`), or the StatefulSet controller has not processed the template yet.
+/// Otherwise a changed cluster would look ready before anything was done.
 pub(crate) fn generation(view: &ClusterView<'_>, decision: Option<&Decision>) -> Option<i64> {
     let has_no_status = decision.is_some_and(|decision| decision.activity.is_none());
     let workload = view.observed.workload.as_ref();
@@ -79,7 +79,7 @@ fn phase(
     quorum: &Quorum,
 ) -> Phase {
     let activity = decision.and_then(|decision| decision.activity.as_ref());
-    // After a step without a status, the old phase stays. See `condition::keep_during_step_without_status`.
+    // If the status does not show the step, the old phase stays. See `condition::keep_during_step_without_status`.
     let old_status = view.observed.status.as_ref();
     let old_phase = old_status.and_then(|status| status.phase);
     match (activity, quorum) {

@@ -19,7 +19,7 @@ pub struct Plan {
     pub status: MainstayClusterStatus,
     /// One event for each condition that has changed.
     pub events: Vec<Event>,
-    /// If there is no step: the time until the next reconcile, which begins earlier if something changes.
+    /// If there is no step: the time until the next reconcile. That reconcile begins earlier if something changes.
     pub requeue: Duration,
 }
 
@@ -73,7 +73,7 @@ pub enum Step {
         uid: String,
         to: u64,
     },
-    /// Adds these labels and those of the operator to a claim.
+    /// Adds `labels` and the operator's own labels to a claim.
     LabelVolume {
         ordinal: u32,
         uid: String,
@@ -114,7 +114,7 @@ pub enum Step {
 }
 
 impl Step {
-    /// The objects that the step writes, if most other work can continue without them.
+    /// The objects that the step writes. Empty unless most other work can continue while they cannot be written.
     pub fn optional_objects(&self) -> Vec<ObjectGroup> {
         match self {
             Step::Apply(parts) => parts.iter().copied().map(ObjectGroup::Part).collect(),
@@ -175,22 +175,22 @@ pub enum TlsStep {
     IssueLeaf(Leaf),
     /// Copies the bundle of the CA into the Secret of an existing certificate.
     Distribute(Leaf),
-    /// Creates the next CA if it does not exist, and trusts both.
+    /// Creates the next CA if it does not exist, and adds it to the bundle. So both the signing and the next CA are trusted.
     StageCa(Plane),
     /// Makes the next CA the signing CA. Both stay trusted.
     SwitchCa(Plane),
     /// Removes all CAs except the signing one from the bundle.
     DropCa(Plane),
-    /// Adds CAs to the bundle of the operator's CA: all those in the Secrets whose certificates are in use. Needed after
-    /// `tls.source` has changed, because another CA has signed these certificates.
+    /// Takes the CAs from the Secrets of the certificates in use, and adds them to the bundle of the operator's CA. Needed
+    /// after `tls.source` has changed to `Operator`: the certificates in use are then still signed by another CA.
     TrustCasInUse(Plane),
     /// Copies a certificate that cert-manager or a user has issued into the Secret that members use. The bundle
     /// there does not change.
     CopyLeaf(Leaf),
-    /// Prepares the use of new certificates from cert-manager or a user: adds the CAs in their Secrets to the bundle of a
-    /// certificate in use.
+    /// Prepares the use of new certificates from cert-manager or a user: takes the CAs from the Secrets of the new
+    /// certificates, and adds them to the bundle of a certificate in use.
     AddTrust(Leaf),
-    /// Ends what `AddTrust` began: when the new certificates are in use, removes all other CAs from the bundle.
+    /// Ends what `AddTrust` began: when the new certificates are in use, the bundle keeps only the CAs from their Secrets.
     DropTrust(Leaf),
 }
 

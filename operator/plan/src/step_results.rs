@@ -1,15 +1,15 @@
 //! Remembers whether the recent steps of one cluster succeeded.
 //!
 //! A policy of the API server can prevent the operator from writing an object, and another controller can change the object
-//! back. Then the planner does its other work first, so that failed members are still replaced. The operator keeps the results
-//! only in memory: after a restart it tries again.
+//! back. In both cases the planner does its other work first, so that failed members are still replaced. The operator keeps
+//! the results only in memory: after a restart it tries again.
 
 use mainstay_operator_api::condition::Reason;
 
 use crate::observed::{Observed, Problem};
 use crate::step::{ObjectGroup, Step};
 
-/// After this many attempts in a row, other work does not wait for an object any more.
+/// After this many attempts in a row to write an object, the object is postponed: other work no longer waits for it.
 const ATTEMPTS: u32 = 3;
 
 /// The results of the recent steps of one cluster.
@@ -28,7 +28,7 @@ pub struct StepResults {
 impl StepResults {
     /// Adds the results of the previous steps to the input of the planner.
     pub fn add_to(&mut self, observed: &mut Observed) {
-        // The new spec may have corrected the objects, so they are written immediately.
+        // A new spec may have corrected the postponed objects, so the operator tries to write them again immediately.
         if self.generation != observed.cluster.generation {
             self.generation = observed.cluster.generation;
             self.last = None;
@@ -73,8 +73,8 @@ impl StepResults {
         count
     }
 
-    /// The planner wants no step now, so earlier failures no longer matter. Two kinds stay: volumes that could not be enlarged,
-    /// and objects that may still differ from the spec.
+    /// Forgets earlier failures, because the planner wants no step now. Keeps two kinds: a failure to enlarge a volume, and
+    /// postponed `Part` objects, which may still differ from the spec.
     pub fn record_idle(&mut self) {
         self.failure
             .take_if(|failure| failure.reason != Reason::GrowthRefused);
@@ -85,8 +85,8 @@ impl StepResults {
 
 fn without_effect(objects: ObjectGroup) -> Problem {
     let message = format!(
-        "the operator has written {objects} several times, but the result still differs from the spec: something else may \
-         change it back"
+        "the operator has written {objects} several times, but the result still differs from the spec: another controller or a \
+         person seems to change it back"
     );
     Problem {
         reason: Reason::ApplyFailed,

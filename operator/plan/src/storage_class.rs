@@ -17,7 +17,7 @@ pub(crate) fn correct(view: &ClusterView<'_>) -> Option<Decision> {
     }
     let doing = |text: &str| activity(Phase::Bootstrapping, Reason::Bootstrapping, text);
     let Some(workload) = &view.observed.workload else {
-        // The old StatefulSet is gone, so it cannot create these claims again.
+        // The old StatefulSet is gone, so it cannot create the claims again after the operator has deleted them.
         let mut volumes = view.observed.volumes.iter();
         let (ordinal, volume) = volumes.find(|(_, volume)| !volume.bound && !volume.lost)?;
         let message = "replacing volume claims that have no volume yet";

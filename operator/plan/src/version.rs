@@ -28,8 +28,8 @@ pub(crate) fn record_release(view: &ClusterView<'_>) -> Option<Step> {
         .then(|| view.update_record(|record| record.accepted_release = release))
 }
 
-/// Why the members cannot be changed to the version in the spec. `None` if they can, or if one of the versions does not
-/// have the form `major.minor.patch`.
+/// Why the members cannot be changed to the version in the spec. `None` if they can, or if that version or the running one
+/// does not have the form `major.minor.patch`.
 pub(crate) fn why_refused(view: &ClusterView<'_>) -> Option<String> {
     refusal(
         view.record()?.version.as_deref()?,
@@ -42,7 +42,7 @@ fn refusal(running: &str, requested: &str) -> Option<String> {
     let reason = if to.0 != from.0 {
         "for another major version, restore a backup into a new cluster"
     } else if to.1 < from.1 {
-        "a downgrade to an earlier minor version is not possible, because the format on disk has changed"
+        "a downgrade to an earlier minor version is not possible, because the format on disk may have changed"
     } else if to.1 > from.1 + 1 {
         "upgrade by one minor version at a time"
     } else {

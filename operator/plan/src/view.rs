@@ -35,7 +35,7 @@ pub fn quorum_size(voters: usize) -> usize {
 #[derive(Clone, Copy)]
 pub(crate) struct ClusterView<'a> {
     pub observed: &'a Observed,
-    /// The postponed objects that are written now.
+    /// The postponed objects that the planner now tries to write again.
     retried_objects: Option<ObjectGroup>,
 }
 
@@ -57,7 +57,7 @@ impl<'a> ClusterView<'a> {
 
     /// Whether the operator has failed to write these objects, and does its other work first.
     pub fn is_postponed(&self, objects: ObjectGroup) -> bool {
-        // A new cluster needs all of its objects, and without the StatefulSet no pod is created.
+        // Never postpone the objects of a new cluster, which needs all of them, or a missing StatefulSet, which creates the pods.
         let is_needed = self.record().is_none()
             || objects == ObjectGroup::Part(Part::Workload) && self.observed.workload.is_none();
         let is_retried = self.retried_objects == Some(objects);
@@ -97,7 +97,7 @@ impl<'a> ClusterView<'a> {
         Duration::try_from(then.duration_since(self.now())).unwrap_or_default()
     }
 
-    /// What the members report, unless they belong to another cluster than the one in the record.
+    /// What the members report, unless their cluster id differs from the one in the record.
     pub fn members(&self) -> Option<&'a Members> {
         let MemberView::Known(members) = &self.observed.members else {
             return None;
@@ -177,8 +177,8 @@ impl<'a> ClusterView<'a> {
         !member.learner && answers && has_ready_pod && !self.is_corrupt(member.id)
     }
 
-    /// Whether the member at this ordinal has a leader. The member itself has answered this in the current reconcile, while
-    /// Kubernetes may still report its pod as down.
+    /// Whether the member at this ordinal has reported in the current reconcile that it has a leader. This can be true while
+    /// Kubernetes still reports its pod as down.
     pub fn takes_part(&self, ordinal: u32) -> bool {
         let records = self.member_records();
         let known = records.get(&ordinal).and_then(|member| member.id());
@@ -295,7 +295,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// The learner that has been down for longer than [`STALL_TIMEOUT`]. Other work does not wait for it. A learner that runs may
-    /// need hours to catch up, so it does not count.
+    /// need hours to catch up, so it never counts as stuck.
     pub fn stuck_learner(&self) -> Option<(u32, &'a MemberRecord)> {
         let (ordinal, member) = self.record()?.in_flight()?;
         let is_late = |since: Timestamp| self.time_since(since) > STALL_TIMEOUT;
@@ -309,7 +309,7 @@ impl<'a> ClusterView<'a> {
     }
 }
 
-/// With these reasons, a container has never started.
+/// If a pod waits for one of these reasons, its container has never started.
 const NEVER_STARTED: &[&str] = &[
     "ErrImagePull",
     "ImagePullBackOff",
@@ -332,7 +332,7 @@ impl Pod {
         !self.ready && self.waiting.as_deref() == Some("Unschedulable")
     }
 
-    /// If the node does not answer: the commands with which a person tells Kubernetes whether it is off.
+    /// If the node does not answer: a message with the commands that tell Kubernetes that the node is off.
     pub(crate) fn node_advice(&self) -> Option<String> {
         let node = self.silent_node.as_deref()?;
         Some(format!(

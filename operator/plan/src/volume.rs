@@ -59,7 +59,7 @@ fn is_enlarged_after(view: &ClusterView<'_>, time: Timestamp) -> bool {
 fn is_nearly_full(view: &ClusterView<'_>, ordinal: u32, parts: u64) -> bool {
     let pod = view.pod(ordinal).filter(|pod| !pod.ready);
     if let Some(ended) = pod.and_then(|pod| pod.out_of_disk) {
-        // Ignore this if the volume was enlarged later: the member may not have started again yet.
+        // Ignore the exit if the volume was enlarged after it: perhaps the member has just not restarted yet.
         return is_growing(view, ordinal) || !is_enlarged_after(view, ended);
     }
     let probe = view.observed.probes.get(&ordinal);
@@ -67,8 +67,8 @@ fn is_nearly_full(view: &ClusterView<'_>, ordinal: u32, parts: u64) -> bool {
     disk.is_some_and(|disk| disk.is_nearly_full(parts))
 }
 
-/// The next size for volumes that are too small. It is much larger, because clients may write quickly, and because some clouds
-/// allow only a few changes of a volume per day.
+/// The next size for volumes that are too small. It is at least twice `current`, because clients may write quickly, and because
+/// some clouds allow only a few changes of a volume per day.
 pub(crate) fn next_size(current: u64) -> u64 {
     current.saturating_add(current.max(MIN_GROWTH))
 }
@@ -114,8 +114,8 @@ fn is_growth_in_progress(view: &ClusterView<'_>) -> bool {
     growth.is_some_and(|growth| growth.completed.is_none())
 }
 
-/// Records when an enlargement is complete. A member that stopped on a full disk before this time must not cause another
-/// enlargement.
+/// Once an enlargement is complete, writes the current time into the record. A member that stopped on a full disk before this
+/// time must not cause another enlargement.
 fn complete_growth(view: &ClusterView<'_>) -> Option<Step> {
     let desired = desired_size(&view.observed.spec, view.record());
     let mut volumes = growable_volumes(view).into_values();
@@ -131,8 +131,8 @@ fn complete_growth(view: &ClusterView<'_>) -> Option<Step> {
 }
 
 /// The message for the first of these ordinals whose claim does not belong to the cluster. The StatefulSet would use
-/// this claim, and Kubernetes would change the owner of its files. The claim may have the only copy of its data, so the
-/// message does not advise to delete it.
+/// this claim, and Kubernetes would change the owner of its files. Its volume may hold the only copy of these files, so the
+/// message does not advise to delete the claim.
 pub(crate) fn foreign_claim(view: &ClusterView<'_>, mut ordinals: Range<u32>) -> Option<String> {
     let foreign = &view.observed.foreign_volumes;
     let ordinal = ordinals.find(|ordinal| foreign.contains(ordinal))?;
@@ -140,7 +140,7 @@ pub(crate) fn foreign_claim(view: &ClusterView<'_>, mut ordinals: Range<u32>) ->
     let adopts = view.observed.spec.adopts_volumes();
     let advice = match view.record() {
         Some(record) => format!(
-            "set replicas to {}, or bind its volume to a claim with another name",
+            "set replicas to {}, or bind the volume of this claim to a claim with another name",
             record.members.len()
         ),
         None if adopts => format!(
@@ -204,7 +204,7 @@ fn resizing(message: String) -> Activity {
 /// Enlarges the claims, even while members are down or the quorum is lost, because a full disk may be the cause. Running
 /// members are not affected.
 ///
-/// If the storage class does not allow this, `retry_growth` tries again when there is nothing else to do.
+/// If the storage class does not allow enlargement, `retry_growth` tries again when there is nothing else to do.
 pub(crate) fn grow_claims(view: &ClusterView<'_>) -> Option<Decision> {
     match is_growth_refused(view) {
         true => None,
@@ -217,9 +217,9 @@ fn is_growth_refused(view: &ClusterView<'_>) -> bool {
     problems.any(|problem| problem.reason == Reason::GrowthRefused)
 }
 
-/// Tries again to enlarge claims after a refusal, because the storage class may have changed. This is for clusters with pods
-/// that are not ready, because their disks may be full. For healthy clusters there is `grow_refused_claims`. The operator
-/// waits longer after each refusal.
+/// Tries again to enlarge claims after a refusal, because the storage class may have changed. It does so only if a pod is not
+/// ready: the disk of that pod may be full. For healthy clusters there is `grow_refused_claims`. The operator waits longer
+/// after each refusal.
 pub(crate) fn retry_growth(view: &ClusterView<'_>) -> Option<Decision> {
     let cluster = &view.observed.cluster;
     let may_act = !view.observed.spec.paused && !cluster.deleting;
@@ -246,7 +246,7 @@ fn growable_volumes<'a>(view: &ClusterView<'a>) -> BTreeMap<u32, &'a Volume> {
 }
 
 /// Enlarges the first claim that is too small. Before that, records that an enlargement is in progress: a member that stops on
-/// its full disk meanwhile must not cause another one.
+/// its full disk meanwhile must not cause another enlargement.
 fn grow_next_claim(view: &ClusterView<'_>) -> Option<Decision> {
     let desired = desired_size(&view.observed.spec, view.record());
     let mut volumes = growable_volumes(view).into_iter();

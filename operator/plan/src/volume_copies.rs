@@ -1,9 +1,9 @@
 //! Volumes that are copies, made by a backup tool or by a person. A tool copies one volume after the other while the members
 //! write. So a member can lack entries that it had confirmed to the others.
 //!
-//! Raft relies on confirmed entries. Members without them could elect a leader that writes other entries at the same
-//! positions, while another member keeps the old entries. So only the member with the newest log continues with its data, and
-//! the others get the data from this member.
+//! Raft assumes that a member keeps the entries that it has confirmed. Members that have lost such entries could elect a leader
+//! that writes other entries at the same positions, while another member keeps the old entries. So only the member with the
+//! newest log continues with its data, and the others get the data from this member.
 //!
 //! A person can also replace the volume of one member by an older copy while the others run. Then the others have everything,
 //! and the operator replaces this member.
@@ -44,8 +44,8 @@ pub(crate) fn only_one_may_continue(view: &ClusterView<'_>, ordinals: &[u32]) ->
     ordinals.len() > 1 && is_quorum && logs_differ && ordinals.iter().any(is_copy)
 }
 
-/// Whether somebody has replaced the claim of a voter, and the member continues with the data on the new one. This data can
-/// only be a copy, because an empty volume stops the member.
+/// Whether somebody has replaced the claim of a voter, and the member continues with the data on the new claim. This data can
+/// only be a copy, because the member would not run on an empty volume.
 pub(crate) fn continues_with_copy(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let members = view.member_records();
     let (Some(member), Some(volume)) = (members.get(&ordinal), view.volume(ordinal)) else {

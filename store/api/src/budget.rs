@@ -50,7 +50,7 @@ pub mod names {
     pub const HEADER_FIELDS: &str = "header_fields";
     pub const CROSS_SITE_WRITE: &str = "cross_site_write";
 
-    /// All names. Each one is on the metrics page before it refuses anything.
+    /// All names. The metrics page shows each limit from the start, even if it has refused nothing.
     pub const ALL: &[&str] = &[
         REQUEST_BYTES,
         REQUEST_CONNECTION_BYTES,
@@ -101,8 +101,8 @@ impl Budget {
 }
 
 /// Selects the limit that memory counts against. While authentication is off, all requests count as
-/// `Authenticated`. Incomplete headers and unread responses do not: for them it matters whether the
-/// connection is authenticated ([`ConnectionState::is_authenticated`]).
+/// `Authenticated`. This rule does not apply to incomplete headers and unread responses: their class
+/// depends on whether the connection is authenticated ([`ConnectionState::is_authenticated`]).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientClass {
     Unauthenticated,
@@ -154,7 +154,8 @@ impl ConnectionState {
 
     /// Reserves bytes in the pool of this connection and in the pool of all connections, or in
     /// neither. If the pool of all unauthenticated connections is full, the connection that uses
-    /// most of it is closed, and the bytes are reserved. Fails if this connection uses most.
+    /// most of it is closed, and the bytes are reserved. But if no other connection uses more than this
+    /// one, nothing is closed and the call fails.
     fn reserve(&self, class: ClientClass, bytes: usize) -> Result<(), LimitExceeded> {
         if class == ClientClass::Unauthenticated {
             self.budget
@@ -222,6 +223,10 @@ impl Reservation {
 
     pub fn class(&self) -> ClientClass {
         self.class
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Reserves `bytes` more.

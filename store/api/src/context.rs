@@ -72,7 +72,7 @@ pub struct ContextParts {
     pub storage_metrics: Arc<StorageMetrics>,
     /// Lines of the server log that were dropped because the queue was full.
     pub log_dropped: Arc<AtomicU64>,
-    /// Counts what limits have refused, including those of the listeners.
+    /// Counts the refusals of each limit, including the limits of the listeners.
     pub refusals: RefusalCounters,
     /// TLS state of the listeners and of outgoing connections, for the metrics. Empty without TLS.
     pub tls: Vec<Tls>,
@@ -191,7 +191,7 @@ impl Context {
         self.applied_state.store()
     }
 
-    /// The storage version. As in etcd, it follows the cluster version.
+    /// The storage version. As in etcd, it equals the cluster version once that is decided.
     pub fn storage_version(&self) -> String {
         let decided = self.applied_state.cluster_version();
         decided.unwrap_or_else(|| STORAGE_VERSION.to_owned())

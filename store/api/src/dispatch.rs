@@ -1,8 +1,8 @@
 //! Routes a gRPC request to the function that handles it.
 //!
 //! The request is looked up in the table of RPCs, counted, and passed through `grpc_request.rs` to
-//! its handler. The most frequent handlers are awaited directly. The others are boxed, so that the
-//! future of every request is not as large as the largest one.
+//! its handler. The most frequent handlers are awaited directly. The others are boxed: otherwise the
+//! future of every request would be as large as that of the largest handler.
 
 mod grpc_request;
 
@@ -104,7 +104,8 @@ pub async fn grpc<B: IncomingBody>(
     }
 }
 
-/// Checks whether a call is allowed, in the order of etcd: learner, client version, leader.
+/// Checks whether a call is allowed, in the order of etcd: a learner refuses some RPCs, the client
+/// version must be valid, and the header `hasleader` requires a leader.
 fn admit(
     context: &Context,
     rpc: &Rpc,

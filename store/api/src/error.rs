@@ -202,7 +202,7 @@ mod tests {
         (9, "member ID already exist"),
         (9, "Peer URLs already exists"),
         (
-            // As above: etcd sends Unknown.
+            // etcd sends Unknown, see `NotEnoughStarted`.
             2,
             "re-configuration failed due to not enough started members",
         ),

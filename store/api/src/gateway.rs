@@ -33,12 +33,12 @@ pub use websocket::UpgradeTask;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// The content type of the gRPC response. The gateway of etcd sends this header, and clients can
-/// rely on it.
+/// The header with the content type of the gRPC response. The gateway of etcd sends it, so clients
+/// might depend on it.
 const GRPC_CONTENT_TYPE: HeaderName = HeaderName::from_static("grpc-metadata-content-type");
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
-/// Answers a request. `path` has no `/v3/`, and `secure` is true for TLS.
+/// Answers a request. `path` is the part after `/v3/`, and `secure` is true for TLS.
 pub async fn respond<B: IncomingBody>(
     context: &Arc<Context>,
     connection: &Arc<ConnectionState>,
@@ -86,8 +86,8 @@ fn text_stream<B: IncomingBody>(body: B) -> TextStream {
     Box::pin(BodyDataStream::new(body).map(|chunk| chunk.map_err(|_| Disconnected)))
 }
 
-/// Waits for the first message before it sends the headers. If an error comes instead, the HTTP
-/// status depends on it.
+/// Waits for the first message before it sends the headers. If an error comes instead, that error
+/// determines the HTTP status.
 async fn stream_response(mut objects: ObjectStream) -> Response<Body> {
     match objects.next().await {
         // The stream ended without a message, for example a keep-alive stream with an empty

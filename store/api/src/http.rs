@@ -58,7 +58,8 @@ pub async fn respond<B: IncomingBody>(
     let Listener::Client { secure, .. } = listener else {
         return page(context, &request, listener).await;
     };
-    // With TLS the client has verified the host name by the certificate.
+    // With TLS the host is not checked here: the client has already compared the host name with the
+    // certificate of this member.
     if !secure && let Some(refusal) = context.access.check_host(&request) {
         return refusal;
     }

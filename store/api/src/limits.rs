@@ -6,9 +6,10 @@ use std::time::Duration;
 /// it (etcd: `grpcOverheadBytes`).
 pub const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 
-/// Bytes that the encoded proposal of etcd adds to a request, at most: 2 bytes for the tag and 1
-/// for the length of its header, 1 for the tag and 10 for the value of the request id. With this,
-/// the largest accepted value is the same as in etcd: 1 572 839 bytes for a key of one byte.
+/// The most bytes that etcd adds to a request when it encodes it as a proposal: 3 for the header of the
+/// proposal (2 for the tag, 1 for the length), and 11 for the request id (1 for the tag, 10 for the value).
+/// With this number, the largest value that a put accepts is the same as in etcd: 1 572 839 bytes for a
+/// key of one byte.
 pub const PROPOSAL_OVERHEAD_BYTES: usize = 14;
 
 /// Large reads run on scan threads: one for each core, but at least this many. Further reads wait.
@@ -43,22 +44,22 @@ pub const BACKUP_MEMORY_BYTES: u64 = 32 << 20;
 /// uses 19 MiB on each.
 pub const HASHING_THREADS: usize = 4;
 
-/// Added to the nice value of the threads that hash passwords. When all cores are busy, 5 gives
-/// them a third of the CPU time of other threads.
+/// Added to the nice value of the threads that hash passwords. When all cores are busy, the value 5
+/// gives such a thread a third of the CPU time that a thread with normal priority gets.
 pub const HASHING_NICENESS: i32 = 5;
 
 /// Logins that can wait in one queue: for one user at an address, or for all untrusted users of an
-/// address. At 20 logins per second, more would reach their time limit.
+/// address. If 20 passwords are hashed per second, logins in a longer queue would time out.
 pub const HASHING_QUEUE_LENGTH: usize = 128;
 
 /// The maximum number of active queues for untrusted users. The queues for trusted users have the
 /// same limit. Queues take turns, so a login waits for at most one login of each other queue.
 pub const HASHING_QUEUES: usize = 128;
 
-/// The maximum length of a password. Longer ones are not checked.
+/// The maximum length of a password. A login with a longer one fails, and the password is not hashed.
 pub const PASSWORD_BYTES: usize = 512;
 
-/// The maximum length of a user name in a login, unless a user has this name. etcd has no limit.
+/// The maximum length of a user name in a login. The names of existing users can be longer. etcd has no limit.
 pub const USER_NAME_BYTES: usize = 512;
 
 /// Reflection streams that can be open at the same time. A tool can keep one open while it runs.
@@ -89,7 +90,7 @@ pub const STREAM_FIRST_CHUNK_KEYS: usize = 10;
 /// Small stream messages are sent together in DATA frames of up to this size.
 pub const COALESCE_BYTES: usize = 16 * 1024;
 
-/// Stream messages from this size on are sent without a copy.
+/// Stream messages of at least this size are sent without copying them.
 pub const UNCOPIED_BYTES: usize = 4 * 1024;
 
 /// The HTTP/2 receive window of one stream.
@@ -145,7 +146,7 @@ pub const HEADER_BYTES: usize = 100;
 /// The memory of one decoded operation, compare or other element of a request.
 pub const ELEMENT_BYTES: usize = 256;
 
-/// The maximum memory of incomplete and long requests, for one connection and for all connections.
+/// The maximum memory of requests that are incomplete or long: for one connection, and for all connections.
 pub const REQUEST_CONNECTION_BYTES: usize = 128 * MIB;
 pub const REQUEST_BYTES: usize = 160 * MIB;
 
@@ -157,7 +158,8 @@ pub const UNAUTHENTICATED_BYTES: usize = 32 * MIB;
 /// the state of the stream.
 pub const UNREAD_CALL_BYTES: usize = 2 * 1024;
 
-/// Unauthenticated connections get 1/`UNAUTHENTICATED_CPU_DIVISOR` of the time of one client thread.
+/// Unauthenticated connections together get 1/`UNAUTHENTICATED_CPU_DIVISOR` of the time of one client
+/// thread. When they have used more, they must wait.
 /// Each wait is shortened by `UNAUTHENTICATED_CPU_BURST`, so a short burst of work causes no wait.
 pub const UNAUTHENTICATED_CPU_DIVISOR: u32 = 4;
 pub const UNAUTHENTICATED_CPU_BURST: Duration = Duration::from_millis(8);
@@ -187,12 +189,12 @@ pub const STALLED_REQUEST_TIME: Duration = Duration::from_secs(30);
 /// There is no limit for the time between requests.
 pub const REQUEST_HEAD_TIME: Duration = Duration::from_secs(30);
 
-/// An incomplete request head above `SHORT_HEAD_BYTES` counts with `HEAD_GROWTH` times its size. We
-/// have measured that its buffers use that much memory.
+/// For an incomplete request head above `SHORT_HEAD_BYTES`, `HEAD_GROWTH` times its size counts against
+/// the memory limits. We have measured that its buffers use that much memory.
 pub const SHORT_HEAD_BYTES: usize = 4 * 1024;
 pub const HEAD_GROWTH: usize = 5;
 
-/// Responses from this size on are monitored until their client has read them.
+/// Responses of at least this size are monitored until their client has read them.
 pub const LARGE_RESPONSE_BYTES: usize = MIB;
 
 /// `UNREAD_BYTES` is a limit for the unread responses of all connections together. Above it, all
@@ -201,13 +203,14 @@ pub const LARGE_RESPONSE_BYTES: usize = MIB;
 pub const UNREAD_BYTES: usize = 64 * MIB;
 pub const UNREAD_CONNECTION_BYTES: usize = 32 * MIB;
 
-/// If a client reads nothing while this many bytes of responses are added for it, its next requests
-/// wait until it reads.
-/// `PAUSE_BYTES_UNDER_PRESSURE` applies while all unread responses exceed `UNREAD_BYTES`.
+/// If more than `PAUSE_BYTES` of responses for a client have become ready since it last read anything,
+/// its next requests wait until it reads. `PAUSE_BYTES_UNDER_PRESSURE` applies instead while the unread
+/// responses of all connections together exceed `UNREAD_BYTES`.
 pub const PAUSE_BYTES: usize = 4 * MIB;
 pub const PAUSE_BYTES_UNDER_PRESSURE: usize = MIB / 4;
 
-/// A client must read `UNREAD_PROGRESS_BYTES` within this time, or its connection is closed.
+/// A client with at least `LARGE_RESPONSE_BYTES` of unread responses must read `UNREAD_PROGRESS_BYTES`
+/// within `UNREAD_TIME`, or its connection is closed. `UNREAD_BYTES` says when `UNREAD_TIME_SHORT` applies.
 pub const UNREAD_TIME: Duration = Duration::from_secs(30);
 pub const UNREAD_TIME_SHORT: Duration = Duration::from_secs(2);
 pub const UNREAD_PROGRESS_BYTES: usize = 64 * 1024;
@@ -231,8 +234,8 @@ pub struct Limits {
     pub election_timeout: Duration,
     /// `--max-concurrent-streams` per connection.
     pub concurrent_streams: u32,
-    /// `--grpc-keepalive-min-time`: the connection of a client that sends pings more often is
-    /// closed. 0 means 5 minutes (grpc-go).
+    /// `--grpc-keepalive-min-time`: the minimum time between pings. If a client sends them more often,
+    /// its connection is closed. 0 means 5 minutes, as in grpc-go.
     pub keepalive_min_time: Duration,
     /// `--grpc-keepalive-interval`. 0 sends no pings.
     pub keepalive_interval: Duration,

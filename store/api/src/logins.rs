@@ -4,8 +4,9 @@
 //! ignores the certificate. Permissions are not checked here: `store/apply` knows which permissions
 //! a request needs, and `store/auth` knows which permissions a user has.
 //!
-//! No password or token is logged, shown by `Debug`, or part of an error. They are overwritten in
-//! memory when they are dropped.
+//! No password or token is logged, shown by `Debug`, or part of an error. This module overwrites its
+//! own copies in memory when it drops them. The copies in network buffers and in responses are not
+//! overwritten.
 
 pub mod credentials;
 mod hashing_queues;
@@ -24,7 +25,7 @@ use rand::TryRngCore;
 use rand::rngs::OsRng;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, timeout_at};
-use zeroize::{Zeroize, Zeroizing};
+use zeroize::Zeroizing;
 
 pub use jwt::{Jwt, JwtError, SIGN_METHODS};
 pub use passwords::PasswordHash;
@@ -115,8 +116,9 @@ impl Logins {
         identified.map(|(caller, _)| caller)
     }
 
-    /// Like [`Logins::identify`], and also returns the users and roles at that moment. Check
-    /// permissions with this registry: a later one can refuse the caller, whose auth revision is then old.
+    /// Like [`Logins::identify`], and also returns the users and roles at that moment. Check permissions
+    /// with the returned registry. A newer registry could refuse the caller, because the caller has an
+    /// older auth revision.
     pub async fn identify_with_registry(
         &self,
         credentials: &Credentials,
@@ -146,7 +148,7 @@ impl Logins {
             let token = token.ok_or(Error::InvalidAuthToken)?;
             let user = self.user_of_token(token, revision, deadline).await;
             let user = user.ok_or(Error::InvalidAuthToken)?;
-            // Check this for every request: some requests need no other permission.
+            // Check the user's credentials here, because some requests have no later permission check.
             registry.check_credentials(&user)?;
             return Ok(user);
         }
@@ -187,7 +189,8 @@ impl Logins {
         }
     }
 
-    /// Verifies a password. This takes the same time whether the user exists or not.
+    /// Verifies a password. An unknown user takes as long as a wrong password. Some attempts fail
+    /// before any hashing, for example if they are throttled, or if the user has no password.
     pub async fn verify(
         &self,
         name: &str,
@@ -293,9 +296,7 @@ fn hash(secret: &str) -> TokenHash {
 
 /// Moves a password out of a request. The password is overwritten when the result is dropped.
 pub fn take_password(password: &mut String) -> Zeroizing<String> {
-    let taken = Zeroizing::new(std::mem::take(password));
-    password.zeroize();
-    taken
+    Zeroizing::new(std::mem::take(password))
 }
 
 #[cfg(test)]

@@ -89,7 +89,7 @@ impl Default for ServiceMetrics {
     }
 }
 
-/// Durations of one type of request: failed, then succeeded.
+/// Durations of one type of request. Index 0 is for failed requests, index 1 for successful ones.
 pub struct RequestDurations([Histogram; 2]);
 
 impl RequestDurations {
@@ -104,7 +104,7 @@ impl RequestDurations {
     }
 }
 
-/// Requests to promote a learner that this member has received.
+/// Counts the `MemberPromote` requests that this member has received.
 pub struct PromotionCounters {
     succeeded: IntCounter,
     failed: IntCounterVec,
@@ -175,8 +175,8 @@ pub struct ScrapeCounters {
     pub completed: IntCounter,
 }
 
-/// A request for the metrics page that is being answered. Dropping this value ends it, also if the
-/// client has disconnected.
+/// A request for the metrics page that is being answered. It counts as in flight until this value is
+/// dropped, which also happens when the client disconnects.
 pub struct ActiveScrape<'a>(&'a IntGauge);
 
 impl ScrapeCounters {

@@ -1,8 +1,8 @@
 //! The table of RPCs. An RPC that is not in this table cannot be called.
 //!
-//! An entry has what the rest of the crate needs before it decodes a request: the kind of call, the
+//! A row has what the rest of the crate needs before it decodes a request: the kind of call, the
 //! required permission, and whether a learner serves it. `Token` and `Root` are checked before the
-//! handler is called, and again at apply if the request becomes an entry. The other permissions
+//! handler is called, and again at apply if the request becomes a log entry. The other permissions
 //! depend on the request, so the handler checks them.
 
 use crate::shorten::shorten;
@@ -39,8 +39,8 @@ pub enum Right {
     LeaseKeys,
     /// The role root.
     Root,
-    /// The role root. Other users can only name themselves or one of their own roles in the
-    /// request.
+    /// The role root, unless the request asks for the caller's own user or for one of the caller's
+    /// own roles.
     RootOrOwn,
 }
 

@@ -126,7 +126,8 @@ impl Api {
             // Boxed because the future is large, and hyper and the executor move it several times.
             Box::pin(async move {
                 let response = respond(context, connection.clone(), request, listener, &task).await;
-                // At the metrics URLs no client has to authenticate.
+                // The slot becomes active when the client has authenticated. At the metrics URLs no client
+                // has to authenticate, so there the first response activates the slot.
                 if let Some(slot) = slot
                     && (connection.is_authenticated() || listener == Listener::Metrics)
                 {
@@ -215,7 +216,7 @@ async fn respond(
     Ok(count_unread(response, &connection))
 }
 
-/// Counts a response for its connection until the client has read it.
+/// Adds the size of a response to the unread bytes of its connection until the client has read it.
 fn count_unread(response: Response<Body>, connection: &Arc<ConnectionState>) -> Response<Body> {
     if connection.is_authenticated() {
         return response.map(|body| body.count_unread(connection));
@@ -225,7 +226,8 @@ fn count_unread(response: Response<Body>, connection: &Arc<ConnectionState>) -> 
     response.map(|body| body.count_unread(connection).with_reservation(reservation))
 }
 
-/// Answers a request that is not gRPC. An HTTP/1 connection is busy until the response is sent.
+/// Answers a request that is not gRPC. With HTTP/1, the request counts as active until the response is
+/// sent.
 async fn http_response(
     context: &Arc<Context>,
     connection: &Arc<ConnectionState>,
@@ -267,7 +269,7 @@ fn builder(context: &Context, executor: ConnectionExecutor) -> Builder<Connectio
         .max_pending_accept_reset_streams(PENDING_RESETS)
         .keep_alive_interval(interval)
         .keep_alive_timeout(limits.keepalive_timeout)
-        // grpc-go sends no date either, and it would be formatted again every second.
+        // grpc-go sends no `date` header either. hyper would have to format the date again every second.
         .auto_date_header(false);
     builder
 }

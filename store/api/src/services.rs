@@ -1,5 +1,5 @@
-//! The handlers of the RPCs, one file per service. A handler gets a decoded request that was
-//! admitted. It checks the request, proposes or reads, and adds the response header.
+//! The handlers of the RPCs, one file per service. A handler gets a decoded request that has
+//! passed `dispatch::admit`. The handler checks the request, proposes or reads, and adds the response header.
 
 pub mod auth;
 pub mod cluster;

@@ -1,10 +1,11 @@
-//! Shortens texts of clients that are quoted in errors.
+//! Shortens a text that a client has sent, before an error quotes it.
 
 use std::borrow::Cow;
 
 use crate::limits::QUOTED_BYTES;
 
-/// Returns the text, or its first [`QUOTED_BYTES`] and its length.
+/// Returns a short text unchanged. For a longer text, returns its first [`QUOTED_BYTES`] bytes,
+/// followed by its full length.
 pub fn shorten(text: &str) -> Cow<'_, str> {
     if text.len() <= QUOTED_BYTES {
         return Cow::Borrowed(text);

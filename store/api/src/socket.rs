@@ -1,4 +1,4 @@
-//! Wraps the socket of a client, and inspects the HTTP/2 frames between it and hyper.
+//! Wraps the socket of a client, and inspects the HTTP/2 frames between the socket and hyper.
 //!
 //! hyper does not report pings, floods of frames, or unusual headers, so this file reads the head
 //! of each frame. `frame_limits.rs` has the limits. A connection that exceeds them is closed as in
@@ -52,7 +52,8 @@ pub struct Socket<I> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Protocol {
-    /// The number of bytes that match the start of the HTTP/2 preface.
+    /// Not known yet. The value is the number of received bytes, all of which match the start of the
+    /// HTTP/2 preface.
     Unknown(usize),
     Http2,
     Other,
@@ -74,8 +75,8 @@ impl<I> Socket<I> {
         }
     }
 
-    /// Inspects received bytes, and returns how many of them can be passed on. The others must be
-    /// passed to this function again, together with the next bytes.
+    /// Inspects received bytes, and returns how many of them can be passed on to hyper. Call this
+    /// function again with the other bytes, followed by the next received bytes.
     fn inspect_received(&mut self, bytes: &mut [u8]) -> Result<usize, TooMany> {
         if let Protocol::Unknown(seen) = self.protocol {
             let rest = PREFACE_BEGINS.get(seen..).unwrap_or_default();
@@ -124,8 +125,8 @@ impl<I> Socket<I> {
 }
 
 impl<I: AsyncWrite + Unpin> Socket<I> {
-    /// Closes the connection. Sends a GOAWAY frame first, if no other frame is being sent and the
-    /// socket accepts it immediately.
+    /// Closes the connection. Sends a GOAWAY frame first, if no other frame is partly sent and the
+    /// socket accepts the GOAWAY frame immediately.
     fn close_with_goaway(&mut self, cx: &mut Context<'_>, cause: TooMany) -> io::Error {
         if let Some(limit) = cause.limit() {
             self.connection.count_refusal(limit);
@@ -191,8 +192,8 @@ impl<I: AsyncRead + AsyncWrite + Unpin> AsyncRead for Socket<I> {
 }
 
 impl<I: AsyncRead + AsyncWrite + Unpin> Socket<I> {
-    /// Reads from the client. When an unauthenticated connection has used up its limit, it lets other
-    /// tasks run first.
+    /// Reads from the client. When an unauthenticated connection has used up the bytes that it may
+    /// read in one turn, it lets other tasks run first.
     fn read_some(
         &mut self,
         cx: &mut Context<'_>,
@@ -291,7 +292,7 @@ mod tests {
     const PING: &[u8] = b"\0\0\x08\x06\0\0\0\0\0pingpong";
     /// An empty HEADERS frame of stream 1.
     const CALL: &[u8] = b"\0\0\0\x01\x04\0\0\0\x01";
-    /// The response to this call.
+    /// The response to `CALL`.
     const RESPONSE: &[u8] = b"\0\0\x02\0\0\0\0\0\x01ab";
     /// The GOAWAY frame for too many pings.
     const GOAWAY_FOR_PINGS: &[u8] =
@@ -302,8 +303,8 @@ mod tests {
         Socket::new(io, connection, Duration::from_secs(5))
     }
 
-    /// Reads everything from a connection after sending some responses. Returns the number of
-    /// bytes.
+    /// Sends `responses`, each after one read, and then reads the rest of the connection. Returns the
+    /// number of bytes in this rest, and how the connection ended.
     async fn server(io: tokio::io::DuplexStream, responses: &[&[u8]]) -> (usize, io::Result<()>) {
         let mut io = socket(io);
         for response in responses {

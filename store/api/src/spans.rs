@@ -1,5 +1,5 @@
 //! Creates OpenTelemetry spans for calls. Names and attributes are those of etcd 3.7, whose gRPC
-//! layer follows the semantic conventions 1.40.
+//! layer follows version 1.40 of OpenTelemetry's semantic conventions.
 //!
 //! A call with a W3C `traceparent` continues that trace. The sampler decides which calls are
 //! traced. The exporter (`telemetry.rs` in `store/server`) sends finished spans in the background,

@@ -20,7 +20,8 @@ pub struct Attributes {
     pub client_urls: Vec<String>,
 }
 
-/// Reads the state after the last applied entries. Cheap to clone; never newer than the store.
+/// A handle for reading the state that the applied entries have produced. Cheap to clone. The state
+/// is never newer than the store.
 #[derive(Clone)]
 pub struct AppliedState(Arc<Shared>);
 
@@ -60,8 +61,8 @@ impl AppliedState {
         }))
     }
 
-    /// The current store. An installed snapshot replaces it, so do not keep it longer than one
-    /// request.
+    /// The current store. An installed snapshot replaces it, so do not keep the returned store
+    /// longer than one request.
     pub fn store(&self) -> Store {
         self.0.tables.read().store.clone()
     }
@@ -81,7 +82,7 @@ impl AppliedState {
         self.0.tables.read().removed_ids.contains(&member)
     }
 
-    /// What the member published; `None` before its first start.
+    /// The attributes that `member` has published; `None` before the first start of that member.
     pub fn attributes(&self, member: u64) -> Option<Attributes> {
         self.0.tables.read().attributes.get(&member).cloned()
     }

@@ -35,11 +35,12 @@ const CACHE_CHECK_STEP: usize = 8;
 /// Options of an [`Applier`].
 #[derive(Debug, Clone)]
 pub struct ApplyOptions {
-    /// The id of this member. Only requests that it received get a reply here.
+    /// The id of this member. The applier replies only to requests that this member received.
     pub member_id: u64,
     /// Quota in logical bytes (defined in `store/mvcc/README.md`). As in etcd, 0 means 2 GiB and a negative value
-    /// means no quota. It is used only for entries without a quota of their own. Entries contain the proposer's
-    /// quota, so that members get the same result while their flags are changed one after the other.
+    /// means no quota. This option is used only for entries without a quota of their own. Normally an entry contains the
+    /// proposer's quota, so that all members get the same result, even while the quota flag is changed on one member
+    /// after the other.
     pub quota_bytes: i64,
     /// A delete of at least this many keys gets its own commit. The server uses
     /// [`crate::LONG_DELETE_KEYS`], tests use less. The result of a delete does not depend on this value,
@@ -94,8 +95,8 @@ impl Applier {
     }
 
     /// Applies entries in log order. They share one commit, but a long delete has its own, and a change
-    /// of users or roles ends a commit. When it returns, the effects can be read and the requests of this
-    /// member have their replies.
+    /// of users or roles ends a commit. When this function returns, the effects can be read and the
+    /// requests that this member received have their replies.
     pub fn apply(&mut self, entries: &[CommittedEntry]) -> Result<RequestCounts, Error> {
         self.apply_decoded(DecodedEntries::of(entries)?)
     }
@@ -120,7 +121,7 @@ impl Applier {
         let mut batch = Vec::with_capacity(decoded.entries.len());
         for entry in decoded.entries {
             if self.may_be_long_delete(&entry) {
-                // The number of keys is only known after all earlier entries are applied.
+                // The number of keys to delete is only known after all earlier entries are applied.
                 self.apply_batch(std::mem::take(&mut batch), &mut requests)?;
                 if self.apply_long_delete(&entry, &mut requests)? {
                     continue;
@@ -375,7 +376,7 @@ fn dispatch(
     }
 }
 
-/// Returns the position of an entry if it directly follows the applied one. Applying an entry twice
+/// Returns `position` if its entry directly follows the last applied entry. Applying an entry twice
 /// or skipping one would make this member differ from the others forever.
 pub(crate) fn check_next(
     applied: &AppliedPosition,

@@ -17,7 +17,7 @@ use mainstay_proto::{
 
 /// The keys attached to leases.
 pub trait LeaseKeys {
-    /// Calls `check` for each key of a lease until it fails. Does nothing if the lease does not
+    /// Calls `check` for each key of a lease until a call fails. Does nothing if the lease does not
     /// exist.
     fn check_each_key(
         &self,
@@ -46,8 +46,8 @@ impl LeaseKeys for LeaseUpdate<'_> {
     }
 }
 
-/// Checks the permissions of a caller. Each method returns an error if the caller may not send the
-/// request.
+/// Checks the permissions of a caller. Each method returns an error if the caller is not allowed
+/// to send the request.
 #[derive(Clone, Copy)]
 pub struct PermissionCheck<'a> {
     pub registry: &'a Registry,

@@ -14,12 +14,12 @@ use mainstay_proto::{
 
 use crate::error::Failure;
 
-/// Records that a compare over a range reads at a time.
+/// A compare over a key range reads this many records at a time.
 const CHUNK: i64 = 1000;
 
 /// The source of records for compares: the batch during apply, otherwise the store at one revision.
 pub(crate) trait Reader {
-    /// The record of a key. The value may be missing if `want_value` is false.
+    /// The record of a key. Its `value` field may be left empty if `want_value` is false.
     fn record(&self, key: &[u8], want_value: bool) -> Result<Option<KeyValue>, Failure>;
     fn range(&self, request: &RangeRequest) -> Result<RangeResult, Failure>;
 }
@@ -68,7 +68,7 @@ pub(crate) fn is_true(reader: &impl Reader, compare: &Compare) -> Result<bool, F
 }
 
 fn chunk(compare: &Compare, from: Bytes) -> RangeRequest {
-    // `keys_only` leaves out the leases too.
+    // `keys_only` leaves out the lease ids as well as the values, so a compare of leases cannot use it.
     let keys_only = !wants_value(compare) && compare.target != CompareTarget::Lease as i32;
     let range_end = compare.range_end.clone();
     RangeRequest {
@@ -103,13 +103,13 @@ fn matches_record(compare: &Compare, record: Option<&KeyValue>) -> bool {
         Ok(CompareResult::NotEqual) => order.is_ne(),
         Ok(CompareResult::Greater) => order.is_gt(),
         Ok(CompareResult::Less) => order.is_lt(),
-        // In etcd a compare with an unknown result is true, so it must be true here too.
+        // In etcd a compare with an unknown operator (the field `result`) is true, so it must be true here too.
         Err(_) => true,
     }
 }
 
-/// Compares the record with the operand. An operand of another target counts as zero or empty; an
-/// unknown target counts as equal.
+/// Compares the record with the operand. An operand whose type does not match `compare.target` counts
+/// as zero or empty. For an unknown target, the result is `Equal`.
 fn order(compare: &Compare, kv: &KeyValue) -> Ordering {
     let union = compare.target_union.as_ref();
     match CompareTarget::try_from(compare.target) {

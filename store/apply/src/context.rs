@@ -20,8 +20,8 @@ pub(crate) struct Context<'c, 'w, 'l> {
     pub index: u64,
 }
 
-/// A header with only the revision. The API adds ids and term; in the responses inside a txn they
-/// stay empty, as in etcd.
+/// A header with only the revision. The API adds the cluster id, the member id and the term. In the
+/// responses inside a txn, these three fields stay empty, as in etcd.
 pub(crate) fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader {
         revision,

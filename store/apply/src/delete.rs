@@ -1,5 +1,5 @@
-//! DeleteRange: deletes the keys of a range in one revision. If there is no key, the revision does
-//! not change.
+//! DeleteRange: deletes the keys of a range in one revision. If the range has no keys, the revision
+//! does not change.
 
 use mainstay_mvcc::Mutation;
 use mainstay_proto::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse};
@@ -22,7 +22,7 @@ pub(crate) fn apply(
     Ok(Outcome::DeleteRange(response))
 }
 
-/// Executes a delete by itself or inside a txn.
+/// Executes a delete, which is either a request of its own or an operation of a txn.
 pub(crate) fn execute(
     mutation: &mut Mutation<'_>,
     attachments: &mut Vec<Attachment>,

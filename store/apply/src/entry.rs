@@ -41,10 +41,10 @@ pub enum EntryPayload {
 /// of them.
 pub const TXN_DEPTH_MAX: usize = 40;
 
-/// Encodes a command entry. Every proposer must use this: it sets the format and refuses commands
-/// that apply could not decode ([`ApplyError::TooDeep`]). `request_number` is the number under which the
-/// request is registered in [`crate::Waiters`]. `quota` is the quota of the proposer, with the
-/// same values as in [`crate::ApplyOptions`]. All members use it for this command.
+/// Encodes a command entry. Every proposer must use this: it sets the format and refuses commands that
+/// apply could not decode ([`ApplyError::TooDeep`]). `request_number` is the number under which the
+/// request is registered in [`crate::Waiters`]. `quota` is the quota of the proposer, and its values
+/// have the same meaning as in [`crate::ApplyOptions`]. All members use this quota for this command.
 pub fn encode(
     proposer: u64,
     request_number: u64,
@@ -148,8 +148,8 @@ impl DecodedEntries {
         Ok(decoded)
     }
 
-    /// The keys whose values these entries may read. With `want_prev`, watchers need the previous value
-    /// of each change.
+    /// The keys whose values these entries might read. `want_prev` says whether watchers need the previous
+    /// value of each change.
     pub(crate) fn value_reads(&self, want_prev: bool) -> Vec<&Bytes> {
         let mut reads = ValueReads {
             want_prev,

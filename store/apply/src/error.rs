@@ -35,7 +35,8 @@ pub enum ApplyError {
     /// The caller has no permission, or the change of users or roles is invalid.
     #[error(transparent)]
     Auth(#[from] mainstay_auth::Error),
-    /// The store could not be read. Only for reads outside apply; apply stops the member instead.
+    /// The store could not be read. Only reads outside apply return this error. If apply cannot read the
+    /// store, the member stops.
     #[error("store failed: {0}")]
     Store(String),
 }

@@ -29,7 +29,7 @@ pub(crate) fn grant(
 }
 
 /// Revokes a lease. A revoke due to expiry is valid only in the term of the leader that saw the
-/// lease expire: later leaders may have renewed it.
+/// lease expire: later leaders may have renewed the lease.
 pub(crate) fn revoke(
     context: &mut Context<'_, '_, '_>,
     request: &LeaseRevoke,

@@ -1,5 +1,5 @@
-//! The state machine: applies each committed entry exactly once and in log order. The effects of an
-//! entry and its index are written in one commit.
+//! The state machine: applies each committed entry exactly once and in log order. One commit writes
+//! both the effects of an entry and the index of that entry.
 //!
 //! [`Applier`] takes committed entries from raft and turns their commands into writes of one mvcc
 //! batch. It commits the batch together with the applied position. Then it informs, in this order,

@@ -33,7 +33,7 @@ impl Applier {
     }
 
     /// Applies the entry if it is a long delete. Returns false for all other entries and for a
-    /// delete that will be refused; the caller must apply them in a batch.
+    /// delete that will be refused. In both cases the caller must apply the entry in a normal batch.
     pub(crate) fn apply_long_delete(
         &mut self,
         entry: &DecodedEntry,
@@ -78,7 +78,7 @@ impl Applier {
         Ok(true)
     }
 
-    /// Whether the caller has permission and no alarm forbids the delete.
+    /// Whether the sender of the command has permission and no alarm forbids the delete.
     fn permits(&self, command: &DecodedCommand) -> bool {
         let registry = self.auth.registry();
         let check = PermissionCheck {

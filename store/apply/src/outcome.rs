@@ -6,7 +6,8 @@ use mainstay_proto::etcdserverpb::{
 
 use crate::ApplyError;
 
-/// The result of an applied command. Headers contain only the revision; the API adds ids and term.
+/// The result of an applied command. Headers contain only the revision; the API adds the cluster id,
+/// the member id and the term.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome {
     Put(PutResponse),

@@ -1,5 +1,5 @@
-//! Members: the membership, the attributes they publish, and the ids that were removed. Also the
-//! cluster version and the target of a downgrade.
+//! The replicated state about members: the membership, the attributes that members publish, and the
+//! ids of removed members. Also the cluster version and the target of a downgrade.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -31,8 +31,8 @@ pub(crate) fn set_attributes(
     members: &mut Members,
     request: &Publish,
 ) -> Result<Outcome, Failure> {
-    // The member was removed after it sent this. Its attributes must not appear in the member list
-    // again.
+    // A member can be removed after it has sent this request. Then its attributes must not appear in
+    // the member list again.
     if members.removed_ids.contains(&request.member) {
         return Ok(Outcome::Done);
     }

@@ -38,8 +38,8 @@ pub(crate) fn check_lease(
     Ok(())
 }
 
-/// Executes a put by itself or inside a txn. Refuses `ignore_value` and `ignore_lease` for a key
-/// that does not exist; the caller must then drop the mutation.
+/// Executes a put, which is either a request of its own or an operation of a txn. Refuses `ignore_value`
+/// and `ignore_lease` for a key that does not exist; the caller must then drop the mutation.
 pub(crate) fn execute(
     mutation: &mut Mutation<'_>,
     attachments: &mut Vec<Attachment>,

@@ -7,7 +7,7 @@ use mainstay_proto::{
 
 use crate::{ApplyError, context::Context, error::Failure};
 
-/// The quota in bytes if it is set to 0 (etcd's default).
+/// The quota in bytes that applies if the configured quota is 0 (etcd's default).
 const QUOTA_DEFAULT: i64 = 2 << 30;
 
 /// Bytes that a put costs in addition to key and value (etcd's estimate of a record's overhead).
@@ -73,7 +73,8 @@ pub(crate) fn for_entry(bytes: i64) -> i64 {
     }
 }
 
-/// Bytes that a command may add, by etcd's rule. 0 for commands that NOSPACE does not forbid.
+/// Estimates, as etcd does, how many bytes a command adds to the store. Returns 0 for commands that
+/// NOSPACE does not forbid.
 pub fn cost(body: &Body) -> i64 {
     match body {
         Body::Put(request) => put_cost(request),

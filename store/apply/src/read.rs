@@ -17,8 +17,8 @@ pub fn is_read_only(txn: &TxnRequest) -> bool {
     txn.success.iter().chain(&txn.failure).all(range)
 }
 
-/// Executes a read-only txn (see [`is_read_only`]) at one revision of the store. Any other
-/// operation is refused like an empty one.
+/// Executes a read-only txn (see [`is_read_only`]) at one revision of the store. An operation
+/// other than a range is refused with `KeyNotFound`, like an empty operation.
 pub fn read_txn(store: &Store, txn: &TxnRequest) -> Result<TxnResponse, ApplyError> {
     loop {
         let reader = StoreAtRevision {
@@ -54,8 +54,8 @@ pub fn range_response(result: RangeResult) -> RangeResponse {
 }
 
 /// Refuses a revision that is compacted or in the future. Outside a txn, 0 and negative revisions mean
-/// the latest one. Inside a txn, etcd compares negative revisions with the compact revision too, which
-/// is -1 if nothing was compacted.
+/// the latest one. Inside a txn, etcd also refuses a negative revision if it is below the compact
+/// revision. The compact revision is -1 if nothing was compacted.
 pub(crate) fn check_revision(
     requested: i64,
     current: i64,

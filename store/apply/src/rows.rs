@@ -1,5 +1,5 @@
-//! The metadata rows that apply writes, in addition to keys and leases. Backup and restore use them
-//! too.
+//! The metadata rows that apply writes, in addition to keys and leases. Backup and restore use these
+//! rows too.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use mainstay_proto::entry::Publish;

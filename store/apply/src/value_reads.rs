@@ -8,7 +8,8 @@ use mainstay_proto::{
     },
 };
 
-/// Collects the keys whose values commands read. Of a range, it collects only the first key.
+/// Collects the keys whose values are read when commands are applied. For a range, it collects only the
+/// start key.
 pub(crate) struct ValueReads<'a> {
     /// Whether watchers need the previous value of each change.
     pub want_prev: bool,

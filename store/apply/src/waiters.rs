@@ -7,8 +7,8 @@ use tokio::sync::oneshot;
 
 use crate::{Reply, sync::Mutex};
 
-/// All client threads and the apply thread use the waiters. With this many locks, they rarely need the
-/// same one at the same time.
+/// All client threads and the apply thread use the waiters. With this many shards, each with its own
+/// lock, two threads rarely need the same lock at the same time.
 const SHARDS: usize = 16;
 
 /// Clients cannot choose request numbers, so a simple hash is safe.

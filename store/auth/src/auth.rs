@@ -19,7 +19,7 @@ use crate::{Error, Now, Registry, TokenHash, Tokens};
 pub struct Options {
     /// A token expires this long after its last use.
     pub token_ttl: Duration,
-    /// Used only for tokens, never for replicated decisions.
+    /// The clock. It is used only for the expiry of tokens, never for replicated decisions.
     pub now: Now,
 }
 
@@ -220,9 +220,9 @@ impl AuthUpdate<'_> {
         if !self.registry_changed {
             return change_tokens(&shared.tokens, self.token_changes);
         }
-        // Change the tokens while readers of the registry wait. Otherwise a request could see the new
-        // registry together with a token from before a password change. Its credentials would then count
-        // as verified at the new auth revision, and the password change would not end its watches.
+        // Change the tokens while the registry is locked. Otherwise a request could see the new registry
+        // together with a token from before a password change. That token would then count as verified at
+        // the new auth revision, and the password change would not end the watches that use it.
         let mut registry = self.registry;
         shared.registry.send_modify(|published| {
             change_tokens(&shared.tokens, self.token_changes);
@@ -249,7 +249,7 @@ mod tests {
 
     use super::*;
 
-    /// Counts the tokens at the moment when it is woken.
+    /// A waker. When it is woken, it records how many tokens exist at that moment.
     struct TokenCounter(Auth, OnceLock<usize>);
 
     impl Wake for TokenCounter {

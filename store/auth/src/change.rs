@@ -161,8 +161,8 @@ impl Registry {
         Ok(())
     }
 
-    /// Granting the same range again replaces its type. The type is not validated (as in etcd); an
-    /// unknown type grants nothing.
+    /// If the role already has a permission for the same range, this replaces the type of that permission
+    /// (read, write or both). The type is not validated (as in etcd); an unknown type grants nothing.
     pub(crate) fn grant_permission(
         &mut self,
         batch: &mut Batch<'_>,

@@ -1,7 +1,7 @@
 //! Reasons to refuse a request.
 
-/// Errors for the client, equal on every member. The API translates them into etcd's codes and
-/// texts.
+/// Errors for the client. For the same log entry, every member gets the same error. The API translates
+/// the errors into etcd's codes and texts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The request has no credentials, or it adds a user without a name.
@@ -19,7 +19,7 @@ pub enum Error {
     RoleNotFound,
     #[error("role is not granted to the user")]
     RoleNotGranted,
-    #[error("the request has no permission to grant")]
+    #[error("the request does not say which permission to grant")]
     PermissionNotGiven,
     #[error("permission is not granted to the role")]
     PermissionNotGranted,

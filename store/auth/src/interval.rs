@@ -83,7 +83,7 @@ impl FromIterator<Interval> for KeySet {
 impl KeySet {
     /// Whether the set contains every key of a requested range. A range whose end is not after its
     /// key is empty. As in etcd, an empty range needs permission too: one interval of the set must
-    /// contain the key and begin before the end.
+    /// contain `key` and begin before `range_end`.
     pub fn covers(&self, key: &[u8], range_end: &[u8]) -> bool {
         // Only the last interval that begins at or before the key can contain it.
         let begun = self

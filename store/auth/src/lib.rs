@@ -1,10 +1,10 @@
 //! Users, roles and permissions, which are replicated, and the tokens of logged-in users, which are
 //! not.
 //!
-//! Only apply changes the [`Registry`]. It must be deterministic on every member, so it uses no
+//! Only apply changes the [`Registry`]. Every member must get the same result, so the changes use no
 //! clock, no random number and nothing outside the store. The member that receives a password
-//! hashes it before it proposes the entry. The entry of a login has only the hash of the new token.
-//! [`Tokens`] keeps these hashes in memory, with deadlines that are valid only on this member.
+//! hashes it before it proposes the entry. The entry of a login has the hash of the new token, not the token.
+//! [`Tokens`] keeps the hashes of tokens in memory, with deadlines that are valid only on this member.
 //! [`Auth`] is the handle that apply and the API share.
 //!
 //! This crate has no access to clear-text passwords and does not know gRPC. The permissions that

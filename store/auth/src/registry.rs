@@ -108,7 +108,7 @@ impl Registry {
         }
     }
 
-    /// Refuses a caller that does not have this access to all keys of the range, and credentials that
+    /// Refuses a caller that does not have `access` to all keys of the range. Also refuses credentials that
     /// are older than the last change of users and roles.
     pub fn check_access(
         &self,

@@ -48,7 +48,7 @@ impl State {
         value.freeze()
     }
 
-    /// `None` means that the store has no row yet.
+    /// `value` is `None` if the store has no state row yet. The result is then the default state.
     pub fn decode(value: Option<&[u8]>) -> Result<State, Error> {
         let Some(mut value) = value else {
             return Ok(State::default());
@@ -81,7 +81,7 @@ pub fn key(prefix: &[u8], name: &[u8]) -> Bytes {
     [prefix, name].concat().into()
 }
 
-/// Decodes a user's row. The name in the key must be the same.
+/// Decodes a user's row. Fails if the name in the key differs from the name in the value.
 pub fn user_of(key: &[u8], value: Bytes) -> Result<authpb::User, Error> {
     match authpb::User::decode(value) {
         Ok(user) if key.strip_prefix(USERS) == Some(&user.name) => Ok(user),
@@ -89,7 +89,7 @@ pub fn user_of(key: &[u8], value: Bytes) -> Result<authpb::User, Error> {
     }
 }
 
-/// Decodes a role's row. The name in the key must be the same.
+/// Decodes a role's row. Fails if the name in the key differs from the name in the value.
 pub fn role_of(key: &[u8], value: Bytes) -> Result<authpb::Role, Error> {
     match authpb::Role::decode(value) {
         Ok(role) if key.strip_prefix(ROLES) == Some(&role.name) => Ok(role),
@@ -102,8 +102,8 @@ pub fn credentials(revision: u64) -> Bytes {
     Bytes::copy_from_slice(&revision.to_be_bytes())
 }
 
-/// Decodes a credentials row. Without a row the result is 0: the user was added by a version
-/// without these rows, or restored from a backup in etcd's format.
+/// Decodes a credentials row. Without a row the result is 0: the user was added by a version of Mainstay
+/// that did not write these rows, or restored from a backup in etcd's format.
 pub fn credentials_of(key: &[u8], value: Option<Bytes>) -> Result<u64, Error> {
     let Some(value) = value else { return Ok(0) };
     let value = <[u8; 8]>::try_from(&value[..]).map_err(|_| unreadable("credentials", key))?;

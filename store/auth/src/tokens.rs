@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 /// Maximum number of tokens. If there are more, the token that expires first is removed.
 pub const TOKENS_MAX: usize = 100_000;
 
-/// Number of tokens at which expired ones are removed for the first time.
+/// A sweep removes all expired tokens. No sweep runs while there are fewer tokens than this.
 const SWEEP_FROM: usize = 1024;
 
 /// SHA-256 of the secret part of a token.

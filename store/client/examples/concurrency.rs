@@ -1,5 +1,5 @@
-//! A lock that lets three tasks increment one counter without losing an update, and an election
-//! between two candidates. `etcdctl lock` and `etcdctl elect` use the same keys, so they can compete
+//! Three tasks use a lock to increment one counter without losing an update. Then two candidates compete
+//! in an election. `etcdctl lock` and `etcdctl elect` use the same keys, so they can compete
 //! with this program.
 
 use std::time::Duration;

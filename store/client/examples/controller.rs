@@ -1,5 +1,5 @@
 //! A controller that greets people: after `etcdctl put examples/names/anna '"Anna"'` it writes the
-//! greeting to the status of the object, the key `examples/names.status/anna`.
+//! greeting to the status of the object. The status is stored in the key `examples/names.status/anna`.
 
 use std::sync::Arc;
 

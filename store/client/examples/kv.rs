@@ -5,7 +5,7 @@ use mainstay_client::{Client, Error};
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
-    // The client adds this prefix to every key below.
+    // The client adds this prefix to every key in the following calls.
     let shop = Client::from_env()?.namespaced("examples/kv/");
 
     shop.put("stock", "1").await?;

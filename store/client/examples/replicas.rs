@@ -1,6 +1,6 @@
 //! A controller with leader election. Start it twice and run
-//! `etcdctl put examples/orders/7 'prices: [3, 4]'`: the status becomes 7. Stop either process, and
-//! the other one continues.
+//! `etcdctl put examples/orders/7 'prices: [3, 4]'`: the status of this order becomes the sum of
+//! its prices. Stop either process, and the other one continues.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,8 @@ impl Resource for Order {
 async fn total(order: Arc<Object<Order>>, orders: Arc<Resources<Order>>) -> Result<Action, Error> {
     let total = order.spec.prices.iter().copied().map(u64::from).sum();
     orders.update_status(&order, total).await?;
-    // Reconcile again in a minute, because other systems can change without an event in this cluster.
+    // Reconcile again in a minute. A controller that manages an external system needs this, because a
+    // change in that system causes no watch event.
     Ok(Action::RequeueAfter(Duration::from_secs(60)))
 }
 
@@ -33,7 +34,7 @@ async fn total(order: Arc<Object<Order>>, orders: Arc<Resources<Order>>) -> Resu
 async fn main() -> Result<(), Error> {
     let client = Client::from_env()?;
     let orders = client.resources::<Order>();
-    // Another replica takes over immediately when this one stops, and within five seconds if it dies.
+    // Another replica takes over immediately if this one shuts down, and within five seconds if it crashes.
     let identity = format!("process {}", std::process::id());
     let election =
         LeaderElection::new(&client, "examples/leader", identity, Duration::from_secs(5));

@@ -48,7 +48,7 @@ pub struct Access {
 pub struct AuthStatus {
     pub enabled: bool,
     /// Increases with every change of a user, password, role or permission. If two responses have the
-    /// same revision, nothing has changed between them.
+    /// same revision, users and roles have not changed between them.
     pub revision: u64,
 }
 
@@ -96,11 +96,11 @@ impl Access {
         })
     }
 
-    /// Enables authentication: from now on every call except a login needs a user.
+    /// Enables authentication: from now on every call needs a user, except a login and [`Access::status`].
     ///
     /// # Errors
-    /// [`Refusal::RootUserMissing`] and [`Refusal::RootRoleMissing`]: without root nobody could disable
-    /// authentication again.
+    /// [`Refusal::RootUserMissing`] and [`Refusal::RootRoleMissing`]: the user `root` must exist and have the
+    /// role `root`, so that somebody can disable authentication again.
     pub async fn enable(&self) -> Result<(), Error> {
         let send = |channel| async move { auth(channel).auth_enable(AuthEnableRequest {}).await };
         self.call("AuthEnable", CallKind::Write, send)
@@ -206,8 +206,9 @@ impl Access {
         response.map(drop)
     }
 
-    /// Checks a password with a login and discards the token. Returns false also if the user does not
-    /// exist or has no password. Logins are slow on purpose (bcrypt), and members limit failed ones.
+    /// Checks a password: logs in with it and discards the token. Returns false if the password is wrong, or if
+    /// the user does not exist or has no password. Logins are slow on purpose (bcrypt), and members limit the
+    /// number of failed logins.
     ///
     /// # Errors
     /// [`Refusal::AuthNotEnabled`]: members check no password while authentication is disabled.
@@ -314,7 +315,8 @@ impl Access {
         permissions.collect::<Result<_, _>>().map(Some)
     }
 
-    /// Grants a permission to a role. It replaces the role's permission on exactly the same range.
+    /// Grants a permission to a role. If the role already has a permission on exactly the same range, the new
+    /// one replaces it.
     ///
     /// # Errors
     /// [`Refusal::RoleMissing`]; [`Refusal::InvalidManagement`] if the range is empty.
@@ -333,7 +335,7 @@ impl Access {
         response.map(drop)
     }
 
-    /// Revokes the permission of a role on exactly this range, for reads and writes.
+    /// Revokes the permission of a role on exactly the range of `permission`. `permission.rights` is ignored.
     ///
     /// # Errors
     /// [`Refusal::RoleMissing`] and [`Refusal::PermissionNotGranted`].

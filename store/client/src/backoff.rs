@@ -21,7 +21,7 @@ impl Backoff {
         }
     }
 
-    /// The next wait: a random time between half of the current step and the whole step.
+    /// The next wait: a random time between 50% and 100% of what `step` returns for this attempt.
     pub(crate) fn next(&mut self) -> Duration {
         let step = step(self.first, self.max, self.attempts);
         self.attempts = self.attempts.saturating_add(1);

@@ -23,14 +23,14 @@ use crate::token::{Token, Tokens};
 /// Back-off between attempts of a call that no member processed.
 const RETRY_FIRST: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
-/// The shortest time that a member has to respond to a read before the client tries the next member.
+/// The client waits at least this long for the response to a read before it tries the next member.
 const READ_ATTEMPT_MIN: Duration = Duration::from_secs(1);
 
 /// A connection to one member that adds [`CallMetadata`] to each request.
 pub(crate) type MemberChannel = InterceptedService<Channel, CallMetadata>;
 
-/// Adds the user's token to each request. On streams it also adds etcd's `hasleader`: a member that
-/// has lost its leader then ends the stream, and the client can use another member.
+/// Adds the user's token to each request. On streams it also adds etcd's header `hasleader`. With this
+/// header, a member ends the stream when it has lost its leader, so the client can use another member.
 #[derive(Clone)]
 pub(crate) struct CallMetadata {
     pub(crate) token: Token,
@@ -59,7 +59,8 @@ pub(crate) enum CallKind {
     Write,
 }
 
-/// The connections to all members. One of them is current and gets all calls until it fails.
+/// The connections to all members. All calls go to one of them, the *current member*, until it is skipped
+/// after a failure.
 pub(crate) struct Calls {
     channels: Vec<Channel>,
     index: AtomicUsize,
@@ -164,9 +165,15 @@ impl Calls {
         };
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         loop {
+            let current = self.index.load(Ordering::Relaxed);
             match self.attempt(&mut state, &send).await {
                 Ok(response) => return Ok(response),
-                Err(NextStep::Fail(error)) => return Err(error),
+                Err(NextStep::Fail(error @ Error::Refused { .. })) => return Err(error),
+                Err(NextStep::Fail(error)) => {
+                    // The member may be cut off from the quorum, so the next call goes to another member.
+                    self.skip_index(current);
+                    return Err(error);
+                }
                 Err(NextStep::RetrySameMember) => {}
                 Err(NextStep::RetryOtherMember(index)) => {
                     self.skip_index(index);
@@ -310,5 +317,35 @@ pub(crate) fn status_text(status: &Status) -> String {
     match std::error::Error::source(status) {
         Some(source) => root_cause(source),
         None => status.message().to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether the current member changes after a write that ends with `failure`, or without a response.
+    async fn changes_member(failure: Option<Status>) -> bool {
+        let channel = Channel::from_static("http://127.0.0.1:1").connect_lazy();
+        let calls = Calls::new(vec![channel.clone(), channel], Tokens::new(None));
+        let first = calls.index.load(Ordering::Relaxed);
+        let send = |_| async {
+            match &failure {
+                Some(status) => Err::<Response<()>, _>(status.clone()),
+                None => std::future::pending().await,
+            }
+        };
+        let result = calls.call("Put", CallKind::Write, Duration::from_millis(10), send);
+        assert!(result.await.is_err());
+        calls.index.load(Ordering::Relaxed) != first
+    }
+
+    #[tokio::test]
+    async fn the_next_call_avoids_a_member_that_left_a_write_without_an_outcome() {
+        let timed_out = Status::unavailable("etcdserver: request timed out");
+        assert!(changes_member(Some(timed_out)).await);
+        assert!(changes_member(None).await);
+        let refused = Status::permission_denied("etcdserver: permission denied");
+        assert!(!changes_member(Some(refused)).await);
     }
 }

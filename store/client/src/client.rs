@@ -17,8 +17,8 @@ use crate::tls::{Tls, TlsPem};
 use crate::token::{Tokens, User};
 use crate::watch::WatchBuilder;
 
-/// The default deadline of a call. If a write takes seven seconds, the member responds with a timeout
-/// error. The deadline is later, so that this response can arrive.
+/// The default deadline of a call. With default flags, a member responds with a timeout error when a write
+/// has taken seven seconds. The client's deadline is longer, so that this response can arrive.
 const DEADLINE: Duration = Duration::from_secs(10);
 
 /// A client of one cluster.
@@ -117,7 +117,7 @@ impl Builder {
     }
 
     /// # Errors
-    /// [`Error::Setting`] and [`Error::Tls`] if a setting is invalid. This does not connect to a member.
+    /// [`Error::Setting`] and [`Error::Tls`] if a setting is invalid. `build` does not connect to a member.
     pub fn build(self) -> Result<Client, Error> {
         if self.endpoints.is_empty() {
             return Err(Error::Setting {
@@ -155,8 +155,8 @@ impl Client {
         Builder::default()
     }
 
-    /// Returns a client with the same connections that adds `prefix` to each key, after the namespace
-    /// of this client.
+    /// Returns a client whose namespace is the namespace of this client followed by `prefix`. Both clients
+    /// share their connections.
     pub fn namespaced(&self, prefix: impl AsRef<[u8]>) -> Client {
         Client {
             namespace: self.namespace.within(prefix.as_ref()),
@@ -201,7 +201,8 @@ impl Client {
         Lease::adopt(self, id).await
     }
 
-    /// Revokes a lease of any client and deletes its keys. It is no error if the lease does not exist.
+    /// Revokes a lease, even one that another client has granted, and deletes the keys of the lease. It is no
+    /// error if the lease does not exist.
     pub async fn revoke_lease(&self, id: i64) -> Result<(), Error> {
         lease::revoke(self, id).await
     }
@@ -214,7 +215,7 @@ impl Client {
             physical: false,
         };
         let send = |channel| async move { self.kv(channel).compact(request).await };
-        // `Write`, because it is not idempotent: a second compaction at the same revision is an error.
+        // `CallKind::Write` prevents retries: a second compaction at the same revision would be an error.
         let calls = self.calls();
         calls
             .call("Compact", CallKind::Write, self.deadline, send)

@@ -1,7 +1,8 @@
 //! Locks and elections.
 //!
-//! Each contender puts a key `<name>/<lease ID in hex>` that is attached to its lease. The oldest key
-//! owns the lock or leads; the others wait until the key before theirs is deleted. etcd's package
+//! A *contender* is a client that wants the lock or the leadership. Each contender puts a key
+//! `<name>/<lease ID in hex>` that is attached to its lease. The contender with the oldest key owns the lock
+//! or is the leader; the others wait until the key created just before theirs is deleted. etcd's package
 //! `concurrency` and its lock and election services use the same keys, so their clients can compete
 //! with clients of this crate.
 //!
@@ -32,15 +33,15 @@ pub use lock::Lock;
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
-/// The key of one contender. Dropping this deletes the key if a member can be reached; otherwise the
-/// key is deleted with the lease.
+/// The key of one contender. Dropping a `Contender` deletes the key if a member can be reached; otherwise
+/// the key is deleted when the lease ends.
 #[derive(Debug)]
 pub(crate) struct Contender {
     client: Client,
     /// All contenders have keys with this prefix.
     prefix: Bytes,
     key: Bytes,
-    /// The create revision of the key. The key with the lowest one owns the lock or leads.
+    /// The create revision of the key. The contender with the lowest one owns the lock or is the leader.
     revision: i64,
     lease: i64,
     deleted: AtomicBool,

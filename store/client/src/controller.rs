@@ -87,7 +87,8 @@ impl<R: Resource> Controller<R> {
         self.objects.clone()
     }
 
-    /// Also watches objects of another kind and reconciles their owner when they change.
+    /// Also watches `children`, objects of another kind. When a child changes, `owner` returns the name of the
+    /// object to reconcile.
     pub fn owns<C: Resource>(
         self,
         children: &Resources<C>,
@@ -98,7 +99,7 @@ impl<R: Resource> Controller<R> {
         let layout = children.key_layout().clone();
         self.watches(reflector, move |kv| {
             let name = layout.parse(&kv.key).map(|(_, name)| name);
-            // A deleted child is not in the local copy any more, so decode the old key.
+            // A deleted child is not in the local copy any more, so decode it from `kv`, its last value.
             let child = name.and_then(|name| {
                 let current = child_objects.get(name);
                 current.or_else(|| child_objects.decode_single_key(name, kv))
@@ -149,8 +150,8 @@ impl<R: Resource> Controller<R> {
         self
     }
 
-    /// Shuts down at SIGTERM or Ctrl-C. While the controller runs, these signals do not end the process
-    /// directly.
+    /// Shuts down at SIGTERM or Ctrl-C. The controller installs handlers for these signals when it starts to
+    /// run. From then on they do not end the process directly, not even after the controller has stopped.
     pub fn until_signal(self) -> Controller<R> {
         self.until(signals::wait_for_signal())
     }
@@ -164,7 +165,8 @@ impl<R: Resource> Controller<R> {
     /// Runs until shutdown. If `reconcile` fails, `error_policy` decides when to retry.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the user may not read the watched keys.
+    /// [`Error::Refused`] if the user has no permission to read the watched keys. With leader election,
+    /// [`Error::LeaseLost`] if this replica loses the leadership.
     pub async fn run<X, F, E>(
         self,
         reconcile: impl Fn(Arc<Object<R>>, Arc<X>) -> F + Send + Sync,

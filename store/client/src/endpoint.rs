@@ -51,14 +51,15 @@ impl Address {
             _ => return Err(wrong("its scheme is neither http nor https")),
         };
         if !matches!(url.path(), "" | "/") || url.query().is_some() {
-            return Err(wrong("it has a path"));
+            return Err(wrong("it has a path or a query"));
         }
         let host = match url.host() {
             Some(url::Host::Ipv6(address)) => address.to_string(),
             Some(host) => host.to_string(),
             None => return Err(wrong("it has no host")),
         };
-        // `Url` drops the default port of a scheme. If the text contains this port, use it.
+        // `Url::port` returns `None` also for the default port of the scheme (443 or 80). If the text ends with
+        // one of these ports, use it instead of `DEFAULT_PORT`.
         let without_slash = with_scheme.trim_end_matches('/');
         let port = match url.port() {
             Some(port) => port,

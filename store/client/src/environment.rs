@@ -97,7 +97,7 @@ impl Settings {
         };
         Ok(Settings {
             endpoints: endpoints.map(str::to_owned).collect(),
-            // A certificate implies TLS for endpoints without a scheme.
+            // `Some` if a CA or a client certificate is set. Endpoints without a scheme then use TLS.
             files: (files != ClientFiles::default()).then_some(files),
             user,
         })
@@ -141,7 +141,7 @@ mod tests {
     fn endpoints_are_separated_by_commas() {
         let some = settings(&[("MAINSTAY_ENDPOINTS", "https://a:1, b:2,")]).unwrap();
         assert_eq!(some.endpoints, ["https://a:1", "b:2"]);
-        // A list without endpoints does not mean the default.
+        // A variable that is set but lists no endpoint gives an empty list, not the default endpoint.
         let none = settings(&[("MAINSTAY_ENDPOINTS", ",")]).unwrap();
         assert!(none.endpoints.is_empty());
     }

@@ -45,7 +45,8 @@ pub enum Error {
         /// All earlier revisions have been compacted, and maybe this one too.
         revision: i64,
     },
-    /// The lease has ended, and its keys are deleted.
+    /// The lease has ended, or may have ended because it was not renewed in time. A lock or an election also
+    /// returns this error if its key was deleted.
     #[error("lease {id:016x} is lost: {reason}")]
     LeaseLost { id: i64, reason: String },
     /// The response does not follow the etcd API.

@@ -8,7 +8,7 @@ use std::error::Error as _;
 
 use tonic::{Code, ConnectError, Status};
 
-/// The token is unknown, or users and roles have changed since it was issued.
+/// Errors that a new login can solve: the token is unknown, or users and roles have changed since it was issued.
 const TOKEN_TEXTS: [&str; 3] = [
     "etcdserver: invalid auth token",
     "etcdserver: revision of auth store is old",

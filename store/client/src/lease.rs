@@ -1,9 +1,9 @@
 //! Leases that are renewed in the background and that report when they are lost.
 //!
 //! The client counts the time to live from the moment when it *sent* the last successful renewal. The
-//! member starts to count later, when it receives that renewal. So the lease cannot expire on the member
-//! first. If no renewal succeeds within the time to live, the client reports the lease as lost, even if
-//! the cluster still has it.
+//! member starts to count later, when it receives that renewal. So the time to live always ends on the
+//! client before it ends on the member. If no renewal succeeds within the time to live, the client reports
+//! the lease as lost, even if the cluster still has it.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/lease.rs")]
@@ -85,7 +85,7 @@ impl Lease {
                 reason: "it has expired or was revoked".to_owned(),
             });
         }
-        // Until the first renewal succeeds, the lease is safe only for the remaining time.
+        // Until the first renewal succeeds, the client can rely on the lease only for its remaining TTL.
         let remaining = ttl_from_seconds(found.ttl);
         Ok(Lease::start_renewing(
             client,
@@ -155,11 +155,12 @@ impl Lease {
     }
 }
 
-/// Ends a lease of any client.
+/// Revokes a lease, even one that another client has granted.
 pub(crate) async fn revoke(client: &Client, id: i64) -> Result<(), Error> {
     let request = LeaseRevokeRequest { id };
     let send = |channel| async move { LeaseClient::new(channel).lease_revoke(request).await };
-    // `Read` allows retries: revoking is idempotent, because a missing lease counts as success.
+    // This is a write, but it is sent as `CallKind::Read` to allow retries. A retry is safe, because a missing
+    // lease counts as success.
     let (calls, within) = (client.calls(), client.deadline());
     match calls
         .call("LeaseRevoke", CallKind::Read, within, send)
@@ -176,8 +177,8 @@ fn ttl_from_seconds(seconds: i64) -> Duration {
     Duration::from_secs(u64::try_from(seconds).unwrap_or(0).max(1))
 }
 
-/// Runs `renewing`, which moves the deadline. Returns `None` as soon as the deadline has passed, whatever
-/// `renewing` waits for at that time.
+/// Runs `renewing`, which extends `deadline` with each renewal. Returns `None` as soon as the deadline has passed,
+/// even if `renewing` is still waiting for a member.
 async fn until_deadline<T>(
     deadline: watch::Receiver<Instant>,
     renewing: impl Future<Output = T>,
@@ -214,7 +215,7 @@ struct RenewalStream {
 }
 
 impl Renewer {
-    /// Returns only if a member says that the lease does not exist.
+    /// Renews the lease until a member says that it does not exist. Then returns the reason for the loss.
     async fn run(&mut self) -> String {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         loop {

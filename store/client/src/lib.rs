@@ -6,8 +6,8 @@
 #![doc = include_str!("../examples/controller.rs")]
 //! ```
 //!
-//! This program and all others in this documentation are files in `examples/`. They connect to the
-//! cluster that environment variables name ([`Client::from_env`]):
+//! This program and all others in this documentation are files in `examples/`. They read the endpoints
+//! of the cluster from environment variables ([`Client::from_env`]):
 //!
 //! ```sh
 //! MAINSTAY_ENDPOINTS=db-0:2379,db-1:2379,db-2:2379 cargo run -p mainstay-client --example watch
@@ -18,16 +18,14 @@
 //!
 //! The parts, each of which you can use alone:
 //!
-//! - [`Client`]: keys, transactions and leases. Some endpoints may be down. Every call has a
-//!   deadline. If the response to a write is lost, the client returns [`Error::OutcomeUnknown`] and
-//!   does not send the write again.
-//! - [`watch`]: events of keys, each exactly once, even when connections end. If the next events have
-//!   been compacted, the watch ends with [`Error::Compacted`].
-//! - [`access`]: users, roles and permissions.
-//! - [`concurrency`]: locks and elections, with the same keys as `etcdctl lock` and `etcdctl elect`.
-//! - [`reflector`]: a local copy of a range of keys.
-//! - [`resource`]: typed objects stored in keys, with status, finalizers and optimistic locking.
-//! - [`controller`]: the work queue and the reconcile loop.
+//! - [`Client`]: keys, transactions and leases. It keeps working while some endpoints are down. Every
+//! call has a   deadline. If the response to a write is lost, the client returns
+//! [`Error::OutcomeUnknown`] and   does not send the write again. - [`watch`]: events of keys, each
+//! exactly once, even when connections end. If the next events have   been compacted, the watch ends
+//! with [`Error::Compacted`]. - [`access`]: users, roles and permissions. - [`concurrency`]: locks and
+//! elections, with the same keys as `etcdctl lock` and `etcdctl elect`. - [`reflector`]: a local copy
+//! of a range of keys. - [`resource`]: typed objects stored in keys, with status, finalizers and
+//! optimistic locking. - [`controller`]: the work queue and the reconcile loop.
 
 pub mod access;
 mod backoff;

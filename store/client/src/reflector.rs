@@ -34,7 +34,7 @@ pub enum Change {
     Deleted {
         before: Arc<KeyValue>,
     },
-    /// A list is complete: the copy shows this revision.
+    /// The reflector has listed the whole range. The copy has the keys as they were at this revision.
     Synced {
         revision: i64,
     },
@@ -166,8 +166,8 @@ impl Reflector {
         }
     }
 
-    /// Reads the range at one revision, starts a watch there, and queues the differences from the old
-    /// copy.
+    /// Reads the range at one revision, starts a watch at the next revision, and queues the differences
+    /// from the old copy. After a temporary failure it waits and returns `Ok`, so that the caller tries again.
     async fn list(&mut self) -> Result<(), Error> {
         match self.try_list().await {
             Ok(()) => {

@@ -10,9 +10,9 @@
 //!
 //! The *generation* of an object is the mod revision of its spec key. The create revision distinguishes
 //! an object from an earlier, deleted one with the same name. The database sets both revisions, and the
-//! value contains only the spec. So users can write objects with `etcdctl put` and delete them with
-//! `etcdctl del`. If the spec key is deleted while the object has finalizers, the object is *being
-//! deleted*. It disappears when the last finalizer is removed.
+//! value of the spec key contains only the spec. So users can write objects with `etcdctl put` and delete
+//! them with `etcdctl del`. If the spec key is deleted while the object has finalizers, the object is
+//! *being deleted*. It disappears when the last finalizer is removed.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/resource.rs")]

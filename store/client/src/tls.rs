@@ -9,7 +9,7 @@ use crate::error::Error;
 /// HTTP/2, which gRPC needs.
 const ALPN: &[&[u8]] = &[b"h2"];
 
-/// The TLS configuration of a client and its source.
+/// The TLS configuration of a client, and the files that it is read from.
 pub(crate) struct Tls {
     /// `None` if the configuration came from PEM data and cannot change.
     files: Option<ClientFiles>,

@@ -16,8 +16,8 @@ pub(crate) struct User {
     pub(crate) password: String,
 }
 
-/// A token with the number of its login. If several calls find the same token stale, only one of them
-/// logs in again.
+/// A token with the number of its login. The number identifies the token: if a member rejects the same
+/// token in several calls, only one of these calls logs in again.
 #[derive(Clone, Default)]
 pub(crate) struct Token {
     pub(crate) value: Option<MetadataValue<Ascii>>,
@@ -58,8 +58,8 @@ impl Tokens {
         Ok(token)
     }
 
-    /// Marks a token as stale, because a member rejected it. Returns false if there is no user, so a retry
-    /// is useless.
+    /// Marks a token as stale, because a member rejected it. Returns false if the client has no user.
+    /// Such a client cannot log in, so a retry is useless.
     pub(crate) async fn mark_stale(&self, token: &Token) -> bool {
         if self.user.is_none() {
             return false;

@@ -42,7 +42,7 @@ pub struct WatchBuilder {
 pub enum WatchUpdate {
     /// The events of one or more revisions, in order. The events of one revision are never split.
     Events {
-        /// The last revision that is complete.
+        /// The revision of the last event. The watch has received all events up to this revision.
         revision: i64,
         events: Vec<Event>,
     },
@@ -69,7 +69,8 @@ impl WatchBuilder {
             keys: KeyRange::one(key),
             request: WatchCreateRequest {
                 progress_notify: true,
-                // A revision may be larger than the message limit. `MessageStream` joins the fragments.
+                // The events of one revision can exceed the size limit of a message. `MessageStream` joins
+                // the fragments.
                 fragment: true,
                 ..WatchCreateRequest::default()
             },
@@ -162,8 +163,8 @@ impl Watch {
         self.next_revision
     }
 
-    /// Waits for the next message and reconnects if necessary. Returns `None` after an error. This
-    /// method is cancel safe.
+    /// Waits for the next message and reconnects if necessary. After a call has returned an error, all
+    /// later calls return `None`. This method is cancel safe.
     ///
     /// # Errors
     /// An error ends the watch.

@@ -7,7 +7,7 @@ use crate::{Intent, Mode, reason};
 /// What the process must do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Do not run, and report this reason.
+    /// Report this reason, and do not run.
     Wait(String),
     FormCluster,
     /// Restore the snapshot into the empty directory, then decide again.
@@ -70,7 +70,9 @@ impl Intent {
     /// Returns an error message if the intent names another cluster than `id`.
     pub fn cluster_mismatch(&self, id: u64) -> Option<String> {
         let named = self.cluster_id?;
-        (named != id).then(|| format!("the intent names cluster {named:x}, this is {id:x}"))
+        (named != id).then(|| {
+            format!("the intent is for cluster {named:x}, but the actual cluster is {id:x}")
+        })
     }
 }
 
@@ -126,7 +128,7 @@ mod tests {
             assert!(matches!(data(mode, incarnation), Decision::Wait(_)));
         }
         let foreign = decide(Mode::Join, 2, saved(8, false));
-        let reason = "the intent names cluster 7, this is 8";
+        let reason = "the intent is for cluster 7, but the actual cluster is 8";
         assert_eq!(foreign, Decision::Wait(reason.to_owned()));
     }
 

@@ -51,7 +51,7 @@ pub enum Mode {
 }
 
 impl Intent {
-    /// Parses the content of the file. The error is the reason why the member is not ready.
+    /// Parses the content of the file. The member reports an error as the reason why it is not ready.
     pub fn parse(text: &str) -> Result<Intent, String> {
         let intent: Intent = serde_json::from_str(text).map_err(|error| error.to_string())?;
         let is_absolute = intent.snapshot.as_deref().map(Path::is_absolute);

@@ -8,7 +8,7 @@ pub const DATA_LOST: &str = "already been bootstrapped, but its data directory i
 pub const REMOVED: &str = "this member was removed from its cluster";
 /// No other member answers.
 pub const NO_CLUSTER_FOUND: &str = "cannot fetch cluster info from peer urls";
-/// The cluster has other members than the intent.
+/// The members of the cluster differ from the members that the intent lists.
 pub const MEMBERS_DIFFER: &str = "error validating peerURLs";
 /// The snapshot is missing or damaged, or there is no space for it.
 pub const CANNOT_RESTORE: &str = "cannot be restored";

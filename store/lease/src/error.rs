@@ -1,9 +1,9 @@
 //! Errors of grants and revokes.
 
-/// The first three are returned to the client; a store error stops the member.
+/// A `Store` error stops the member. The other errors are returned to the client.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// More than [`crate::TTL_MAX_SECONDS`]. Checked before the id.
+    /// The TTL is more than [`crate::TTL_MAX_SECONDS`]. A grant checks the TTL before it checks the id.
     #[error("lease ttl is too large")]
     TtlTooLarge,
     /// A lease with this id exists, or the id is 0, which is not allowed.

@@ -116,8 +116,8 @@ impl fmt::Debug for Leases {
     }
 }
 
-/// The changes of one batch. [`Timers`] gets them immediately, before the commit: a client that sees
-/// the keys of a lease deleted must not be able to renew it.
+/// The changes of one batch. [`Timers`] gets them immediately, before the commit: when a client sees
+/// that a revoke has deleted the keys of a lease, it must no longer be able to renew that lease.
 pub struct LeaseUpdate<'a> {
     lessor: RwLockWriteGuard<'a, Lessor>,
     timers: &'a Timers,

@@ -65,7 +65,7 @@ struct Table {
 
 struct LeaseTimer {
     granted_seconds: i64,
-    /// Valid only if `promotion` equals `State::promotion`. Otherwise this member has become leader since
+    /// Valid only if `self.promotion` equals `State::promotion`. Otherwise this member has become leader since
     /// the deadline was set, and the real deadline is computed from `State::leader_since`. A new leader
     /// does not update this field in all leases, because that would take too long with a million leases.
     deadline: Duration,

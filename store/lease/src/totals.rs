@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Number of TTL buckets: up to 1 second, 2, 4 and so on. The last one ends at about three months
-/// (as in etcd).
+/// Number of TTL buckets. Their upper limits are 1, 2, 4 seconds and so on. The last limit is about
+/// three months (as in etcd).
 pub const TTL_BUCKETS: usize = 24;
 
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ pub struct Totals {
     pub expired: AtomicU64,
     /// Sum of all granted TTLs in seconds.
     pub ttl_seconds: AtomicU64,
-    /// Number of grants per TTL bucket. Longer TTLs are in no bucket.
+    /// Number of grants per TTL bucket. A TTL above the limit of the last bucket is in no bucket.
     pub ttl_buckets: [AtomicU64; TTL_BUCKETS],
 }
 

@@ -18,7 +18,7 @@ fn key(number: u64) -> String {
     )
 }
 
-/// CPU time of this process so far. On a busy machine it says more than elapsed time.
+/// CPU time of this process so far. On a busy machine it is a better measure than elapsed time.
 fn cpu() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let ticks = stat
@@ -35,10 +35,10 @@ fn measure(
     times: u64,
     work: impl FnOnce() -> Result<(), Box<dyn std::error::Error>>,
 ) -> Result<(), Box<dyn std::error::Error>> {
-    let (begun, before) = (Instant::now(), cpu());
+    let (begun, cpu_before) = (Instant::now(), cpu());
     work()?;
     let times = u32::try_from(times)?;
-    let (elapsed, cpu) = (begun.elapsed() / times, (cpu() - before) / times);
+    let (elapsed, cpu) = (begun.elapsed() / times, (cpu() - cpu_before) / times);
     println!(
         "{name:<18}{elapsed:>10.1?} {cpu:>10.1?} cpu, RSS {} MB",
         resident_mb()

@@ -1,11 +1,11 @@
 //! Logical bytes for the quota, equal on every member at the same entry.
 //!
 //! The bytes that a compaction frees must be known when it is committed, long before records are
-//! removed from disk. So each record has the field `compactable_bytes`: all bytes that compactions up
-//! to its main revision free, counted since the store was created. They are the bytes of all records
-//! whose values were superseded up to that revision, and of all tombstones before it (a compaction keeps
-//! the tombstones of the compact revision itself). So a compaction reads only one record to know how many
-//! bytes it frees.
+//! removed from disk. So each record has the field `compactable_bytes`: the total bytes that are freed
+//! if the store is compacted to the main revision of this record, including those of all earlier
+//! compactions since the store was created. They are the bytes of all records whose values were
+//! superseded up to that revision, and of all tombstones before it (a compaction keeps the tombstones of
+//! the compact revision itself). So a compaction reads only one record to know how many bytes it frees.
 
 use crate::{Error, record, varint};
 
@@ -52,7 +52,7 @@ impl Accounting {
         self.superseded + self.tombstones_before
     }
 
-    /// Like [`Accounting::compactable_bytes`], if the compact revision is after the last counted
+    /// Like [`Accounting::compactable_bytes`], but for a compact revision after the last counted
     /// record. This happens only in `load.rs`: a backup may have no record at its compact revision.
     pub fn compactable_bytes_after(&self) -> u64 {
         self.superseded + self.tombstones

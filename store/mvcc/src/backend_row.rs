@@ -34,8 +34,8 @@ impl BackendRow {
                     ..KeyValue::default()
                 }
             }
-            // No request can write an empty key. A record with an empty key represents the row
-            // without a value that etcd writes when a restore raises the revision.
+            // No request can write an empty key. When a restore raises the revision, etcd writes a
+            // row that has no value. A record with an empty key represents that row.
             false if record.key.is_empty() => return,
             false => record.into_kv(),
         };

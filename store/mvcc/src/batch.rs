@@ -103,8 +103,8 @@ impl Writer {
         }
     }
 
-    /// Sets whether every change contains the previous record even if no request asks for it. Watchers
-    /// may need it.
+    /// With `true`, every [`Change`] contains the previous record of its key, even if no request asks for
+    /// that record. Watchers may need it.
     pub fn set_want_prev(&mut self, want: bool) {
         self.want_prev = want;
     }
@@ -142,7 +142,7 @@ impl Batch<'_> {
         }
     }
 
-    /// Does not read from disk.
+    /// The revisions, version and lease of an existing key. Does not read from disk.
     pub fn key_meta(&self, key: &[u8]) -> Option<KeyMeta> {
         self.latest_reader()
             .latest(key)
@@ -174,8 +174,8 @@ impl Batch<'_> {
         Ok(())
     }
 
-    /// The bytes that compactions up to the revision `main` free in total. The last record of this
-    /// revision stores them (`accounting.rs`).
+    /// The total bytes that are freed by a compaction to the revision `main` and by all earlier
+    /// compactions. The last record of this revision stores that number (`accounting.rs`).
     fn compactable_bytes_at(&self, main: i64) -> Result<Option<u64>, Error> {
         let inner = self.writer.inner();
         if main > inner.revision() {
@@ -185,8 +185,8 @@ impl Batch<'_> {
         }
         match inner.db.last_record(main)? {
             Some(record) if record.revision.main == main => Ok(Some(record.compactable_bytes)),
-            // Revisions 0 and 1 have no records. Every other revision above the compact one has
-            // some.
+            // Revisions 0 and 1 have no records. Every other revision above the compact revision has
+            // at least one record.
             _ if main <= crate::revision::EMPTY_STORE => Ok(None),
             _ => Err(Error::corrupt(format!("revision {main} has no record"))),
         }
@@ -306,15 +306,15 @@ impl Writer {
         Ok(())
     }
 
-    /// Remembers the state that was written and published. Counts its puts, deletes and txns.
+    /// Remembers the state that was written and published. Counts the puts, deletes and txns of the commit.
     pub(crate) fn end_write(&mut self, state: State, (puts, deletes, txns): (u64, u64, u64)) {
-        let compacted = self.state.compact;
+        let previous_compact = self.state.compact;
         self.state = state;
         self.failed = false;
         let inner = self.inner();
         inner.compactor.count_records(puts + deletes);
-        if state.compact > compacted {
-            inner.compactor.submit(state.compact, compacted);
+        if state.compact > previous_compact {
+            inner.compactor.submit(state.compact, previous_compact);
         }
         inner.counters.count_writes(puts, deletes, txns);
     }

@@ -2,9 +2,9 @@
 //!
 //! A compaction takes effect when its batch is committed; this module only frees the space. It
 //! walks once over the records of the main revisions since the last compaction. Each record links
-//! to the record that it supersedes. So the cost depends on what was written since then, not on the
+//! to the record that it supersedes. So the cost depends on what was written since the last compaction, not on the
 //! size of the store. Tombstones that are newer than the index checkpoint must not be removed. So after a
-//! new checkpoint, the records since the previous one are read once more, to remove their tombstones.
+//! new checkpoint, the records since the previous checkpoint are read once more, to remove their tombstones.
 //! Every step may be repeated: after a crash, removal resumes from the progress row.
 //!
 //! Every record of the compact revision itself stays until the next compaction, tombstones
@@ -36,12 +36,12 @@ use crate::{
 const STEP_RECORDS: usize = 512;
 /// Index entries that are changed each time the index lock is taken.
 const STEP_INDEX: usize = 64;
-/// Compactions in the queue. When it is full, a new one replaces the last.
+/// Maximum number of compactions in the queue. When it is full, a new compaction replaces the newest one.
 const JOBS_MAX: usize = 64;
 /// Number of compaction hashes kept for HashKV, as in etcd.
 const HASHES_MAX: usize = 10;
 /// A compaction computes etcd's hash of its revision only in a store with at most this many keys.
-/// The hash reads the whole store, so in a larger one it would cost much more than the compaction.
+/// Computing the hash reads the whole store, so in a larger store it would cost much more than the compaction.
 const HASHED_KEYS_MAX: u64 = 1_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,7 +95,7 @@ impl fmt::Debug for Waiters {
 pub(crate) struct Compactor {
     work: Mutex<Work>,
     changed: Condvar,
-    /// Readers of this lock block the removal of records.
+    /// No record is removed while a thread holds this lock for reading.
     removal_lock: RwLock<()>,
     failed: AtomicBool,
     /// The database whose index is checkpointed; `None` if checkpoints are off.
@@ -127,8 +127,8 @@ impl Compactor {
         }
     }
 
-    /// Counts the records of a commit, or those that a start has replayed. Requests an index checkpoint
-    /// if one is due.
+    /// Counts the records of a commit, or those that were replayed when the store was opened.
+    /// Requests an index checkpoint if one is due.
     pub fn count_records(&self, records: u64) {
         if self.database.is_some() && self.checkpoint_schedule.becomes_due(records) {
             self.request_checkpoint();
@@ -342,8 +342,8 @@ fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
     let keys = inner.shared.read().index.tree.len();
     inner.compactor.checkpoint_schedule.finish(keys);
     let progress = progress(&inner.db)?;
-    // Superseded records up to this revision are removed, so the tombstones below it can be removed
-    // too, if the checkpoint contains them.
+    // Records that were superseded up to `superseded_through` are already removed. So the tombstones below
+    // that revision can be removed too, if the checkpoint contains them.
     remove(inner, progress.superseded_through)
 }
 

@@ -24,7 +24,7 @@ fn without_a_new_checkpoint_a_compaction_reads_only_new_records() {
     damage.put(record_key(Revision::new(4, 0)), b"damaged");
     store.inner().db.write(damage).unwrap();
     writer.put_one("e");
-    // A resumed compaction computes no hash, which would read all records.
+    // Use a resumed compaction because it computes no hash. Computing the hash would read all records.
     store.inner().compactor.resume(6, 5);
     store.wait_compacted(6).unwrap();
 }

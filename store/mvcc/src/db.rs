@@ -28,7 +28,7 @@ const BLOCK_BYTES: usize = 8 * 1024;
 /// Files that RocksDB keeps open.
 const OPEN_FILES_MAX: i32 = 1024;
 /// RocksDB compacts a file if `DELETIONS_TRIGGER` of any `DELETIONS_WINDOW` successive rows are
-/// deletions. So it frees the disk space of removed revisions without a request.
+/// deletions. So the disk space of removed revisions is freed automatically.
 const DELETIONS_WINDOW: usize = 8192;
 const DELETIONS_TRIGGER: usize = 4096;
 const DELETIONS_RATIO: f64 = 0.4;
@@ -44,7 +44,7 @@ type Row = (Box<[u8]>, Box<[u8]>);
 
 pub(crate) struct Db {
     rocks: DB,
-    /// The options of the database, also used for table files written outside of it.
+    /// The options of the database, also used for the table files that [`Db::begin_table`] creates.
     options: RocksOptions,
     write_options: WriteOptions,
     /// The default options. They are kept because RocksDB would otherwise create them for each read.
@@ -79,7 +79,7 @@ impl Db {
         Ok(db)
     }
 
-    /// Opens a database read-only. No other process may have it open.
+    /// Opens a database read-only. It must not be open in another process.
     pub fn open_read_only(dir: &Path) -> Result<Db, Error> {
         let mut options = RocksOptions::default();
         // By default an iterator skips the old versions of a row that was often overwritten. It would
@@ -253,8 +253,8 @@ impl Db {
             .ingest_external_file_opts(&options, vec![&path])?)
     }
 
-    /// Makes all earlier writes durable. After a full disk has space again, RocksDB recovers
-    /// without help and this succeeds.
+    /// Makes all earlier writes durable. If the disk was full and has space again, RocksDB recovers
+    /// automatically, and flushes succeed again.
     pub fn flush(&self) -> Result<(), Error> {
         let mut options = FlushOptions::default();
         options.set_wait(true);

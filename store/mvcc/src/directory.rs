@@ -73,8 +73,8 @@ pub(crate) fn find(dir: &Path) -> Result<PathBuf, Error> {
     }
 }
 
-/// Moves `received` (on the same file system) into the directory and gives it a new number. It
-/// becomes the current database by [`set_current`]. Without that, the next start removes it.
+/// Moves `received` (on the same file system) into the directory and gives it a new number. Call
+/// [`set_current`] to make it the current database. Otherwise the next start removes it.
 pub(crate) fn adopt(dir: &Path, received: &Path) -> Result<u64, Error> {
     fs::create_dir_all(dir)?;
     let mut number = current(dir)?.unwrap_or(0) + 1;
@@ -83,7 +83,7 @@ pub(crate) fn adopt(dir: &Path, received: &Path) -> Result<u64, Error> {
         if !taken.contains(&error.kind()) {
             return Err(error.into());
         }
-        // Another snapshot has this number, or one whose installation was interrupted.
+        // Another snapshot already has this number. It may be a leftover of an interrupted installation.
         number += 1;
     }
     sync_dir(dir)?;
@@ -106,7 +106,7 @@ pub(crate) fn remove(database: &Path) {
 
 fn create_first(dir: &Path) -> Result<u64, Error> {
     let database = database_path(dir, 1);
-    // A used database without a pointer file means that the pointer file was lost.
+    // RocksDB's file `CURRENT` shows that this database has been opened before. So the pointer file was lost.
     if database.join("CURRENT").exists() {
         return Err(Error::corrupt(format!(
             "{} exists but {POINTER} does not",

@@ -58,8 +58,8 @@ impl<'a> FrozenStore<'a> {
         Ok(frozen)
     }
 
-    /// The revisions of superseded records. A record counts if the record that supersedes it is after
-    /// `main` and at or below the compact revision.
+    /// The revisions of superseded records. A record is included if the newer record that supersedes it is
+    /// above `main` and at or below the compact revision.
     fn superseded_after(&self, main: i64) -> Result<Vec<Revision>, Error> {
         let first = Revision::new(main.saturating_add(1).max(0), 0);
         let mut superseded = Vec::new();
@@ -99,7 +99,7 @@ impl<'a> FrozenStore<'a> {
         rows.map(|row| row.map(schema::meta_row)).collect()
     }
 
-    /// Calls `take` for every record that a finished compaction would leave, with its row in etcd's
+    /// Calls `take` for every record that is not compacted, with the key and value of its row in etcd's
     /// bucket `key`, in the order of the rows. An error of `take` ends the walk.
     pub fn backend_rows<E: From<Error>>(
         &self,

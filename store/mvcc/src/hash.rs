@@ -1,10 +1,11 @@
 //! etcd's HashKV: equal on members and clusters that hold the same history.
 //!
-//! CRC-32C over the bytes `key`, then over every record up to the requested revision: its key in
-//! etcd's bucket, and its value as etcd encodes it. A record at or below the compact revision
-//! counts only if it is the newest one of a key that exists at the requested revision. A tombstone
-//! at the compact revision never counts. So the hash does not depend on how far removal has
-//! progressed.
+//! CRC-32C over the text "key" (the name of etcd's bucket), then over every record up to the requested
+//! revision: its key in etcd's bucket, and its value as etcd encodes it.
+//!
+//! A record at or below the compact revision counts only if it is the newest one of a key that exists at
+//! the requested revision. A tombstone at the compact revision never counts. So the hash does not depend
+//! on how far the removal of compacted records has progressed.
 
 use crate::{
     Error,
@@ -76,7 +77,7 @@ pub(crate) fn of_compaction(
 }
 
 /// Hashes the records up to `main`. A record at or below `compact` counts only if it is in `survivors`.
-/// The caller must block removal.
+/// The caller must make sure that no records are removed during the call.
 fn digest(inner: &Inner, main: i64, compact: i64, survivors: &[Revision]) -> Result<u32, Error> {
     let mut crc = crc32c::crc32c(SEED);
     if main < 0 {
@@ -105,8 +106,8 @@ fn digest(inner: &Inner, main: i64, compact: i64, survivors: &[Revision]) -> Res
     Ok(crc)
 }
 
-/// The newest revisions of the keys that exist at `main`, in order and only those up to `compact`.
-/// `None` if no key exists at `main`.
+/// For each key that exists at `main`, the revision of its newest record at `main`. Revisions above `compact`
+/// are left out, and the rest are sorted. `None` if no key exists at `main`.
 fn find_survivors(inner: &Inner, main: i64, compact: i64) -> Result<Option<Vec<Revision>>, Error> {
     let (mut revisions, mut has_keys) = (Vec::new(), false);
     if main < EMPTY_STORE {

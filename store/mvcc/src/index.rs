@@ -59,7 +59,7 @@ impl Index {
 
     /// Marks the existing keys in `from..end` as deleted, in key order and at most `limit` of them.
     /// The first gets the revision `next`, the others the sub revisions after it; `next` is advanced.
-    /// Returns the last key if the limit was reached.
+    /// Returns the last deleted key if the limit was reached.
     pub fn add_tombstones(
         &mut self,
         (from, end): (&[u8], Option<&[u8]>),
@@ -111,7 +111,8 @@ impl Index {
         }
     }
 
-    /// Where a reader at `main` starts for a key whose newest record is after `main`.
+    /// The record at which a read of `key` at the revision `main` starts. The newest record of the key must
+    /// be after `main`.
     pub fn start(&self, key: &[u8], latest: &Latest, main: i64) -> ReadStart {
         self.versions.start(key, latest.revision(), main)
     }

@@ -50,8 +50,8 @@ impl Inspector {
 
     /// Like [`Inspector::open`], but uses only the table files. It links or copies them into
     /// `scratch`, an empty directory that must outlive the inspector; links need no extra space.
-    /// The result may contain more than the database did, because it includes files that the
-    /// database no longer used.
+    /// The result may contain more than the database did, because it also reads old table files
+    /// that the database no longer used.
     pub fn salvage(dir: &Path, scratch: &Path) -> Result<Inspector, Error> {
         let mut damage: Vec<Error> = directory::current(dir).err().into_iter().collect();
         let path = directory::find(dir)?;
@@ -118,7 +118,7 @@ impl Inspector {
     }
 
     /// Passes every record up to revision `last` to `visit`, in order. After a record that cannot
-    /// be read, it skips ahead in steps that double until reading succeeds.
+    /// be read, it skips 1, 2, 4 and so on main revisions, until reading succeeds.
     pub fn records(&self, last: i64, mut visit: impl FnMut(Result<RecordInfo, Error>)) {
         let mut from = Revision::new(0, 0);
         while let Some(before_damage) = self.records_from(from, last, &mut visit) {
@@ -139,7 +139,7 @@ impl Inspector {
     }
 
     /// Visits the records from a revision on. If the database stops at a record that it cannot
-    /// read, returns the last revision before it.
+    /// read, returns the revision of the last readable record, or `from` if there was none.
     fn records_from(
         &self,
         from: Revision,

@@ -51,7 +51,7 @@ pub struct Loader {
     last: Option<Revision>,
     accounting: Accounting,
     compact: i64,
-    /// Logical bytes that the compaction to `compact` frees.
+    /// Logical bytes that are freed by the compaction to the revision `compact`.
     freed: u64,
 }
 
@@ -148,8 +148,8 @@ impl Loader {
         last.max(self.compact)
     }
 
-    /// Makes `revision` the compact revision, after all writes so far. The next write must have this
-    /// revision. A restore that raises the revision uses this, so that older revisions cannot be read.
+    /// Makes `revision` the compact revision. It must be above all writes so far, and the next write must have
+    /// this revision. A restore calls this when it raises the revision, so that older revisions cannot be read.
     pub fn compact_to(&mut self, revision: i64) {
         self.compact = self.compact.max(revision);
         self.freed = self.accounting.compactable_bytes_after();

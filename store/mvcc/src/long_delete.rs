@@ -199,8 +199,8 @@ impl Inner {
 }
 
 /// Removes the tombstones of long deletes that a crash interrupted. Nothing else can be durable
-/// above the revision of the store. If there is any other record, the store is damaged and is left
-/// unchanged for repair.
+/// above the revision of the store. If a record above that revision is not a tombstone, the store is
+/// damaged, and this function leaves it unchanged so that it can be repaired.
 pub(crate) fn remove_unfinished(db: &Db, state: &State) -> Result<(), Error> {
     let first = Revision::new(state.revision + 1, 0);
     let mut last = None;
@@ -287,7 +287,7 @@ mod tests {
         assert_eq!((store.revision(), store.stats().keys), (5, 1));
     }
 
-    /// Uses several chunks, and takes the index lock several times.
+    /// The range has more than `CHUNK_KEYS` keys, so the long delete takes the index lock several times.
     #[test]
     fn a_long_delete_gives_the_same_store_as_a_batch() {
         let store_after_delete = |long: bool| {

@@ -15,7 +15,8 @@ use crate::{
 };
 
 /// Writes that share one main revision, with sub revisions in order. If a mutation is dropped before
-/// [`Mutation::finish`], its writes are discarded. So a txn that fails halfway only drops its mutation.
+/// [`Mutation::finish`], its writes are discarded. So to undo a txn that fails halfway, it is enough to
+/// drop its mutation.
 pub struct Mutation<'a> {
     inner: &'a Inner,
     core: &'a mut Core,
@@ -66,15 +67,16 @@ impl<'a> Mutation<'a> {
         }
     }
 
-    /// Does not read from disk.
+    /// The latest state of a key, uncommitted writes included. Does not read from disk.
     pub fn key_meta(&self, key: &[u8]) -> Option<KeyMeta> {
         self.latest_reader()
             .latest(key)
             .and_then(|latest| latest.key_meta())
     }
 
-    /// Writes a key and returns its previous state, if it existed. The value is included only with
-    /// `want_value`, which costs a read from disk. `value` is copied at commit.
+    /// Writes a key and returns its previous state, if it existed. The previous value is included only
+    /// with `want_value` or after [`crate::Writer::set_want_prev`], because it costs a read from disk.
+    /// The new `value` is copied at commit.
     pub fn put(
         &mut self,
         key: &[u8],
@@ -116,7 +118,7 @@ impl<'a> Mutation<'a> {
     }
 
     /// Deletes the keys of a range (bounds as in a range request) and returns their previous state
-    /// in key order. Values are included only with `want_values`.
+    /// in key order. Values are included only with `want_values` or after [`crate::Writer::set_want_prev`].
     pub fn delete_range(
         &mut self,
         key: &[u8],
@@ -160,8 +162,8 @@ impl<'a> Mutation<'a> {
 
     fn next_revision(&self) -> Revision {
         let sub = self.core.pending.len() - self.writes_before;
-        // Sub revisions count the writes of one entry, whose size limit keeps this far below the
-        // maximum.
+        // Sub revisions count the writes of one mutation. All these writes are kept in memory, so `sub`
+        // stays far below `u32::MAX`.
         Revision::new(self.main, u32::try_from(sub).unwrap_or(u32::MAX))
     }
 

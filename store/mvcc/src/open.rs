@@ -30,7 +30,7 @@ pub(crate) fn open(options: Options) -> Result<(Store, Writer), Error> {
     open_database(options, database)
 }
 
-/// Opens one database of the store's directory, which need not be the current one.
+/// Opens one of the databases in the store's directory. It need not be the current database.
 pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Store, Writer), Error> {
     let db = Db::open(&database, &options)?;
     let state = match db.get(schema::STATE)? {
@@ -65,7 +65,7 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
     compactor.count_records(replayed);
     let inner = Arc::new(Inner::new(db, shared, compactor, logical_bytes));
     if state.compact > progress.superseded_through {
-        // The last process ended before removal was finished.
+        // The previous process ended before it had removed all compacted records.
         inner
             .compactor
             .resume(state.compact, progress.superseded_through);
@@ -102,8 +102,9 @@ fn close(inner: Arc<Inner>, last_handle_dropped: &Receiver<NoMessage>, database:
     }
 }
 
-/// Reads the index checkpoint. Returns `None` if it cannot be used: it must be undamaged, belong to
-/// this database, not be newer than the last flush, and all tombstones after it must still exist.
+/// Reads the index checkpoint. Returns `None` if it cannot be used. A usable checkpoint is undamaged,
+/// belongs to this database, and is not newer than the last flush. Also, all tombstones that were written
+/// after the checkpoint must still exist.
 fn read_checkpoint(
     database: &Path,
     db: &Db,

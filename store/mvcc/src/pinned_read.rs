@@ -29,7 +29,7 @@ impl PinnedRead {
         self.read_revision.main
     }
 
-    /// Revision of the store when this was created.
+    /// The latest revision of the store at the time when this `PinnedRead` was created.
     pub fn store_revision(&self) -> i64 {
         self.read_revision.current
     }

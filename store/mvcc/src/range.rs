@@ -19,7 +19,7 @@ pub struct RangeResult {
     pub kvs: Vec<KeyValue>,
     /// Number of keys in the range at the requested revision, before limit and filters.
     pub count: i64,
-    /// Whether the limit left out keys.
+    /// Whether keys were omitted because of the limit.
     pub more: bool,
     /// Revision of the store, not the requested one.
     pub revision: i64,
@@ -38,8 +38,8 @@ pub(crate) enum Bounds<'a> {
 }
 
 impl<'a> Bounds<'a> {
-    /// An empty end means one key, a single zero byte means no end, and an end at or before the key
-    /// means no keys.
+    /// If `range_end` is empty, the range has only `key`. If it is a single zero byte, the range has no
+    /// end. Any other `range_end` at or before `key` gives an empty range.
     pub fn new(key: &'a [u8], range_end: &'a [u8]) -> Bounds<'a> {
         match range_end {
             [] => Bounds::One(key),
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_have_their_values_if_they_were_written_in_another_order() {
+    fn keys_get_the_right_values_although_they_were_not_written_in_key_order() {
         let dir = tempfile::tempdir().unwrap();
         let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
         let mut batch = writer.begin();

@@ -2,8 +2,8 @@
 //!
 //! The index is locked for a bounded number of keys at a time, and records are read from disk
 //! afterwards. This is safe because a record never changes, and is removed only when the compact
-//! revision has passed every revision that needs it. [`Reader::ensure_not_compacted`] at the end
-//! detects that case.
+//! revision has passed every revision that needs it. Each read ends with
+//! [`Reader::ensure_not_compacted`], which detects a compaction that passed the revision during the read.
 
 use std::ops::ControlFlow;
 
@@ -20,7 +20,7 @@ use crate::{
     store::Inner,
 };
 
-/// Keys that are read each time the index lock is taken.
+/// Maximum number of keys that are read each time the index lock is taken.
 const CHUNK_KEYS: usize = 1024;
 
 /// Reads the committed state. For reads through a batch, it also sees the batch's uncommitted writes.
@@ -95,7 +95,7 @@ impl Reader<'_> {
         })
     }
 
-    /// Fails with `Compacted` if a compaction during the read passed its revision.
+    /// Fails with `Compacted` if the compact revision has moved past `read_revision` during the read.
     pub fn ensure_not_compacted(&self, read_revision: &ReadRevision) -> Result<(), Error> {
         let compact = match &self.batch {
             Some(batch) => batch.compact,
@@ -236,8 +236,8 @@ impl Reader<'_> {
             return found;
         }
         let shared = self.inner.shared.read();
-        // If the index has nothing newer than this revision, a tombstone means that the key does
-        // not exist.
+        // If the index has nothing newer than `main`, a key with a tombstone does not exist at `main`.
+        // So the walk can skip these keys.
         let live_only = shared.is_newest(main);
         shared.index.walk(bounds, live_only, |key, latest| {
             let start = (latest.main > main).then(|| shared.index.start(key, latest, main));
@@ -279,7 +279,8 @@ impl Reader<'_> {
         }))
     }
 
-    /// Follows links back from a record after `main` to the record that is valid at `main`.
+    /// Follows the links in `Record::prev` from `newer`, which is after `main`, back to the record that is
+    /// valid at `main`.
     ///
     /// Every followed link leads to a record after `main`, or to the value that is valid at `main`.
     /// Neither is removed while `main` can be read, so a missing record means corruption. A link to
@@ -311,8 +312,8 @@ impl Reader<'_> {
         self.must_exist(self.inner.db.record(revision)?, key, revision, main)
     }
 
-    /// Checks the result of reading a record that must exist. Fails with `Compacted` if a
-    /// compaction passed the revision of the read, else with `Corrupt`.
+    /// Checks the result of reading a record that must exist. If the record is missing, the error is
+    /// `Compacted` if a compaction has passed the revision of the read, and `Corrupt` otherwise.
     fn must_exist(
         &self,
         found: Option<Record>,
@@ -404,7 +405,8 @@ impl Reader<'_> {
                 count += i64::from(before) - i64::from(now);
             }
         }
-        // Records can be missing only after a compaction, which the check at the end detects.
+        // `count` can be negative only if a compaction has removed records. `ensure_not_compacted` detects
+        // such a compaction at the end of the read.
         Ok(u64::try_from(count).unwrap_or(0))
     }
 

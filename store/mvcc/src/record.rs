@@ -27,11 +27,11 @@ pub(crate) struct Record {
     pub version: i64,
     pub lease: i64,
     pub tombstone: bool,
-    /// The previous record of this key. If it is a tombstone, only reads at revisions before that
-    /// tombstone need it.
+    /// The previous record of this key. If that record is a tombstone, only reads at revisions before
+    /// the tombstone follow this link.
     pub prev: Option<Revision>,
-    /// All bytes that compactions up to this main revision free, counted since the store was
-    /// created. Valid only in the last record of a main revision. See `accounting.rs`.
+    /// The total bytes that are freed once the store is compacted up to this main revision, counted since
+    /// the store was created. Valid only in the last record of a main revision. See `accounting.rs`.
     pub compactable_bytes: u64,
 }
 
@@ -138,8 +138,8 @@ impl Record {
         }
     }
 
-    /// Whether the previous record of this key is a value. For a created key it is a tombstone or
-    /// missing.
+    /// Whether the previous record of this key is a value. If this record creates the key, the previous
+    /// record is a tombstone or does not exist.
     pub fn follows_value(&self) -> bool {
         self.prev.is_some() && (self.tombstone || self.version > 1)
     }

@@ -1,5 +1,5 @@
-//! Keys of the rows in RocksDB. There is one column family, so that a flush always keeps a prefix
-//! of the commits. The first byte of a key is the kind of the row.
+//! Keys of the rows in RocksDB. There is one column family, so that the flushed data always contains
+//! all commits up to some point, and no later ones. The first byte of a key is the kind of the row.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ pub(crate) const RECORDS: u8 = b'r';
 /// Metadata rows of other crates (leases, alarms, ...): `m` and their own key.
 pub(crate) const META: u8 = b'm';
 
-/// The applied position of the last commit, opaque here.
+/// The applied position of the last commit. This crate does not interpret its bytes.
 pub(crate) const APPLIED: &[u8] = b"sapplied";
 /// Revision, compact revision and byte accounting.
 pub(crate) const STATE: &[u8] = b"sstate";

@@ -127,12 +127,12 @@ impl ReceivedSnapshot {
         Ok(())
     }
 
-    /// Makes this the current store. Handles of the previous store can still read it; the caller
-    /// must retire it. After a crash at any point, either the old or the new store is the current
-    /// one.
+    /// Makes the received store the current one. The old store can still be read through its handles, and
+    /// the caller must call [`Store::retire`] on it. After a crash at any point, either the old or the new
+    /// store is the current one.
     pub fn install(mut self) -> Result<(Store, Writer), Error> {
-        // Take the store out first, so that `drop` does not remove its files: after an error this may
-        // already be the current store.
+        // Take the store out first, so that `drop` does not remove its files: it may already be the
+        // current store even if `set_current` returns an error.
         let opened = self.opened.take().ok_or(Error::Failed)?;
         directory::set_current(&self.dir, self.number)?;
         Ok(opened)
@@ -201,8 +201,8 @@ fn verify_files(received: &Path, info: &SnapshotInfo) -> Result<(), Error> {
     Ok(())
 }
 
-/// Whether a file belongs to the snapshot. RocksDB also leaves a lock and a log when it opens the
-/// copy.
+/// Whether a file belongs to the snapshot. The lock file and the log file that RocksDB leaves when it
+/// opens the copy do not belong to it.
 fn is_snapshot_file(name: &str) -> bool {
     name == "CURRENT"
         || name.starts_with("MANIFEST-")

@@ -35,8 +35,9 @@ use crate::{
 const BLOCK_CACHE_BYTES: usize = 64 * 1024 * 1024;
 /// Default size of a memtable in bytes.
 const WRITE_BUFFER_BYTES: usize = 32 * 1024 * 1024;
-/// Retries of a read of the latest revision. It is retried if that revision was compacted during the
-/// read. This needs new writes and a compaction within one read, so a second retry is rare.
+/// Maximum attempts to read at the latest revision. The read is retried if that revision was compacted
+/// during the read. That happens only if new writes and a compaction are committed within one read, so a
+/// second retry is rare.
 const RETRIES_MAX: usize = 16;
 
 /// Options for opening a store.
@@ -99,8 +100,8 @@ pub struct KeyMeta {
     pub lease: i64,
 }
 
-/// Records that are added to the index each time its lock is taken. Every read needs this lock too, and
-/// must not wait for the whole of a large commit: adding 100,000 records takes 50 ms.
+/// Maximum number of records that are added to the index each time its lock is taken. Every read needs this
+/// lock too, and must not wait for the whole of a large commit: adding 100,000 records takes 50 ms.
 pub(crate) const PUBLISH_RECORDS: usize = 256;
 
 /// State that readers and commits share.
@@ -265,10 +266,10 @@ impl Store {
     }
 
     /// Changes with a main revision from `from` to `to`, both inclusive, in order. It returns whole
-    /// revisions and stops after the one that exceeds `bytes_max` of keys and values, so there is
-    /// at least one change if any exists. `to` may lie in the future.
+    /// revisions, and stops after the revision with which the total size of keys and values exceeds
+    /// `bytes_max`. So there is at least one change if any exists. `to` may be above the latest revision.
     ///
-    /// `want_prev` adds the previous record of each change, which costs a read each. Errors:
+    /// `want_prev` adds the previous record of each change, at the cost of one read per change. Errors:
     /// `Compacted` if `from` is below the compact revision.
     pub fn history(
         &self,
@@ -280,7 +281,7 @@ impl Store {
         history::history(self.inner(), from, to, bytes_max, want_prev)
     }
 
-    /// etcd's HashKV; 0 is the latest revision.
+    /// etcd's HashKV. A `revision` of 0 means the latest revision.
     pub fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
         hash::hash_kv(self.inner(), revision)
     }
@@ -307,7 +308,7 @@ impl Store {
         self.inner().db.get(schema::APPLIED)
     }
 
-    /// The applied position of the last flushed commit. The raft log after it must be kept.
+    /// The applied position of the last flushed commit. The raft log entries after this position must be kept.
     pub fn flushed_applied(&self) -> Result<Option<Bytes>, Error> {
         self.inner().db.get_flushed(schema::APPLIED)
     }
@@ -346,8 +347,8 @@ impl Store {
         row.is_none_or(|row| self.inner().db.is_cached(&schema::record_key(row)))
     }
 
-    /// Reads the latest value of a key into the cache. Ignores errors: the read that needs the value
-    /// reports them.
+    /// Reads the latest value of a key into the cache. Ignores errors, because the later read that needs
+    /// the value will report them.
     pub fn read_ahead(&self, key: &[u8]) {
         if let Some(row) = self.row_of_value(key) {
             drop(self.inner().db.record(row));
@@ -392,10 +393,10 @@ impl Store {
         compaction::checkpoint_index(self.inner())
     }
 
-    /// Calls `callback` when everything that a compaction to `revision` frees is removed. If that has
-    /// already happened, this function calls it before it returns. Otherwise the background thread
-    /// calls it, and the callback must not block this thread. If the store is closed first, the
-    /// callback is dropped.
+    /// Calls `callback` when the compaction to `revision` has finished removing records. If that has
+    /// already happened, this function calls `callback` before it returns. Otherwise `callback` runs on
+    /// the background thread, which it must not block. If the store is closed first, the callback is
+    /// dropped.
     pub fn when_compacted(
         &self,
         revision: i64,
@@ -412,7 +413,7 @@ impl Store {
         self.inner().db.cancel_background();
     }
 
-    /// Blocks until everything that a compaction to `revision` frees is removed. The compaction
+    /// Blocks until the compaction to `revision` has finished removing records. The compaction
     /// must already be committed.
     pub fn wait_compacted(&self, revision: i64) -> Result<(), Error> {
         compaction::wait(self.inner(), revision)

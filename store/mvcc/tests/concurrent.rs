@@ -114,7 +114,7 @@ fn readers_see_complete_revisions() {
 /// Number of keys that one commit deletes and the next one creates again.
 const LARGE_COMMIT_KEYS: usize = 20_000;
 
-/// At even revisions all keys exist, at odd ones none.
+/// Checks that reads see all keys at even revisions, and no key at odd revisions.
 fn read_many(store: &Store) {
     let one = RangeRequest { limit: 1, ..all() };
     let found = store.range(&one).unwrap();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use mainstay_mvcc::{Error, Inspector, Options, Store};
 use mainstay_proto::etcdserverpb::RangeRequest;
 
-/// Writes one key three times (revisions 2, 3 and 4) and other keys with it, then closes the store.
+/// Writes `key` three times (revisions 2, 3 and 4), each time together with 20 new keys. Then closes the store.
 fn fill(dir: &Path, with_checkpoint: bool) {
     let (store, mut writer) = Store::open(Options::new(dir)).unwrap();
     for value in ["one", "two", "three"] {
@@ -123,7 +123,7 @@ fn a_damaged_index_checkpoint_is_not_used() {
 fn an_undamaged_index_checkpoint_is_used() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path(), true);
-    // A start does not read records that the checkpoint covers, so it does not detect this damage.
+    // `Store::open` does not read records that the checkpoint covers, so it does not detect this damage.
     tamper(dir.path(), |rocks| {
         rocks.put(record_key(2), b"\xff").unwrap()
     });
@@ -145,7 +145,7 @@ fn records(store: &Inspector) -> usize {
     count
 }
 
-/// Damages the database in a directory.
+/// A function that damages the database in the given directory.
 type DamageFn<'a> = &'a dyn Fn(&Path);
 
 #[test]

@@ -46,7 +46,7 @@ proptest! {
         run(&steps, &requests);
     }
 
-    /// With only three keys, each gets so many versions that the index keeps a list of them.
+    /// With only three keys, each key gets so many versions that the index keeps a list of its versions.
     #[test]
     fn keys_with_many_versions_agree_with_the_reference_store(
         steps in vec(step(3), 40..80),

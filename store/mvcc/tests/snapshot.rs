@@ -137,7 +137,8 @@ fn a_damaged_snapshot_changes_nothing() {
             .unwrap();
         let path = sent.join(&table.name);
         let mut bytes = fs::read(&path).unwrap();
-        // The files of a snapshot are links to those of the store.
+        // The files of a snapshot are hard links to those of the store. Remove the link, so that the write
+        // below does not damage the store.
         fs::remove_file(&path).unwrap();
         match kind {
             "flip" => bytes[20] ^= 1,

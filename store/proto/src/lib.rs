@@ -4,8 +4,8 @@
 //! This crate contains no logic. `store/api` handles the requests, and `store/apply` executes the
 //! commands.
 //!
-//! Fields of type `bytes` are [`bytes::Bytes`] and may be slices of a network buffer. If you need
-//! such a field longer than the request, copy it, because a slice keeps the whole buffer in memory.
+//! Fields of type `bytes` are [`bytes::Bytes`] and may be slices of a network buffer. If you keep
+//! such a field after the request has ended, copy it, because a slice keeps the whole buffer in memory.
 
 // For the generated code.
 #![allow(clippy::all)]

@@ -1,5 +1,5 @@
-//! Implements `Debug` for messages with a password, its hash or a token. It shows only the user
-//! name.
+//! Implements `Debug` for messages that contain a password, a password hash or a token. The output
+//! shows only the user name.
 
 use std::fmt;
 

@@ -111,7 +111,7 @@ where
     stream::unfold(responses, next_response).boxed()
 }
 
-/// Sends until openraft ends the stream, then keeps the connection open until the task is aborted.
+/// Sends appends until openraft ends `input`, then keeps the connection open until the task is aborted.
 ///
 /// Closing only the write direction would tell the follower that nothing more comes, but many
 /// proxies then close both directions, and pending responses are lost. When openraft searches for the end
@@ -295,7 +295,8 @@ mod tests {
         (responses, far)
     }
 
-    /// The follower needs 4 s to respond. The second append is sent 4 s after the first response.
+    /// The follower needs 4 s to respond. The second append is sent 4 s after the first response. So 8 s pass
+    /// between the responses, but no append waits as long as `RESPONSE_TIMEOUT`.
     #[tokio::test(start_paused = true)]
     async fn the_response_timeout_begins_when_an_append_is_sent() {
         let later = stream::once(async {

@@ -92,7 +92,7 @@ impl ApplyThread {
         self.run(|_| ()).await
     }
 
-    /// Returns the reason when the thread has ended.
+    /// Waits until the thread has ended, and returns the reason.
     pub async fn wait_for_failure(&self) -> String {
         let mut failure = self.failure.clone();
         let failure = failure.wait_for(Option::is_some).await;
@@ -113,8 +113,9 @@ impl ApplyThread {
 
 impl Drop for ApplyThread {
     fn drop(&mut self) {
-        // At shutdown, this may run on a client thread, if a request there had the last reference. That
-        // thread blocks in `join` below, so it could not send a postponed wake-up.
+        // Wake the apply thread now: `push` may postpone the wake-up. At shutdown, `drop` runs on a client
+        // thread if a request there had the last reference. That thread blocks in `join` below, so it
+        // could not send a postponed wake-up.
         self.jobs.push_and_wake(Job::Stop);
         if let Some(thread) = self.thread.take() {
             // The panic hook has already reported a panic.
@@ -168,7 +169,8 @@ impl Worker {
     }
 }
 
-/// Takes the first job. If it applies entries, the entries of the following jobs are added to it.
+/// Takes the first job. If it is a `Job::Apply`, the `Apply` jobs that directly follow are merged into it,
+/// until the batch is full.
 fn next_job(jobs: &mut VecDeque<Job>) -> Option<Job> {
     let mut job = jobs.pop_front()?;
     while let Job::Apply(entries, permit) = &mut job

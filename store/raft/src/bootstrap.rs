@@ -1,8 +1,8 @@
 //! Forms a new cluster, exactly once.
 //!
 //! A member without data asks all other members of its initial cluster. It initialises raft only if
-//! a majority, including itself, has no cluster yet and the same initial cluster and token. (The
-//! cluster id is a hash of both, and members compare it when they connect.) If another member
+//! a majority, including itself, is in no cluster yet and has the same initial cluster and token. (The
+//! cluster id is a hash of these two, and members compare it when they connect.) If another member
 //! already belongs to a running cluster, there are two cases. If this member has never started in
 //! that cluster, it joins. Otherwise its data was lost, and it refuses to start, as in etcd: a
 //! member that has forgotten its votes and entries could undo decisions of a quorum.
@@ -23,11 +23,11 @@ use crate::peer::frame::MessageKind;
 use crate::peers::Peers;
 use crate::types::{Peer, Raft};
 
-/// Pause between two rounds of questions to all members.
+/// Pause between two rounds. In each round, this member sends a probe to all other initial members.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
 /// Timeout of one request to one member.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Rounds between two log lines while members are missing.
+/// Number of rounds between two log messages while this member waits for a majority.
 const ROUNDS_PER_LOG: u32 = 25;
 
 #[derive(Debug, thiserror::Error)]

@@ -176,8 +176,8 @@ pub fn encode_append(request: &AppendRequest) -> peer::AppendRequest {
     }
 }
 
-/// Decodes an append. Refuses entries that no correct leader sends: openraft does not check them
-/// and would stop this member.
+/// Decodes an append. Refuses entries whose indexes or terms are out of order, which a correct leader
+/// never sends. openraft does not check for such entries, and they would make it stop this member.
 pub fn decode_append(request: peer::AppendRequest) -> Result<AppendRequest, DecodeError> {
     let vote = decode_vote(request.vote)?;
     let prev = request.prev.map(decode_log_id);

@@ -44,11 +44,11 @@ use crate::tasks::Tasks;
 use crate::transfer::LeadershipTransfer;
 use crate::types::{Raft, Vote};
 
-/// Maximum entries in one append. `log` limits the bytes.
+/// Maximum entries in one append. The module `log` limits the size of an append in bytes.
 const APPEND_ENTRIES_MAX: u64 = 4096;
-/// When this many commands wait for the state machine, openraft's task blocks: it sends no
-/// heartbeats and does not vote. An apply can take any time, so the queue is practically unlimited.
-/// The number of entries inside raft limits it (`propose::raft_budget` on a leader).
+/// The size of openraft's queue for the state machine. When the queue is full, openraft's task blocks: it
+/// sends no heartbeats and does not vote. An apply can take very long, so this size is so large that it is
+/// never reached. The real limit is the number of entries inside raft (`propose::raft_budget` on a leader).
 const STATE_MACHINE_COMMANDS_MAX: u64 = u32::MAX as u64;
 /// Long enough for a snapshot of any size. A lost connection ends the transfer sooner.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -233,7 +233,7 @@ impl Consensus {
     }
 }
 
-/// What most parts around raft need.
+/// The handles that most components around raft need, such as the proposer and the read index.
 struct Shared {
     raft: Raft,
     leadership: Arc<Leadership>,
@@ -308,7 +308,8 @@ async fn open_raft(
     let apply_thread = machine.apply_thread.clone();
     let raft = Raft::new(settings.identity.member, config, factory, log, machine).await;
     let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
-    // openraft has read the committed entries that the store lacks. They may change the members.
+    // `Raft::new` has queued the committed entries that the store lacks. They may change the membership, so
+    // wait until they are applied.
     let applied = apply_thread.wait_until_applied().await;
     applied.map_err(StartError::Apply)?;
     Ok(raft)
@@ -321,8 +322,9 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
     let config = Config {
         cluster_name: format!("{:x}", settings.identity.cluster),
         heartbeat_interval: heartbeat,
-        // Without a leader, a follower waits for the maximum plus a random time between minimum and
-        // maximum. So it starts an election after 1.5 to 2 election timeouts; in etcd after 1 to 2.
+        // Without a leader, a follower waits for `election_timeout_max`, and then for a random time between
+        // `election_timeout_min` and `election_timeout_max`. So it starts an election after 1.5 to 2 times
+        // `settings.election_timeout`; in etcd after 1 to 2 times.
         election_timeout_min: (election / 2).max(heartbeat.saturating_add(1)),
         election_timeout_max: election,
         max_payload_entries: APPEND_ENTRIES_MAX,

@@ -20,7 +20,7 @@ use crate::peer::frame::MessageKind;
 use crate::peers::Peers;
 pub use comparison::{HashComparison, MemberHash};
 
-/// Timeout for the hash of another member, which reads its whole store.
+/// Timeout of a hash request to another member. That member must read its whole store to answer.
 const HASH_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a member that is behind waits for the requested revision.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 pub enum HashError {
     #[error("cannot hash the store: {0}")]
     Store(#[from] mainstay_mvcc::Error),
-    #[error("the hash was interrupted")]
+    #[error("hashing the store was interrupted")]
     Ended,
 }
 

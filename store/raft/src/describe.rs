@@ -8,7 +8,7 @@ use prost::Message;
 
 use crate::codec::{KIND_BLANK, KIND_COMMAND, KIND_MEMBERSHIP};
 
-/// Longer keys are cut.
+/// Only this many bytes of a key are shown.
 const KEY_BYTES_MAX: usize = 128;
 
 pub fn entry(kind: u8, payload: Bytes) -> String {
@@ -82,7 +82,7 @@ fn command(command: &entry::Command) -> String {
         Body::Txn(txn) => {
             let (success, failure) = (txn.success.len(), txn.failure.len());
             format!(
-                "txn of {} compares, {success} and {failure} operations",
+                "txn of {} compares, {success} success operations and {failure} failure operations",
                 txn.compare.len()
             )
         }

@@ -1,9 +1,9 @@
 //! The leader that this member followed before its restart.
 //!
-//! A leader may answer lease requests without asking a quorum, so no other leader may be elected in the
-//! meantime. For this reason a member gives no vote while it hears from its leader. After a restart the
-//! member does not know when it last heard from the leader. So before it votes, it asks the former leader
-//! whether it still leads.
+//! A leader may answer lease requests without asking a quorum, so a new leader must not be elected while
+//! the old one still answers them. For this reason a member gives no vote while it hears from its leader.
+//! After a restart the member does not know when it last heard from the leader. So before the member votes,
+//! it asks whether the former leader still leads.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use tokio::time::{Instant, timeout_at};
 use crate::types::Vote;
 
 pub struct FormerLeader {
-    /// `None` if this member followed nobody: it was new, led itself, or had only voted.
+    /// `None` if this member followed nobody: it was new, was the leader, or had only voted for a candidate.
     leader: Option<u64>,
-    /// After this time there is nothing to ask: raft has heard from the leader since the start, or raft's
-    /// leader lease (`lease` in [`FormerLeader::new`]) has ended.
+    /// After this time the former leader is no longer asked. By then, either raft has heard from that leader
+    /// since the restart, or raft's leader lease (`lease` in [`FormerLeader::new`]) has ended.
     ask_until: Instant,
 }
 

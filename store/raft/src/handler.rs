@@ -28,8 +28,8 @@ use crate::types::{AppendRequest, AppendResponse, Raft, TypeConfig};
 /// Before this member sends the member list to a joining member, it catches up with the leader, for
 /// at most this long.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a vote request waits until this member has joined its cluster. This is longer than the
-/// pause between two rounds in `bootstrap.rs`.
+/// The longest time that a vote request waits for this member to join its cluster. This is longer than
+/// the pause between two rounds in `bootstrap.rs`.
 const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Answers the probes of members that want to form a cluster, even before this member has joined
@@ -50,7 +50,7 @@ pub struct Handler {
     pub changer: Arc<MembershipChanger>,
     pub former_leader: FormerLeader,
     pub committed_at_start: CommittedAtStart,
-    /// To report that this member must stop.
+    /// Used to report a failure after which this member must stop.
     pub tasks: Tasks,
     /// False until this member may take part in its cluster. Until then it does not vote or accept
     /// entries.
@@ -89,7 +89,7 @@ impl Handler {
         }
         if matches!(kind, MessageKind::Vote | MessageKind::PreVote) {
             // The member that forms a cluster asks for votes before the others know the cluster.
-            // If they refused, it would ask again only after an election timeout.
+            // If they refused, it would ask again only after an election timeout. So wait instead of refusing.
             let mut enabled = self.raft_enabled.subscribe();
             let _ = timeout(JOIN_TIMEOUT, enabled.wait_for(|is_enabled| *is_enabled)).await;
         }
@@ -127,7 +127,7 @@ impl Handler {
                 Ok(self.leases.ttl(message.id).await.encode_to_vec())
             }
             MessageKind::LeaseList => {
-                // There may be a million leases.
+                // There may be a million leases, so encode the list on a blocking thread.
                 let list = self.leases.list().await;
                 let encoded = spawn_blocking(move || list.encode_to_vec()).await;
                 // An empty message means "not leading".
@@ -248,8 +248,8 @@ impl Handler {
     }
 }
 
-/// The response after an error. Only the responses to appends and votes can contain a reason. `None`
-/// closes the connection.
+/// The response after an error. Only the responses to appends and votes can contain a reason. If this
+/// function returns `None`, the caller closes the connection.
 pub fn error_response(kind: MessageKind, error: &HandleError) -> Option<Vec<u8>> {
     match kind {
         MessageKind::Append => {

@@ -64,8 +64,8 @@ impl InitialCluster {
         all
     }
 
-    /// If a new cluster starts with existing data, the store of every member has this applied
-    /// position. Its index is the number of members, as if one entry had added each member. etcd's
+    /// The applied position that the store of every member gets if a new cluster starts with existing
+    /// data. Its index is the number of members, as if one entry had added each member. etcd's
     /// restored clusters do the same. All members must start with the same data.
     pub fn initial_position(&self) -> AppliedPosition {
         let members = self.by_id();
@@ -159,7 +159,7 @@ pub fn save(dir: &Path, identity: Identity, joined: bool) -> Result<(), Identity
     write(dir, IDENTITY_FILE, &text)
 }
 
-/// Deletes the stored identity of a member that has not started yet.
+/// Deletes the stored identity before raft starts.
 pub fn delete(dir: &Path) -> Result<(), IdentityError> {
     let path = dir.join(IDENTITY_FILE);
     match fs::remove_file(&path) {
@@ -170,7 +170,7 @@ pub fn delete(dir: &Path) -> Result<(), IdentityError> {
     }
 }
 
-/// Stores that the member of `dir` was removed from its cluster.
+/// Writes a file into `dir` which says that this member was removed from its cluster.
 pub fn save_removed(dir: &Path) -> Result<(), IdentityError> {
     write(
         dir,

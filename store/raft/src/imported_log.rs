@@ -18,8 +18,8 @@ pub struct ImportedLog<'a> {
     pub applied: LogPosition,
     /// The entries after `applied`, in order and without gaps.
     pub entries: &'a [CommittedEntry],
-    /// The latest term, and the member that got this member's vote in that term. Without this record
-    /// the member could vote twice in one term.
+    /// The latest term, and the member that got this member's vote in that term. Without these two
+    /// values the imported member could vote twice in one term.
     pub term: u64,
     pub vote: u64,
     /// The highest index known to be committed.
@@ -71,7 +71,7 @@ fn entry(entry: &CommittedEntry) -> Entry {
     }
 }
 
-/// Starts an operation of the log and blocks until it is on disk. Blocking is fine, because no other task
+/// Starts a write to the log and blocks until the write is on disk. Blocking is fine, because no other task
 /// runs yet.
 fn wait_until_durable(
     start: impl FnOnce(mainstay_wal::Callback) -> Result<(), mainstay_wal::Error>,

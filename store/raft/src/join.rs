@@ -1,5 +1,5 @@
-//! Joins a running cluster: a member without data asks another member for the member list. It finds
-//! itself in the list by its peer URLs, and so learns its id.
+//! Joins a running cluster: a member without data asks another member for the member list. The joining
+//! member finds itself in the list by its peer URLs, and so learns its id.
 //!
 //! The rules are etcd's: the members of the cluster must match those of `--initial-cluster`, either
 //! by the text of their URLs or by the addresses that these resolve to. There is one more rule: a
@@ -103,7 +103,7 @@ async fn identify(
 }
 
 /// Finds the entry of `initial` that matches a member of the cluster. Resolves host names only if
-/// no URLs are equal as text: the names of a member that is down may not resolve. The error
+/// no URLs are equal as text, because the names of a member that is down might not resolve. The error
 /// contains the last resolver error, if any.
 async fn find_peer<'a>(
     initial: &'a InitialCluster,

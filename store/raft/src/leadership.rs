@@ -24,8 +24,8 @@ use crate::types::{Raft, TypeConfig};
 /// followers start an election after one to two election timeouts.
 const SILENCE_ELECTION_TIMEOUTS: u32 = 2;
 
-/// A leader that no quorum has confirmed for this many election timeouts takes no commands.
-/// openraft refuses commands after one election timeout. This limit is lower, so that openraft does
+/// A leader accepts no commands if no quorum has confirmed it for this many election timeouts.
+/// openraft's own limit is one election timeout. Our limit is lower, so that openraft does
 /// not refuse a command that this member has already accepted from a follower.
 const WRITABLE_ELECTION_TIMEOUTS: f32 = 0.8;
 
@@ -89,7 +89,8 @@ impl Leadership {
         is_confirmed.then_some(leader)
     }
 
-    /// The leader according to raft, even if it no longer responds. Requests to the leader go there.
+    /// The leader according to raft, even if it no longer responds. Requests for the leader are sent to
+    /// this id.
     pub fn known_leader_id(&self) -> Option<u64> {
         self.known_leader().map(|leader| leader.id)
     }
@@ -99,8 +100,8 @@ impl Leadership {
         known_leader_in(&self.metrics.borrow_watched())
     }
 
-    /// Returns once raft has another leader, another term, or no leader. Without this a request to
-    /// a vanished leader would wait for its timeout although a new leader exists.
+    /// Returns once raft has another leader, another term, or no leader. Callers use this to end a request
+    /// to a leader that is gone. Otherwise the request would wait for its timeout although a new leader exists.
     pub async fn wait_until_changed(&self, leader: KnownLeader) {
         let mut metrics = self.metrics.clone();
         while known_leader_in(&metrics.borrow_watched()) == Some(leader) {
@@ -111,9 +112,9 @@ impl Leadership {
     }
 
     /// Stops accepting commands in this term, before a leadership transfer. openraft refuses
-    /// commands once the transfer has started. A command that this member had already accepted from
-    /// a follower would then be reported as lost, although the follower could have sent it to the
-    /// next leader.
+    /// commands once the transfer has started. Without this call, this member would still accept a command
+    /// from a follower. The command would then be reported as lost, although the follower could have sent
+    /// it to the next leader.
     pub fn stop_accepting_commands(&self) {
         self.transferred_term.store(self.term(), Ordering::Release);
     }
@@ -206,8 +207,8 @@ fn quorum_of_each(lists: &[BTreeSet<u64>], confirms: impl Fn(u64) -> bool) -> bo
     lists.iter().all(agrees)
 }
 
-/// Follows raft's leader: publishes the term, starts and stops the expiry of leases, and counts
-/// leader changes.
+/// Watches which member raft reports as the leader: publishes the term, starts and stops the expiry of
+/// leases, and counts leader changes.
 pub async fn track_leader(leadership: Arc<Leadership>, leases: Leases, term: Arc<AtomicU64>) {
     let mut metrics = leadership.watch();
     let mut leading_in = None;

@@ -22,14 +22,14 @@ use crate::propose::Proposer;
 
 /// How often the leader checks for expired leases (etcd: 500 ms).
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Maximum leases to revoke per check, which gives ten thousand per second.
+/// Maximum number of leases to revoke in one check. With `EXPIRY_INTERVAL`, this is ten thousand per second.
 const REVOKES_MAX: usize = 1000;
 /// Pause before another request to the leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// Timeout of one request to the leader.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum concurrent lease requests from this member to the leader. Each request needs some microseconds
-/// on the consensus threads of both members. So this many requests delay a heartbeat by about a
+/// on the consensus threads of both members. So, at this limit, the requests delay a heartbeat by about a
 /// millisecond.
 pub const FORWARDS_MAX: usize = 256;
 

@@ -18,7 +18,8 @@ use crate::codec;
 use crate::peer::frame::BATCH_BYTES_MAX;
 use crate::types::{Entry, LogId, TypeConfig, Vote, term_of};
 
-/// No limit, for callers that need the whole range. They ask for a few entries only.
+/// A byte limit that never cuts a read short, for callers that need every entry of their range. Their
+/// ranges have only a few entries.
 const READ_ALL_BYTES_MAX: usize = usize::MAX;
 /// Threads that read entries from disk: one for apply, and one for each follower in a cluster of seven.
 const READER_THREADS_MAX: usize = 7;

@@ -14,7 +14,7 @@ use crate::snapshot::pins::LogPins;
 use crate::types::{LogId, Raft};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// If a step of the compaction takes longer, the next check tries again.
+/// Timeout of each of the two steps in `purge`. After a timeout, the next check tries again.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +25,7 @@ pub struct Limits {
     /// Entries to keep before the applied index for slow followers (etcd's
     /// `--snapshot-catchup-entries`). Followers that are further behind get a snapshot.
     pub catchup_entries: u64,
-    /// Maximum size of the log. The number of entries is not enough as a limit, because a few large
+    /// Maximum size of the log. A limit on the number of entries is not enough, because a few large
     /// entries could fill the disk.
     pub log_bytes_max: u64,
 }
@@ -69,8 +69,8 @@ pub async fn run(
             .max(must_purge_upto);
         let upto = upto.min(flushed);
         let upto = upto.min(pins.lowest().unwrap_or(upto));
-        // Each purge writes a record. So wait until it can remove enough entries, unless the log is
-        // too large.
+        // Each purge writes a record to the log. So purge only when enough entries can be removed, or
+        // when the log is too large.
         let step_min = match must_purge_upto > purged {
             true => 0,
             false => limits.catchup_entries / 10,
@@ -97,8 +97,8 @@ enum PurgeError {
 }
 
 /// Removes the entries up to `upto` and returns the last removed index. openraft removes entries
-/// only up to its last snapshot, which here is just a position. It learns a new position
-/// asynchronously, so first wait until it knows one at or after `upto`.
+/// only up to its last snapshot, which here is just a position. openraft updates that position
+/// asynchronously, so this function first waits until the position is at or after `upto`.
 async fn purge(raft: &Raft, upto: u64) -> Result<u64, PurgeError> {
     let stopped = |_| PurgeError::Stopped;
     raft.trigger().snapshot().await.map_err(stopped)?;

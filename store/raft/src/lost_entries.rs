@@ -1,9 +1,9 @@
 //! Detects that the other members have lost entries that they had confirmed. This happens if their disks were restored from
 //! older copies.
 //!
-//! If such members are a majority, they elect a leader that writes other entries at the same positions. openraft does not
-//! compare entries that a follower knows as committed: the follower would keep the old ones, and its data would differ from
-//! then on without an error. So this member must stop.
+//! If such members are a majority, they elect a leader that writes other entries at the same positions. If this member has
+//! already committed its own entries at these positions, openraft does not compare them with the leader's. This member would
+//! keep its entries, and from then on its data would differ from the leader's, without any error. So this member must stop.
 
 use std::io;
 
@@ -19,8 +19,8 @@ use crate::types::{AppendRequest, LogId, Vote, term_of};
 #[derive(Clone, Copy, Debug)]
 pub struct CommittedAtStart {
     last_committed: Option<LogId>,
-    /// Its term is at least that of `last_committed`: a member saves its vote before it accepts entries from the new
-    /// leader.
+    /// The saved vote. Its term is at least that of `last_committed`, because a member saves its vote before it accepts
+    /// entries from a new leader.
     vote: Option<Vote>,
 }
 
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_without_a_committed_entry_is_detected() {
+    fn a_leader_that_lacks_one_of_the_committed_entries_is_detected() {
         let heartbeat = AppendRequest {
             leader_commit: Some(id(7, 9)),
             prev_log_id: None,

@@ -31,7 +31,7 @@ pub struct Members {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub id: u64,
-    /// Empty until the member has started and published itself.
+    /// Empty until the member has started and has published its name in the log.
     pub name: String,
     pub peer_urls: Vec<String>,
     pub client_urls: Vec<String>,
@@ -109,8 +109,8 @@ impl Members {
     }
 }
 
-/// True if a member was added as a learner and not promoted. It is called for every request, so it
-/// does not build the member list.
+/// True if a member was added as a learner and not promoted. This function is called for every
+/// request, so it does not build the member list.
 pub fn is_learner(applied_state: &AppliedState, id: u64) -> bool {
     let membership = applied_state.membership();
     let node = membership.nodes.iter().find(|node| node.id == id);

@@ -27,7 +27,8 @@ use tokio::time::Instant;
 
 use crate::types::{AppendRequest, AppendResponse, Peer, Snapshot, TypeConfig, Vote};
 
-/// Timeout for votes and transfers. If the election timeout is short, openraft gives up earlier.
+/// Timeout of a request for a vote or a leadership transfer. If the election timeout is short, openraft
+/// gives up earlier.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct NetworkFactory {
@@ -148,10 +149,10 @@ impl RaftNetworkV2<TypeConfig> for Network {
         }
     }
 
-    /// openraft calls this for every voter, but this function sends the request only to the target.
-    /// Other voters that got it would forget their leader, and could start an election before the
-    /// target does. They vote for the target anyway, because its vote request says that the leader
-    /// has asked for the election.
+    /// openraft calls this for every voter, but this function sends the request only to the member that
+    /// is to take over. If the other voters got the request, they would forget their leader, and could
+    /// start an election before that member does. They vote for that member even without the request,
+    /// because its vote request says that the leader has asked for the election.
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,

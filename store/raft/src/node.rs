@@ -29,10 +29,11 @@ use crate::tasks::Tasks;
 use crate::transfer::{LeadershipTransfer, TransferError};
 use crate::types::Raft;
 
-/// Pause before the next attempt to publish this member.
+/// Pause before the next attempt to publish the name and client URLs of this member.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(200);
 
-/// A task may have ended because raft is stopping. Wait this long for raft's own reason.
+/// A background task may have ended only because raft is stopping. So after a task has failed, wait this
+/// long for raft's error, and report that error instead if it comes.
 const TASK_FAILURE_PAUSE: Duration = Duration::from_millis(100);
 
 /// A handle to this member, for any thread. Clones are cheap.
@@ -99,8 +100,8 @@ impl Node {
     }
 
     /// Replicates a command of this member itself, without permission checks, and waits until this
-    /// member has applied it. [`ProposeError`] tells after which errors the command may still be
-    /// applied. For requests of clients use [`Node::propose_for`].
+    /// member has applied it. After [`ProposeError::Timeout`] and [`ProposeError::TimeoutLeaderFail`]
+    /// the command may still be applied. For requests of clients use [`Node::propose_for`].
     pub async fn propose(&self, body: Body, deadline: Instant) -> Result<Outcome, ProposeError> {
         self.propose_for(Caller::Member, body, deadline).await
     }
@@ -160,8 +161,8 @@ impl Node {
         self.0.changer.change(change, deadline).await
     }
 
-    /// Returns once this member takes part in its cluster: a voter votes, a learner is in the
-    /// membership.
+    /// Returns once this member takes part in its cluster. A voter does so when it counts in the quorum,
+    /// a learner when it is in the applied membership.
     pub async fn wait_until_participating(&self) {
         let own_id = self.0.own_id;
         let participates =
@@ -176,8 +177,8 @@ impl Node {
         self.0.removal.wait().await;
     }
 
-    /// Transfers the leadership to a voter and waits until it leads, for at most one election
-    /// timeout.
+    /// Transfers the leadership to the voter `target`, and waits at most one election timeout for
+    /// `target` to become the leader.
     pub async fn move_leader(&self, target: u64) -> Result<(), TransferError> {
         self.0.transfer.move_to(target).await
     }
@@ -187,7 +188,7 @@ impl Node {
         self.0.lease_calls.renew(id, deadline).await
     }
 
-    /// Returns the remaining seconds (-1 if there is no such lease) and the granted seconds.
+    /// Returns the remaining time to live of a lease (-1 if it does not exist) and the granted one, in seconds.
     pub async fn lease_ttl(&self, id: i64, deadline: Instant) -> Result<(i64, i64), LeaseError> {
         self.0.lease_calls.ttl(id, deadline).await
     }
@@ -242,8 +243,8 @@ impl Node {
 
     async fn wait_for_raft_failure(&self) -> String {
         // `metrics()` contains the reason, but it changes with every entry and would wake the calling
-        // thread each time. So first wait for the channel of `server_metrics()`, which changes rarely
-        // and closes when raft stops.
+        // thread each time. So first wait until the channel of `server_metrics()` closes. That channel
+        // changes rarely, and closes when raft stops.
         let mut roles = self.0.raft.server_metrics();
         while roles.changed().await.is_ok() {}
         let mut metrics = self.0.raft.metrics();

@@ -17,12 +17,12 @@ type RaftInstant = InstantOf<TypeConfig>;
 
 /// A timer on the consensus thread. Its delay shows how long other work has blocked the thread.
 const THREAD_TIMER: Duration = Duration::from_millis(10);
-/// Longest pause between two requests that ask raft's task when it last heard from the leader. The pause
-/// is also at most half a heartbeat interval, so that no heartbeat is missed.
+/// How often this module asks raft's task for the time of the last message from the leader. If half a
+/// heartbeat interval is shorter, that is used instead, so that no heartbeat is missed.
 const RAFT_TASK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The first bound of the histogram. The bounds double up to 16 s, and one of them is half of the
-/// default election timeout (500 ms).
+/// The first bound of the histogram. The bounds double up to 16 s, and one of them is 500 ms, half of
+/// the default election timeout.
 const GAP_BOUND_MICROS: u64 = 15_625;
 const GAP_BUCKETS: usize = 11;
 
@@ -30,7 +30,7 @@ const GAP_BUCKETS: usize = 11;
 pub struct Pauses {
     heartbeat: Longest,
     thread: Longest,
-    core: Longest,
+    raft_task: Longest,
     late_heartbeats: AtomicU64,
     gap_buckets: [AtomicU64; GAP_BUCKETS],
     gap_count: AtomicU64,
@@ -45,7 +45,7 @@ pub struct LongestPauses {
     /// Longest delay of a 10 ms timer on the consensus thread.
     pub thread: Duration,
     /// Longest response time of raft's own task.
-    pub core: Duration,
+    pub raft_task: Duration,
 }
 
 /// Histogram of the times between two appends or heartbeats.
@@ -76,11 +76,11 @@ impl Pauses {
         LongestPauses {
             heartbeat: self.heartbeat.take(),
             thread: self.thread.take(),
-            core: self.core.take(),
+            raft_task: self.raft_task.take(),
         }
     }
 
-    /// How often this member led but could not send a heartbeat in time.
+    /// How often a heartbeat was late while this member was the leader.
     pub fn late_heartbeats(&self) -> u64 {
         self.late_heartbeats.load(Ordering::Relaxed)
     }
@@ -131,7 +131,8 @@ impl Pauses {
         let mut leader = LeaderSilence::default();
         loop {
             let asked = Instant::now();
-            // Raft's task updates this time when it accepts an append, before it waits for a disk.
+            // Raft's task updates `vote_last_modified` when it accepts an append, before it waits for a
+            // disk.
             let heard =
                 raft.with_raft_state(|state| (*state.vote_ref(), state.vote_last_modified()));
             let mut heard = pin!(heard);
@@ -139,15 +140,16 @@ impl Pauses {
                 match timeout(RAFT_TASK_POLL_INTERVAL, heard.as_mut()).await {
                     Ok(Ok(heard)) => break heard,
                     Ok(Err(_)) => return,
-                    // The task may be blocked for a long time, so record the delay before it ends.
+                    // The task may be blocked for a long time, so record the delay so far, without
+                    // waiting for the answer.
                     Err(_) => {
-                        self.core.record(asked.elapsed());
+                        self.raft_task.record(asked.elapsed());
                         leader.record_silence(self, RaftInstant::now());
                     }
                 }
             };
             let delay = asked.elapsed();
-            self.core.record(delay);
+            self.raft_task.record(delay);
             let contact = LeaderContact::of(&vote, own_id, heard);
             if delay > heartbeat && matches!(contact, LeaderContact::ThisMember) {
                 self.late_heartbeats.fetch_add(1, Ordering::Relaxed);
@@ -234,7 +236,7 @@ mod tests {
         assert_eq!(
             pauses.take_longest().heartbeat,
             Duration::ZERO,
-            "this member led itself"
+            "this member was the leader"
         );
 
         let gaps = pauses.heartbeat_gaps();

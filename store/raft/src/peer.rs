@@ -56,8 +56,8 @@ pub struct Traffic {
     /// Round-trip times of requests: sum in microseconds, and count.
     pub round_trip_micros: AtomicU64,
     pub round_trips: AtomicU64,
-    /// Histogram of the round-trip times. The bounds start at [`ROUND_TRIP_BOUND_MICROS`] and
-    /// double. Longer times than the last bound are in no bucket.
+    /// Histogram of the round-trip times. The first bucket ends at [`ROUND_TRIP_BOUND_MICROS`], and each
+    /// further bound is twice the previous one. Times above the last bound are not counted in any bucket.
     pub round_trip_buckets: [AtomicU64; ROUND_TRIP_BUCKETS],
 }
 

@@ -22,8 +22,9 @@ pub struct Peers {
     removal: Removal,
     runtime: Handle,
     clients: Mutex<HashMap<u64, PeerClient>>,
-    /// Outlives the clients: openraft may still use the old client of a member, which records its
-    /// acks here. Entries of removed members do no harm, because ids are never reused.
+    /// The last ack of each member. It stays when the member's client is removed from `clients`, because
+    /// openraft may still use that old client, which records acks here. The values of removed members
+    /// do no harm, because ids are never reused.
     acks: Mutex<HashMap<u64, LastAck>>,
 }
 

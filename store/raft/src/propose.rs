@@ -1,8 +1,8 @@
 //! Proposals: bring a request from any member into the leader's log.
 //!
 //! The member that received the request waits until it has applied the entry itself, even if another
-//! member is the leader. A command is sent again only if it was certainly not appended. Otherwise it
-//! could be applied twice. Clients of etcd know that a request may have been executed in spite of a
+//! member is the leader. A command is sent again only if it was certainly not appended, so that it is
+//! never applied twice. Clients of etcd know that a request may have been executed in spite of a
 //! timeout.
 //!
 //! [`Proposer::propose`] runs on the thread of the request. Everything after the queue runs on the
@@ -46,18 +46,19 @@ use crate::types::{Command, Raft};
 const NO_WAITER: u64 = 0;
 /// Maximum proposals in one batch to raft, and in one frame to the leader.
 const BATCH_ENTRIES_MAX: usize = 2048;
-/// The consensus thread decodes a follower's frame itself up to this size, in at most about 1 ms.
+/// If the commands of a follower's frame have at most this size, the consensus thread checks them
+/// itself, which takes at most about 1 ms. Larger frames are checked on a blocking thread.
 const INLINE_CHECK_BYTES: usize = 128 << 10;
 /// Concurrent frames to the leader. With only one, the member would idle during each round trip.
 const FORWARDS_MAX: usize = 4;
 /// Timeout for the leader's response to a frame. After a timeout, the result is unknown.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
-/// After a change of leader, wait this long for the old leader's response. If it has transferred
-/// its leadership, it refuses late frames, and they can go to the new leader. A crashed leader
-/// sends nothing.
+/// After a change of leader, wait this long for the old leader's response. If the old leader has
+/// transferred its leadership, it refuses late frames, and their commands can go to the new leader. The
+/// wait is short, because a crashed leader never responds.
 const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
 /// If raft is busy, the leader keeps a follower's frame for this long, then refuses it. The follower
-/// tries again. This is well below the follower's own timeout.
+/// tries again. This time is well below the follower's `FORWARD_TIMEOUT`.
 const FORWARD_BUDGET_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause before the next attempt if there was no leader or it refused.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -241,9 +242,10 @@ impl Proposer {
         // The leadership may have changed in the meantime.
         let term = self.leadership.leading_term().filter(|now| *now == term)?;
         let mut results = self.raft.client_write_many(commands).await.ok()?;
-        // openraft may refuse what `leading_term` allows, for example before it has counted the
-        // first responses to a new leader. It refuses either the whole batch or nothing, and it
-        // does so before it answers the next call.
+        // openraft may refuse the commands although `leading_term` says that this member leads, for
+        // example before it has counted the first responses to a new leader. It refuses either the
+        // whole batch or nothing, and it does so before it answers the next call. So after the empty
+        // call below, the first result shows whether it has refused the batch.
         let handled = self.raft.with_raft_state(|_| ()).await;
         let first = results.next().now_or_never();
         if handled.is_ok()
@@ -315,7 +317,8 @@ impl Proposer {
                 () = &mut forward => return,
                 () = proposer.leadership.wait_until_changed(leader) => {}
             }
-            // Frames to the new leader need not wait for this one.
+            // The leader has changed. Release the permit, so that frames to the new leader need not wait
+            // for the response to this frame.
             drop(permit);
             forward.await;
         });

@@ -2,8 +2,8 @@
 //!
 //! Waiting reads are served in groups. A round is one attempt to get the index for a group. All rounds
 //! of a group must start after its reads have arrived. So reads that arrive during a round form the
-//! next group. The result of a failed round is never reused (etcd issue 20418 was a stale read caused
-//! by that).
+//! next group. The result of a failed round is never reused (in etcd, such a reuse caused a stale
+//! read: issue 20418).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,7 +32,7 @@ const ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 const ROUNDS_MAX: usize = 8;
 /// Pause before the next attempt if all rounds failed immediately, because there is no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// How often to check whether the missing responses have arrived.
+/// How often the leader checks whether a quorum has confirmed it for the current round.
 const ACK_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// Maximum waiting reads. More are refused immediately.
 pub const WAITING_READS_MAX: usize = 100_000;
@@ -73,7 +73,7 @@ impl ReadIndex {
         }
     }
 
-    /// Returns the index that must be applied before a read that arrives now.
+    /// Returns the index that this member must have applied before it answers a read that arrives now.
     pub async fn index(&self, deadline: Instant) -> Result<u64, ReadError> {
         let (sender, receiver) = oneshot::channel();
         self.waiting.change(|waiting| {
@@ -119,8 +119,8 @@ impl ReadIndex {
     }
 
     /// Returns the first result of one or more rounds. While a round is slow, others start in
-    /// parallel instead of replacing it: on a slow disk, a round that is always cancelled would
-    /// never finish. Returns `None` once all rounds have failed.
+    /// parallel instead of replacing it: if slow rounds were cancelled, no round would ever
+    /// finish on a slow disk. Returns `None` once all rounds have failed.
     async fn first_result(&self) -> Option<u64> {
         let mut rounds = FuturesUnordered::new();
         rounds.push(self.round());
@@ -183,7 +183,7 @@ impl ReadIndex {
     }
 
     /// Returns the read index for another member, or `None` if this member does not lead. The
-    /// request joins the same rounds as local reads, so many members cause only one round.
+    /// request joins the same rounds as local reads, so one round can serve the requests of several members.
     pub async fn index_as_leader(&self) -> Option<u64> {
         self.leadership.leading_term()?;
         self.index(Instant::now() + ROUND_TIMEOUT).await.ok()

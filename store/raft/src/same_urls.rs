@@ -8,7 +8,7 @@ use mainstay_transport::{HostUrl, Resolver};
 use tokio::time::{Instant, sleep};
 
 /// How long to retry names that do not resolve, because the DNS record of a new pod may appear
-/// late. Both values are etcd's.
+/// late. This timeout and `RETRY_PAUSE` are the same as in etcd.
 pub const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 

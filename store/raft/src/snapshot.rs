@@ -34,7 +34,7 @@ pub struct Source {
     pub scratch: PathBuf,
 }
 
-/// Reports the position of RocksDB's files. `log_compaction` flushes the store when these files are
+/// Reports the last entry in RocksDB's files. `log_compaction` flushes the store when these files are
 /// too far behind. So the builder flushes only if nothing has been flushed yet.
 pub struct Builder {
     pub source: Source,

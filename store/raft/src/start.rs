@@ -45,7 +45,7 @@ pub struct Settings {
     pub log_compaction: log_compaction::Limits,
     /// Options of the store that replaces the current one after a snapshot from the leader.
     pub store: mainstay_mvcc::Options,
-    /// Directory for snapshots in transfer, on the same file system as the store.
+    /// Directory for snapshots that are being sent or received, on the same file system as the store.
     pub scratch_dir: PathBuf,
     /// Planted fault: answer linearizable reads without asking the leader.
     #[cfg(feature = "planted-faults")]
@@ -63,7 +63,7 @@ pub struct Parts {
     pub peer_listeners: Vec<PeerListener>,
     /// Connects to the other members.
     pub dialler: Dialler,
-    /// Set if this member was removed from the cluster.
+    /// A flag that raft sets when it learns that this member was removed from the cluster.
     pub removal: Removal,
     pub observer: Arc<dyn Observer>,
     /// The current term, for response headers.

@@ -2,7 +2,7 @@
 //!
 //! For openraft, an entry counts as applied when it is in the queue of that thread. So code that needs the
 //! effects of an entry must wait for `AppliedState`, not for openraft. Snapshots and log compaction use
-//! the position in the store's files.
+//! the applied position that has been flushed to the store's files.
 
 use std::io;
 use std::sync::Arc;

@@ -17,9 +17,9 @@ pub struct NodeMetrics {
     pub leader_changes: u64,
     pub committed_index: u64,
     pub applied_index: u64,
-    /// Requests that this member took and whose entries are not applied yet.
+    /// Requests that this member received and whose entries are not applied yet.
     pub pending: u64,
-    /// Requests that this member took and that failed or timed out.
+    /// Requests that this member received and that failed or timed out.
     pub failed: u64,
     /// How often raft's task was blocked for longer than a heartbeat interval while this member
     /// led.

@@ -49,7 +49,8 @@ impl Tasks {
         self.start(name, End::WhenDone, task);
     }
 
-    /// Returns a description of the first task that ended unexpectedly, or the first other failure that was reported.
+    /// Waits for the first failure and returns its description. A failure is a task that ended unexpectedly, or a call
+    /// of `report_failure`.
     pub async fn wait_for_failure(&self) -> String {
         let mut failure = self.0.failure.subscribe();
         // Cannot fail: `self` owns the sender.

@@ -38,8 +38,8 @@ pub struct LeadershipTransfer {
 }
 
 impl LeadershipTransfer {
-    /// Transfers the leadership to a voter and waits until it leads, for at most one election
-    /// timeout, as in etcd. If it does not lead by then, this member continues to lead.
+    /// Transfers the leadership to the voter `target`, and waits at most one election timeout for
+    /// `target` to become the leader, as in etcd. If it does not, this member makes itself the leader again.
     pub async fn move_to(&self, target: u64) -> Result<(), TransferError> {
         let Some(term) = self.leadership.leading_term() else {
             return Err(TransferError::NotLeader);
@@ -79,13 +79,13 @@ impl LeadershipTransfer {
         Err(TransferError::Timeout)
     }
 
-    /// Makes this member lead again after a failed transfer. Normally a member gives no vote until
-    /// the lease of its leader has expired. Here nobody waits for that, because the vote requests say
-    /// that the leader asked for the election.
+    /// Makes this member lead again after a failed transfer. Normally a member gives no vote for some
+    /// time after it has heard from its leader (openraft's leader lease). Here the members vote
+    /// immediately, because the vote requests say that the leader asked for the election.
     ///
-    /// 1. It votes for the target in the next term, as if the target had asked. That ends its own
-    ///    term. The target may still ask for this vote, but gets it only if its log is up to date.
-    /// 2. It starts an election in the term after that one. So it wins even if the target starts its
+    /// 1. This member votes for the target in `term + 1`, as if the target had asked. That ends `term`.
+    ///    The target may still ask for this vote, but gets it only if the target's log is up to date.
+    /// 2. This member starts an election in `term + 2`. So it wins even if the target starts its
     ///    own election late.
     async fn regain_leadership(&self, term: u64, target: u64) {
         let vote = Vote::new(term.saturating_add(1), target);

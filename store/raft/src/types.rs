@@ -8,7 +8,7 @@ use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf, 
 
 use crate::state_machine::StateMachine;
 
-/// An encoded `mainstay_proto::entry::Command`. The member that took the request encodes it once;
+/// An encoded `mainstay_proto::entry::Command`. The member that received the request encodes it once;
 /// the same bytes go into the log, to the followers, and to the applier.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Command(pub Bytes);

@@ -1,7 +1,8 @@
 //! Sets the replicated cluster version, if this member is the leader.
 //!
-//! The cluster version is the version that all members support, or the previous one while a downgrade is
-//! active. All releases so far support the same version, so this task does not ask the members yet.
+//! The cluster version is the version that all members support, or one minor version lower while a
+//! downgrade is active. All releases so far support the same version, so this task does not ask the members
+//! which version they support.
 
 use std::time::Duration;
 

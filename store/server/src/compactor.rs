@@ -15,7 +15,7 @@ use crate::settings::AutoCompaction;
 const REVISION_INTERVAL: Duration = Duration::from_secs(300);
 /// Longest time between two compactions in periodic mode, as in etcd.
 const PERIOD_MAX: Duration = Duration::from_secs(3600);
-/// How often the revision is recorded in one period.
+/// In periodic mode, how many times the current revision is recorded between two compactions.
 const SAMPLES: u32 = 10;
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(7);
 

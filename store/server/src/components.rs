@@ -26,8 +26,8 @@ use crate::wal_observer::WalObserver;
 /// the member applies the entries since the last flush again, in about a second.
 const FLUSH_INTERVAL_FACTOR: u64 = 10;
 
-/// Largest size of the log on disk: four segments, without the spare files. Entries of normal size reach
-/// the limits on the number of entries much earlier.
+/// Largest size of the log on disk: four segments, not counting the spare files. With entries of normal size, the
+/// log reaches its limits on the number of entries long before it has this size.
 const LOG_BYTES_MAX: u64 = 4 * mainstay_wal::SEGMENT_BYTES;
 
 /// The open components, and the parameters for starting raft.

@@ -1,6 +1,6 @@
-//! Decides when the data of the members is compared. If the data of a member differs when the member
-//! starts, it does not serve. If the leader finds a difference later, it raises the CORRUPT alarm, which
-//! blocks writes until an administrator disarms it.
+//! Decides when the data of the members is compared. If a member finds at its start that its data differs
+//! from that of the others, the member does not serve clients. If the leader finds a difference later, it raises
+//! the CORRUPT alarm, which blocks writes until an administrator disarms it.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use crate::settings::CorruptionChecks;
 const UNKNOWN_MEMBER: u64 = 0;
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// Compares this member with the others that can be reached. Fails if this member has wrong data, or may
-/// have it.
+/// Compares this member with the others that can be reached. Fails if this member has wrong data, or if
+/// the data differs and it is unknown which member is wrong.
 pub async fn check_at_start(node: &Node) -> Result<()> {
     let found = node.corruption().compare_latest().await?;
     let (corrupt, hashes, revision) = (found.corrupt(), &found.hashes, found.revision);

@@ -87,8 +87,8 @@ impl DataDir {
     }
 }
 
-/// Creates the directory if it is missing, and syncs its parent. An existing one keeps its mode. If other users may
-/// have access to it, a warning is logged, as in etcd.
+/// Creates the directory if it is missing, and syncs its parent. An existing directory keeps its mode; if its
+/// permissions differ from `MODE`, a warning is logged, as in etcd.
 fn create_private(path: &Path) -> Result<(), DataDirError> {
     let failed = io_error(path);
     match fs::metadata(path) {
@@ -131,8 +131,8 @@ fn io_error(path: &Path) -> impl Fn(io::Error) -> DataDirError {
 /// File in the member's directory with the path of the log directory, if `--wal-dir` is set.
 const LOG_DIR_FILE: &str = "wal-dir";
 
-/// Fails if the log of this member is in another directory than `wal`. With a new log the member would lose
-/// votes and acknowledged writes.
+/// Fails if the log of this member is in another directory than `wal`. Otherwise the member would start with
+/// an empty log in `wal`, and would lose its votes and acknowledged writes.
 fn check_log_dir(member: &Path, wal: &Path) -> Result<(), DataDirError> {
     if has_log(wal) {
         return Ok(());
@@ -179,7 +179,7 @@ fn lock(data_dir: &Path, path: &Path) -> Result<File, DataDirError> {
         .truncate(false)
         .write(true)
         .open(path);
-    // A file of another user can be locked too, if it can be read.
+    // If the file belongs to another user and is not writable, open it for reading: that is enough for `flock`.
     let file = match open {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => File::open(path),
         open => open,

@@ -1,4 +1,4 @@
-//! gRPC connections to other servers, for offline commands and discovery. Names are resolved by our own
+//! gRPC connections to other servers, for offline commands and discovery. Host names are resolved by our own
 //! resolver.
 
 use std::path::PathBuf;

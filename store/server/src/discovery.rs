@@ -1,7 +1,8 @@
 //! Finds the initial cluster if no flag lists it: in DNS, or in another cluster that stores the list
 //! (`registry.rs`).
 //!
-//! The DNS names and the keys are those of etcd, so both products can use the same lists.
+//! The DNS names, and the keys in that other cluster, are the same as in etcd. So etcd and Mainstay can use the same
+//! lists.
 
 mod registry;
 

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use crate::data_dir::{MEMBER, STORE, WAL};
 
-/// How many levels of subdirectories are searched. `a/b/member/snap/db` is a copy that is two levels too deep.
+/// How many levels of subdirectories are searched. This is enough to find an etcd member that was copied
+/// into a subdirectory, such as `a/b/member/snap/db`.
 const DEPTH_MAX: usize = 5;
 /// Largest number of directory entries that are checked. A normal data directory has a few dozen.
 const ENTRIES_MAX: usize = 10_000;
@@ -39,7 +40,7 @@ impl ForeignData {
             ForeignData::Other { found, help } => (found, help.clone()),
         };
         format!(
-            "data directory {} contains data of another member: {}. A new cluster would hide it; {help}, or set \
+            "data directory {} contains data of another member: {}. A new cluster would not contain this data; {help}, or set \
              another --data-dir",
             data_dir.display(),
             found.display()
@@ -144,6 +145,10 @@ fn instructions(data_dir: &Path, found: &Path) -> String {
         (true, Some(directory)) => format!(
             "start with --data-dir={} --import-etcd-data to import it",
             directory.display()
+        ),
+        _ if member == data_dir => format!(
+            "move the directories snap and wal into {} and start with --import-etcd-data to import them, or move them out of the data directory",
+            data_dir.join(MEMBER).display()
         ),
         _ => format!(
             "move {} to {} and start with --import-etcd-data to import it, or move it out of the data directory",
@@ -257,7 +262,7 @@ mod tests {
             (vec!["member.bak/snap/db".into()], "member.bak to "),
             (
                 vec!["snap/db".into(), segment("wal")],
-                "and start with --import-etcd-data",
+                "move the directories snap and wal into",
             ),
             (vec![segment("member/wal")], "a log without its database"),
             (

@@ -19,7 +19,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// File in the member's directory with the incarnation of its data.
 const INCARNATION: &str = "incarnation";
 
-/// Reads the file. The error is the reason why the member is not ready.
+/// Reads the intent file. The text of an error is meant to be reported as the reason why the member is not ready.
 pub fn read(path: &Path) -> Result<Intent, String> {
     let text = fs::read_to_string(path).map_err(|error| error.to_string());
     let intent = text.and_then(|text| {

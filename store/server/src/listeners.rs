@@ -65,8 +65,8 @@ pub fn bind_each(urls: &[ListenUrl], tls: Option<&Tls>) -> Result<Vec<BoundListe
     urls.iter().map(bind).collect()
 }
 
-/// Creates one socket for each address. It accepts both TLS and plain connections if there are URLs of both
-/// kinds, as in etcd for client URLs.
+/// Creates one socket for each address. If an address has both a TLS URL and a plain URL, its socket accepts both
+/// kinds of connections, as in etcd for client URLs.
 pub fn bind_merged(urls: &[ListenUrl], tls: Option<&Tls>) -> Result<Vec<BoundListener>> {
     let mut merged: Vec<(&ListenAddress, Security)> = Vec::new();
     for url in urls {
@@ -165,7 +165,7 @@ pub fn serve(listeners: ClientListeners, context: &Arc<Context>) -> ActiveListen
         true => Protocols::All,
         false => Protocols::Grpc,
     };
-    // `secure` is set for each connection after its first bytes.
+    // `secure: false` is a placeholder. Each connection sets it when its first bytes show whether it uses TLS.
     let client = |protocols| Listener::Client {
         secure: false,
         protocols,

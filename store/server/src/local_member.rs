@@ -52,7 +52,7 @@ pub async fn determine(
     dialler: &Dialler,
 ) -> Result<LocalMember, LocalMemberError> {
     let saved = identity::load(&dir.member).context("identity")?;
-    // With an intent file, an operator may give another list each time.
+    // With an intent file, the list of initial members is not saved: the operator can give another list at each start.
     let use_saved_list = settings.intent_file.is_none();
     if let Some(saved) = saved {
         if saved.removed {

@@ -1,8 +1,8 @@
 //! Writes the log: one JSON object per line, with the same keys as etcd's log.
 //!
 //! A bounded queue passes the lines to a thread that writes them. If the output is slow, for example a full
-//! pipe, lines are dropped and counted; requests never wait. The queue also has a limit in bytes, and long texts
-//! are shortened.
+//! pipe, lines are dropped and counted; requests never wait. The queue limits both the number of lines and their total
+//! size in bytes. Long texts are shortened.
 
 mod journal;
 mod line;

@@ -44,7 +44,8 @@ fn main() {
     };
     let log = logging::start(&settings.log);
     panics::abort_on_panic();
-    // The main thread only starts and stops the member, and accepts connections. `threads.rs` starts the others.
+    // The main thread starts and stops the member, accepts client connections and runs periodic tasks. `threads.rs`
+    // starts the threads for requests and for raft.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .thread_name(mainstay_threads::names::BLOCKING)

@@ -1,5 +1,5 @@
 //! Runs a member: opens its components in order, serves clients when it has caught up with the committed
-//! entries, and closes everything in reverse order.
+//! entries, and closes everything when the member stops.
 
 use std::path::PathBuf;
 
@@ -50,8 +50,8 @@ pub struct WatchedIntent {
 
 impl WatchedIntent {
     /// Returns when the intent file says that the running member must stop. A file that cannot be read
-    /// changes nothing. `cluster` is the id of the member's cluster, if it is known; the intent may name this
-    /// cluster or none.
+    /// changes nothing. `cluster` is the id of the member's cluster, if it is known; an intent that names
+    /// another cluster then stops the member. If it is not known, any change of the intent's cluster id stops it.
     async fn wait_for_stop_request(&self, cluster: Option<u64>) {
         let names_another = |now: &Intent| match cluster {
             Some(_) => now.cluster_id.is_some() && now.cluster_id != cluster,
@@ -141,7 +141,7 @@ pub async fn run(
 }
 
 /// Saves the incarnation of the intent, if the member belongs to the cluster that the intent names. Otherwise returns an
-/// error message and deletes the saved identity again: the directory was empty before.
+/// error message and deletes the identity that was just saved: the directory had none before this start.
 fn check_cluster_and_save_incarnation(
     watched_intent: Option<&WatchedIntent>,
     dir: &DataDir,
@@ -157,8 +157,8 @@ fn check_cluster_and_save_incarnation(
         identity::delete(&dir.member)?;
         return Ok(Some(reason));
     }
-    // For `forceNew`, `RunningMember::run` saves it when raft has started. If this process stops before that, the next
-    // start must do `forceNew` again.
+    // For `forceNew`, `RunningMember::run` saves the incarnation when raft has started. If this process stops before
+    // that, the next start must do `forceNew` again.
     if watched_intent.intent.mode != Mode::ForceNew {
         intent::save_incarnation(&dir.member, watched_intent.intent.incarnation)?;
     }
@@ -317,11 +317,12 @@ impl RunningMember<'_> {
     ) -> Result<()> {
         let settings = self.settings;
         let caught_up = async {
-            // An added voter does not count before it has the log. If it published itself earlier, clients would
-            // take it for a running voter.
+            // An added voter does not count for the quorum before it has the log. If it published its name and client
+            // URLs before that, clients would think that it already votes.
             node.wait_until_participating().await;
-            // When this member has applied its own entry, it has also applied everything that was committed
-            // before it started. If it served clients earlier, they could read older data than before the restart.
+            // `publish` proposes an entry and waits until this member has applied it. Then the member has also applied
+            // everything that was committed before the member started. If it served clients earlier, they could read
+            // older data than before the restart.
             let urls = settings.advertise_client_urls.clone();
             node.publish(settings.name.clone(), urls).await;
         };

@@ -1,5 +1,5 @@
 //! Commands that run instead of a member: save, show and restore backups, import a data directory of etcd, and
-//! inspect one of Mainstay. Flags and defaults are those of etcdutl, and of etcdctl for `save`.
+//! inspect a data directory of Mainstay. Flags and defaults are those of etcdutl; for `save`, those of etcdctl.
 //!
 //! An error is one line on stderr and exit code 1; wrong flags have exit code 2. A new data directory appears
 //! only when it is complete.
@@ -18,9 +18,9 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::settings;
 
-/// The first arguments that run an offline command. Anything else starts a member.
+/// If the first argument is one of these, the program runs an offline command instead of a member.
 const COMMANDS: [&str; 3] = ["snapshot", "import", "inspect"];
-/// The first arguments that start a proxy in etcd. Mainstay has no proxy.
+/// If the first argument is one of these, etcd starts a proxy. Mainstay has no proxy.
 const PROXIES: [&str; 2] = ["gateway", "grpc-proxy"];
 const EXIT_FAILED: i32 = 1;
 const EXIT_USAGE: i32 = 2;
@@ -39,7 +39,7 @@ enum Command {
         #[command(subcommand)]
         action: Snapshot,
     },
-    /// Creates a data directory from that of a stopped etcd member.
+    /// Creates a Mainstay data directory from the data directory of a stopped etcd member.
     Import(import::Arguments),
     /// Shows the content of a stopped member's data directory, even if it is damaged. Changes nothing.
     Inspect(inspect::Arguments),
@@ -80,7 +80,7 @@ pub fn from_process() -> Option<i32> {
     let first = std::env::args_os().nth(1)?;
     if let Some(proxy) = PROXIES.iter().find(|proxy| OsStr::new(proxy) == first) {
         eprintln!(
-            "Error: {proxy} is not part of this program. The proxy of etcd works with it: run `etcd {proxy}` with \
+            "Error: {proxy} is not part of this program. The proxy of etcd works with Mainstay: run `etcd {proxy}` with \
              the same flags"
         );
         return Some(EXIT_USAGE);

@@ -1,4 +1,4 @@
-//! The limit of open files, which includes connections.
+//! The limit of open files. Each connection also counts as an open file.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -20,7 +20,7 @@ pub fn raise() {
     }
 }
 
-/// Largest number of client connections: the limit of open files without the reserve, but at least a quarter
+/// Largest number of client connections: the limit of open files minus `RESERVE`, but at least a quarter
 /// of that limit.
 pub fn connections_max() -> usize {
     // `None` means no limit.

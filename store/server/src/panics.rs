@@ -24,7 +24,7 @@ const RUNTIME_THREADS: [&str; 7] = [
 /// After a failure, the process may take this long to close its components.
 const FAILED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Installs a panic hook. It ends the process when a thread that belongs to no runtime panics.
+/// Installs a panic hook. It ends the process after a panic on any thread that is not in `RUNTIME_THREADS`.
 pub fn abort_on_panic() {
     let report = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
@@ -38,8 +38,9 @@ pub fn abort_on_panic() {
     }));
 }
 
-/// Call this when the member stops because of an error. If the disk is full or hangs, the apply thread
-/// may wait for it for ever, and the shutdown waits for that thread.
+/// Aborts the process if it still runs after `FAILED_SHUTDOWN_TIMEOUT`. Call this when the member stops because
+/// of an error. If the disk is full or hangs, the apply thread may wait for the disk for ever, and the shutdown
+/// waits for that thread.
 pub fn abort_if_shutdown_hangs(error: &anyhow::Error) {
     let reason = format!("{error:#}");
     let watchdog = thread::Builder::new().spawn(move || {

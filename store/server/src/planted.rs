@@ -1,5 +1,5 @@
 //! Planted faults: deliberate bugs, which the chaos suite must detect. They exist only with the cargo feature
-//! `planted-faults`; without it the environment variable is not read.
+//! `planted-faults`; without that feature, the environment variable `MAINSTAY_PLANTED_FAULT` is not read.
 
 #[cfg(feature = "planted-faults")]
 pub use enabled::Faults;

@@ -1,8 +1,8 @@
 //! Restores the snapshot of a membership intent into an empty data directory, like `mainstay snapshot restore`. After
 //! that the member forms its cluster with this data.
 //!
-//! The new directory appears only when it is complete, with the incarnation of the intent. So an interrupted
-//! restore starts again, and a finished one is never repeated.
+//! The new directory appears only when it is complete and contains the incarnation of the intent. So an
+//! interrupted restore starts again, and a finished one is never repeated.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -66,7 +66,7 @@ fn restore(mut settings: Settings, intent: &Intent, snapshot: &Path) -> Result<(
     Ok(())
 }
 
-/// An old log must not be replayed on top of the restored data.
+/// Fails if the log directory is not empty: an old log must not be replayed on top of the restored data.
 fn check_empty(wal_dir: Option<&Path>) -> Result<()> {
     let Some(dir) = wal_dir else { return Ok(()) };
     let is_empty = match fs::read_dir(dir) {
@@ -121,8 +121,8 @@ impl Conditions {
     }
 }
 
-/// Returns when a restore that has failed under the conditions `before` may succeed. Never returns if the intent has no
-/// snapshot.
+/// A restore has failed under the conditions `before`. Waits until the snapshot file has changed or the volume has
+/// grown, so that a retry may succeed. Never returns if the intent has no snapshot.
 pub async fn wait_until_retry_may_succeed(
     data_dir: &Path,
     intent: Option<&Intent>,

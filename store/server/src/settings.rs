@@ -30,14 +30,15 @@ pub struct Settings {
     pub client_tls: Option<TlsSettings>,
     pub peer_tls: Option<TlsSettings>,
     pub advertise_client_urls: Vec<String>,
-    /// Names with their peer URLs. Used only while the data directory is empty.
+    /// The names of the initial members, with their peer URLs.
+    /// Used only while the data directory is empty.
     pub initial_cluster: Vec<(String, Vec<String>)>,
     /// The peer URLs of this member; must be the same as in `initial_cluster`.
     pub advertised_peer_urls: Vec<String>,
     pub initial_cluster_token: String,
     /// `--initial-cluster-state=existing`: if the data directory is empty, the member joins a running cluster.
     pub join: bool,
-    /// How to find the initial cluster, if it is not listed.
+    /// How to find the initial cluster, if `--initial-cluster` does not list its members.
     pub discovery: Option<Discovery>,
     pub members: MembershipPolicy,
     /// The member continues as the only member of its cluster.
@@ -84,7 +85,8 @@ pub struct Tracing {
     pub address: String,
     pub service_name: String,
     pub instance_id: Option<String>,
-    /// The fraction of new traces that is sampled, 0 to 1. For a trace that a client started, the client decides.
+    /// The fraction of new traces that is sampled, 0 to 1. If a client started the trace, the client decides
+    /// whether it is sampled.
     pub sampling_rate: f64,
 }
 
@@ -93,7 +95,7 @@ pub struct Tracing {
 pub enum Discovery {
     /// By SRV records of a domain. `suffix` is a part of the service name and may be empty.
     Srv { domain: String, suffix: String },
-    /// By another cluster that stores the list of members.
+    /// By asking another cluster, which stores the list of members.
     Registry(Registry),
 }
 
@@ -157,7 +159,7 @@ pub struct Keepalive {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutoCompaction {
     Off,
-    /// Keep the revisions of this period.
+    /// Keep the revisions that are younger than this duration.
     Periodic(Duration),
     /// Keep this many revisions.
     Revisions(i64),
@@ -167,7 +169,7 @@ pub enum AutoCompaction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CorruptionChecks {
     pub at_start: bool,
-    /// Time between two comparisons of all keys by the leader.
+    /// How often the leader compares the members' hashes of all keys.
     pub all_keys_interval: Option<Duration>,
     /// How often the leader compares the hashes that each member keeps from its compactions.
     pub compaction_hashes_interval: Option<Duration>,
@@ -189,9 +191,9 @@ pub struct LogSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rotation {
     pub max_bytes: u64,
-    /// Older files are deleted.
+    /// Rotated files that are older than this are deleted.
     pub max_age: Option<Duration>,
-    /// If there are more files, the oldest are deleted.
+    /// If there are more rotated files than this, the oldest are deleted.
     pub max_backups: Option<usize>,
     /// Use local time in the file names instead of UTC.
     pub local_time: bool,

@@ -4,8 +4,8 @@ use anyhow::Result;
 use rustix::process::Signal;
 use tokio::signal::unix::{Signal as SignalReceiver, SignalKind, signal};
 
-/// Signals that would end the process by default. Go programs such as etcd ignore them, so scripts may send them,
-/// for example SIGUSR1 to rotate logs.
+/// Signals that the member ignores. By default they would end the process. Go programs such as etcd ignore them, so
+/// scripts that were written for etcd might send them, for example SIGUSR1 to rotate logs.
 const IGNORED: [Signal; 9] = [
     Signal::USR1,
     Signal::USR2,

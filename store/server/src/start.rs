@@ -111,8 +111,8 @@ async fn follow_intent(
     }
 }
 
-/// Replaces this process with a new one that has the same id and arguments. This closes everything that is still
-/// open, such as connections and files of the store, and a supervisor does not notice it.
+/// Replaces this process with a new one that has the same process id and arguments. This closes everything that is
+/// still open, such as connections and files of the store. A supervisor does not notice the restart.
 fn restart_process(log: &logging::Guard) -> Result<()> {
     use std::os::unix::process::CommandExt as _;
     let program = std::env::current_exe().context("cannot find the path of this program")?;
@@ -150,8 +150,8 @@ fn prepare_and_decide(settings: &Settings, intent: &Intent) -> Result<Decision> 
     })))
 }
 
-/// Returns an error message if the list of members in the intent does not contain this member, or contains other URLs
-/// than the member advertises.
+/// Returns an error message if the list of members in the intent does not contain this member, or lists it with URLs
+/// that differ from its advertised URLs.
 fn member_list_mismatch(settings: &Settings, intent: &Intent) -> Option<String> {
     let name = &settings.name;
     let urls_of = |members: &Members| {
@@ -162,7 +162,8 @@ fn member_list_mismatch(settings: &Settings, intent: &Intent) -> Option<String> 
         Ok(members) => members?,
         Err(reason) => return Some(reason),
     };
-    // Without `--initial-cluster` the settings have only this member, with its advertised URLs.
+    // `settings.initial_cluster` gives the advertised URLs: without `--initial-cluster`, it contains only this member,
+    // with these URLs.
     match (urls_of(&members), urls_of(&settings.initial_cluster)) {
         (None, _) => Some(format!(
             "{name:?} is not in the initialCluster of the intent"
@@ -174,7 +175,8 @@ fn member_list_mismatch(settings: &Settings, intent: &Intent) -> Option<String> 
     }
 }
 
-/// Keeps the old data: renames its directories to `<name>.<incarnation>`, such as `member.3`.
+/// Moves the old data away, so that the member starts without data. Nothing is deleted: the directories are renamed
+/// to `<name>.<incarnation>`, such as `member.3`.
 fn start_over(settings: &Settings) -> Result<()> {
     let member = settings.data_dir.join(MEMBER);
     let incarnation = intent::incarnation(&member).map_err(anyhow::Error::msg)?;

@@ -8,8 +8,9 @@
 //! <wal-dir>/etcd/              etcd's log after the import, if `--wal-dir` is set
 //! ```
 //!
-//! The two directories swap names in one step. So after a crash `member` is always complete, either the old or the
-//! new one. The next start finishes the import or starts it again.
+//! `member` and `member.importing` swap names in one step, if the file system supports that. So after a crash,
+//! `member` is never incomplete: it is either the old directory or the new one. The next start finishes the import
+//! or starts it again.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
@@ -32,8 +33,8 @@ use crate::settings::Settings;
 const IMPORTING_SUFFIX: &str = "importing";
 const ETCD_SUFFIX: &str = "etcd";
 
-/// Checks the directories before anything is created in them, and imports etcd's data if the flag is set. The error
-/// is the reason why the member must not start.
+/// Checks the directories before anything is created in them, and imports etcd's data if `--import-etcd-data` is
+/// set. The error is the reason why the member must not start.
 pub fn prepare(settings: &Settings, joins: bool) -> Result<()> {
     let dirs = Dirs::of(settings)?;
     dirs.finish()?;
@@ -73,7 +74,7 @@ struct Database {
 impl Dirs {
     fn of(settings: &Settings) -> Result<Dirs> {
         let member = settings.data_dir.join(MEMBER);
-        // `member` may be a link. The new directory must be on the same volume as its target.
+        // `member` may be a link. The new directory must be on the same volume as the target of the link.
         let member = match fs::canonicalize(&member) {
             Ok(real) => real,
             Err(error) if error.kind() == ErrorKind::NotFound => member,
@@ -87,14 +88,15 @@ impl Dirs {
         })
     }
 
-    /// Finishes an import that was interrupted after the new directory was complete.
+    /// Does the last steps of an import whose new directory is complete: moves etcd's log, and gives the directories
+    /// their final names. Also finishes an import that was interrupted during these steps.
     fn finish(&self) -> Result<()> {
         if !self.importing.exists() {
             return Ok(());
         }
         let named = || self.importing.display().to_string();
         if !self.member.exists() && identity::load(&self.importing)?.is_some() {
-            // The file system could not swap the names in one step.
+            // The file system could not swap the names in one step, and only the old directory was renamed so far.
             self.move_etcd_log()?;
             fs::rename(&self.importing, &self.member).with_context(named)?;
             return sync_parent(&self.member);
@@ -325,7 +327,7 @@ fn with_suffix(dir: &Path, word: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// The new name of the old directory: `member.etcd`, with a number if that exists.
+/// The new name of the old directory: `member.etcd`. If that name is taken, `member.etcd-2` and so on.
 fn unused_name(member: &Path) -> PathBuf {
     let first = with_suffix(member, ETCD_SUFFIX);
     let mut names = (2_u32..).map(|number| with_suffix(member, &format!("{ETCD_SUFFIX}-{number}")));

@@ -1,8 +1,8 @@
 //! Exports traces with OTLP over gRPC (`--enable-distributed-tracing`).
 //!
-//! Finished spans go to a queue of the OpenTelemetry SDK, with space for 2048 (`OTEL_BSP_MAX_QUEUE_SIZE`). A thread
-//! of the SDK exports them every five seconds, or earlier if there are many. If the queue is full or the collector
-//! fails, spans are lost; requests never wait. The connection to the collector has no TLS, as in etcd.
+//! Finished spans go to a queue of the OpenTelemetry SDK, with space for 2048 spans (`OTEL_BSP_MAX_QUEUE_SIZE`). A
+//! thread of the SDK exports them every five seconds, or earlier if there are many. If the queue is full or the
+//! collector fails, spans are lost; requests never wait. The connection to the collector has no TLS, as in etcd.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -55,7 +55,7 @@ pub fn start(tracing: Option<&Tracing>, resolver: &Resolver) -> Result<Telemetry
 }
 
 impl Telemetry {
-    /// Creates the spans of requests; `None` if tracing is disabled.
+    /// Returns the object that creates the spans of requests; `None` if tracing is disabled.
     pub fn spans(&self) -> Option<Spans> {
         self.0.as_ref().map(Spans::new)
     }
@@ -73,7 +73,7 @@ impl Telemetry {
     }
 }
 
-/// The attributes from `OTEL_RESOURCE_ATTRIBUTES`. The flags override them.
+/// The attributes from `OTEL_RESOURCE_ATTRIBUTES`. The flags for service name and instance id override them.
 fn resource(tracing: &Tracing) -> Resource {
     let builder = Resource::builder_empty()
         .with_detector(Box::new(EnvResourceDetector::new()))

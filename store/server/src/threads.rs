@@ -7,7 +7,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::settings::Settings;
 
-/// Dropping this value ends the threads, first those of the clients.
+/// Dropping this value ends the threads: first the client threads, then the consensus thread.
 pub struct Threads {
     pub clients: ClientThreads,
     pub consensus: TaskThread,

@@ -1,7 +1,7 @@
 //! Users and roles in a backup.
 //!
-//! [`Auth`] has them as plain structs, and converts from and to the rows of etcd's three buckets
-//! and those of `store/auth`.
+//! [`Auth`] has them as plain structs. It converts them from and to two formats: the rows of etcd's
+//! buckets `auth`, `authUsers` and `authRoles`, and the rows of `store/auth`.
 
 use bytes::Bytes;
 use mainstay_auth::row::{self, FIRST_REVISION, State};
@@ -71,7 +71,7 @@ impl Auth {
         Ok(())
     }
 
-    /// Names of the users whose password etcd cannot verify, because it supports only bcrypt.
+    /// Names of the users whose password etcd cannot verify, because etcd supports only bcrypt.
     pub fn users_without_bcrypt_hash(&self) -> Vec<String> {
         let not_bcrypt = |user: &&authpb::User| {
             let bcrypt = BCRYPT.iter().any(|begin| user.password.starts_with(begin));
@@ -107,7 +107,7 @@ impl Auth {
         sorted(self.roles.iter().map(row))
     }
 
-    /// Reads a row of one of the three buckets.
+    /// Reads a row of the bucket `auth`, `authUsers` or `authRoles`.
     pub(crate) fn read_row(
         &mut self,
         bucket: &[u8],

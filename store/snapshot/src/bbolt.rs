@@ -1,9 +1,9 @@
 //! The part of bbolt 1.5's file format that etcd uses: buckets of rows, in a B+tree of pages.
 //!
 //! The writer streams sorted rows into a new file and builds the tree bottom-up. The reader checks
-//! every bound. No existing crate does both: the port of bbolt maps the file into memory and trusts
-//! its content, and others have different formats. Numbers are little-endian, as on all machines
-//! that etcd supports.
+//! every bound. No existing crate does both: the Rust port of bbolt maps the file into memory and
+//! trusts its content, and other crates have different formats. Numbers are little-endian, as on all
+//! machines that etcd supports. Below, the numbers in parentheses are sizes in bytes.
 //!
 //! ```text
 //! page      id (8), kind (2), elements (2), further pages (4), elements, data

@@ -24,8 +24,8 @@ const CHECKSUM: i64 = 4;
 const SNAPSHOT: i64 = 5;
 /// A disk writes each sector completely or not at all.
 const SECTOR_BYTES: usize = 512;
-/// Maximum size of the entries after the database. Normally a database lags behind its log by only
-/// a tenth of a second.
+/// Maximum total size of the entries that the database does not contain yet. Normally a database
+/// lags behind its log by only a tenth of a second.
 const TAIL_BYTES_MAX: usize = 1 << 30;
 
 /// The log entries after an index, and the raft state of the member.
@@ -35,7 +35,7 @@ pub struct LogTail {
     pub entries: Vec<LogEntry>,
     /// The last index known to be committed.
     pub commit: u64,
-    /// The latest term that the member knew, and its vote in that term; 0 if it did not vote.
+    /// The latest term that the member knew, and its vote in that term. `vote` is 0 if it did not vote.
     pub term: u64,
     pub vote: u64,
     /// Term of the last entry before `entries`, if the log still has it.
@@ -123,7 +123,8 @@ pub fn read_log_tail(dir: &Path, after: u64) -> Result<LogTail, Error> {
             bytes += tail.process(record, after, damaged)?;
             if bytes > TAIL_BYTES_MAX {
                 return Err(Error::Unsupported(
-                    "its log has too many entries after its database".to_owned(),
+                    "its log has more than 1 GiB of entries that are not in its database"
+                        .to_owned(),
                 ));
             }
         }
@@ -174,9 +175,11 @@ impl LogTail {
     }
 }
 
-/// Adds an entry. If its index already exists, it replaces that entry and all after it.
+/// Removes all entries whose index is at least that of `entry`, because a new leader has overwritten them. Then adds
+/// `entry`, unless its index is at most `after`.
 fn add_entry(entries: &mut Vec<LogEntry>, entry: LogEntry, after: u64) -> Result<(), Error> {
     let Some(position) = entry.index.checked_sub(after.saturating_add(1)) else {
+        entries.clear();
         return Ok(());
     };
     let position = usize::try_from(position).unwrap_or(usize::MAX);
@@ -252,8 +255,8 @@ impl RawRecord {
     }
 
     /// Whether a sector of the record contains only zeros. etcd allocates its files in advance, so
-    /// this shows that a power failure interrupted the write. Without such a sector, a record with a
-    /// wrong checksum is damaged.
+    /// a sector of zeros shows that a power failure interrupted the write. Without such a sector, a
+    /// record with a wrong checksum is damaged.
     fn has_empty_sector(&self) -> bool {
         let (mut rest, mut sector_bytes) = (&self.padded[..], SECTOR_BYTES - self.sector_offset);
         while !rest.is_empty() {
@@ -390,6 +393,8 @@ mod tests {
         let tail = read(&whole, 3).unwrap();
         let data: Vec<_> = tail.entries.iter().map(|entry| &entry.data[..]).collect();
         assert_eq!((tail.commit, data), (4, vec![&b"1.4"[..], b"2.5"]));
+        // The database has the new entry 5, so the old entry 6 is not part of the log.
+        assert!(read(&whole, 5).unwrap().entries.is_empty());
         assert!(read(&whole, 9).unwrap().entries.is_empty());
     }
 

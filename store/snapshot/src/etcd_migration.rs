@@ -1,5 +1,5 @@
 //! Migrates a stopped etcd member, which stays a member of its cluster: imports its database, and
-//! converts the log entries after it.
+//! converts the log entries that the database does not contain yet.
 //!
 //! Ids, terms and indices do not change. So members with different databases and logs become
 //! consistent by the normal rules of raft: a member with the longest log wins the election and
@@ -17,7 +17,7 @@ use crate::etcd_members::Members;
 use crate::import::{ImportSummary, load, members, origin};
 use crate::{Error, Origin};
 
-/// etcd has already accepted these entries, so no quota applies.
+/// The quota in the converted log entries. etcd has already accepted them, so no quota applies.
 const NO_QUOTA: i64 = -1;
 
 /// An etcd member that is being migrated.
@@ -28,9 +28,9 @@ pub struct EtcdMigration {
     pub cluster: u64,
     /// The applied position of its database, with the membership at that position.
     pub applied: AppliedPosition,
-    /// The log entries after the database.
+    /// The log entries that the database does not contain yet.
     pub entries: Vec<CommittedEntry>,
-    /// The latest term that the member knew, and its vote in that term; 0 if it did not vote.
+    /// The latest term that the member knew, and its vote in that term. `vote` is 0 if it did not vote.
     pub term: u64,
     pub vote: u64,
     /// The last index that the member knew to be committed.
@@ -94,8 +94,8 @@ impl EtcdMigration {
     }
 }
 
-/// Converts an entry for our log, and applies it to `members` if it changes them. Every member must get exactly the
-/// same bytes.
+/// Converts an entry of etcd into an entry for our log, and applies it to `members` if it changes them.
+/// For the same entry, the conversion must give exactly the same bytes on every member.
 fn convert(entry: &LogEntry, members: &mut Members) -> Result<CommittedEntry, Error> {
     let index = entry.index;
     let payload = if members.change(entry)? {

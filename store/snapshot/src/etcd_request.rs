@@ -37,9 +37,10 @@ mod field {
     pub const ROLE_DELETE: u32 = 1201;
     pub const ROLE_GRANT_PERMISSION: u32 = 1203;
     pub const ROLE_REVOKE_PERMISSION: u32 = 1204;
-    /// Reads of users and roles, and logins. They change nothing.
+    /// Logins, and reads of users and roles. They change nothing.
     pub const AUTH_READS: [u32; 6] = [1012, 1013, 1102, 1106, 1107, 1202];
-    /// Member attributes and the cluster version. The members set them again.
+    /// Member attributes, the cluster version and downgrades. These requests are skipped. The members
+    /// set their attributes and the cluster version again after the import.
     pub const CLUSTER: [u32; 4] = [1300, 1301, 1302, 9900];
 }
 
@@ -101,7 +102,8 @@ impl LogEntry {
             }
         };
         let caller = match body {
-            // etcd checks the permission for these only before the proposal, not at apply.
+            // etcd checks the permission for these requests only before the proposal, not at apply.
+            // `Caller::Member` skips our check at apply.
             Body::Compact(_) | Body::LeaseGrant(_) | Body::Alarm(_) => Caller::Member,
             _ => caller(header),
         };

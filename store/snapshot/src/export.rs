@@ -44,9 +44,9 @@ pub(crate) struct LeaseRow {
     pub remaining_ttl: i64,
 }
 
-/// Writes the current state of the store into an empty file. All data is from one commit, while
-/// writes continue. Memory use does not grow with the store. This reads the whole store, so call
-/// it on a thread for blocking work. Returns the file, which is not synced.
+/// Writes the current state of the store into an empty file. All data is from one commit, even if
+/// writes continue during the export. Memory use does not grow with the store. This reads the whole
+/// store, so call it on a thread for blocking work. Returns the file, which is not synced.
 pub fn export(store: &Store, file: File, cancel: &Cancel) -> Result<File, Error> {
     let store = store.freeze()?;
     let raft = RaftState::read(&store)?;

@@ -32,7 +32,7 @@ pub struct Origin {
     /// Index and term of the last applied entry.
     pub index: u64,
     pub term: u64,
-    /// Number of voters; 0 if the file does not contain it.
+    /// Number of voters; 0 if the file contains neither `confState` nor members.
     pub voters: usize,
 }
 
@@ -86,7 +86,8 @@ pub fn import(
     load(file, options, applied, raise_by, None)
 }
 
-/// Like [`import`], but also imports the members, for a member that stays in its cluster.
+/// Like [`import`], but also writes `members` into the store, if they are given. This is for a migrated
+/// member, which stays in its cluster.
 pub(crate) fn load(
     file: File,
     options: &Options,
@@ -204,7 +205,7 @@ impl Meta {
         self.scheduled_compaction.max(self.finished_compaction)
     }
 
-    /// Refuses later storage versions. Before 3.6, servers wrote no version.
+    /// Refuses storage versions after `schema::VERSION_MAX`. Before 3.6, etcd wrote no version.
     fn check_version(&self) -> Result<(), Error> {
         let Some(text) = self
             .storage_version

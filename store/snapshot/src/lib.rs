@@ -6,7 +6,7 @@
 //! what etcd 3.7.1 writes and accepts.
 //!
 //! Files are untrusted: for any content, reading ends with rows or with an error, and uses limited
-//! memory. This crate must not know gRPC, and nothing here is replicated. Read `README.md` for the
+//! memory. This crate must not use gRPC, and nothing here is replicated. Read `README.md` for the
 //! file format, then `bbolt/reader.rs` and `export.rs`.
 
 mod auth;

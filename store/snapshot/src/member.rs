@@ -1,4 +1,4 @@
-//! Rows of the bucket `members`: the id in hexadecimal, and JSON.
+//! Rows of the bucket `members`. The key is the member id in hexadecimal, and the value is JSON.
 
 use serde::{Deserialize, Deserializer, Serialize};
 

@@ -1,4 +1,5 @@
-//! The raft state for a backup: applied position, voters and members, read from the rows of apply.
+//! The raft state for a backup: applied position, voters and members. It is read from the rows that
+//! `store/apply` writes.
 
 use mainstay_apply::{AppliedPosition, rows};
 use mainstay_mvcc::FrozenStore;

@@ -30,5 +30,5 @@ pub const TERM: &[u8] = b"term";
 /// The latest storage version that can be imported. An export uses it if the store has no cluster
 /// version.
 pub const VERSION: &str = "3.7.0";
-/// Its major and minor version.
+/// The major and minor number of `VERSION`.
 pub const VERSION_MAX: (u64, u64) = (3, 7);

@@ -23,7 +23,7 @@ pub struct Status {
     /// Size of the database without the checksum at its end.
     #[serde(rename = "totalSize")]
     pub total_size: u64,
-    /// Storage version; empty if a server before 3.6 wrote the file.
+    /// Storage version; empty if etcd before version 3.6 wrote the file.
     pub version: String,
 }
 

@@ -35,7 +35,7 @@ impl ClientThreads {
     }
 
     /// # Errors
-    /// If the process may not start another thread or open another file.
+    /// If the operating system refuses to start another thread or to open another file.
     pub fn start(count: NonZeroUsize) -> io::Result<ClientThreads> {
         let threads = (0..count.get()).map(|_| TaskThread::start(names::CLIENT, Role::Client));
         let threads = threads.collect::<io::Result<Vec<_>>>()?;
@@ -69,8 +69,8 @@ impl ConnectionSpawner {
         runtimes.map(|runtime| count_tasks(runtime)).sum()
     }
 
-    /// Runs a connection on the thread that has the fewest. Waits if many connections have not
-    /// started yet.
+    /// Runs a connection on the thread that has the fewest connections. Waits first if too many
+    /// earlier connections have not started yet.
     pub async fn spawn(&self, connection: impl Future<Output = ()> + Send + 'static) {
         // The semaphore is never closed.
         let waiting = self.waiting.clone().acquire_owned().await;

@@ -120,8 +120,9 @@ fn items_that_return_to_the_queue_wake_the_receiver() {
     });
 }
 
-/// Two listeners accept more connections than may wait for a thread. No connection ends before all have
-/// started, so each must make room for the next one as soon as it starts.
+/// Two listeners accept four connections, but only one connection at a time may wait for a thread. No
+/// connection ends before all have started. So a connection must free its waiting place when it starts,
+/// not when it ends.
 #[test]
 fn every_accepted_connection_starts_while_the_others_are_open() {
     explore(|| {

@@ -1,5 +1,5 @@
 //! Threads for one kind of blocking work. Each kind has its own pool, so it never waits for another
-//! kind: for example, the log is read even while all threads for passwords are busy.
+//! kind: for example, the raft log can be read even while all threads for passwords are busy.
 
 use std::io;
 
@@ -11,7 +11,8 @@ use crate::use_normal_priority;
 /// The threads start when they are needed, and end after ten idle seconds.
 pub struct Pool {
     handle: Handle,
-    /// Only its blocking threads are used. `None` while the pool is being dropped.
+    /// The pool uses only the blocking threads of this runtime.
+    /// `None` while the pool is being dropped.
     runtime: Option<Runtime>,
 }
 

@@ -1,8 +1,8 @@
 //! The priority of the consensus thread.
 //!
 //! If all cores are busy, a thread with the normal priority can wait tens of milliseconds for its turn. So
-//! the consensus thread asks for a higher priority. Linux grants it to root, with `CAP_SYS_NICE`, or within
-//! `RLIMIT_NICE`. Without this permission, the thread keeps the normal priority.
+//! the consensus thread asks for a higher priority. Linux grants it if the process runs as root or has
+//! `CAP_SYS_NICE`, or if `RLIMIT_NICE` allows it. Without this permission, the thread keeps the normal priority.
 //!
 //! On Linux each thread has its own nice value, which starts as that of the thread that created it.
 
@@ -23,7 +23,8 @@ pub(crate) fn raise_priority() {
 /// Gives the calling thread the priority of the main thread. Every thread that the consensus thread may
 /// start must call this first: otherwise it would inherit the higher priority.
 pub fn use_normal_priority() {
-    // Every thread may lower its priority. If it is lower already, nothing must change.
+    // Lowering the priority needs no permission. If the thread is already below the normal priority, the call
+    // may fail, and that is fine.
     let _ = set_niceness(0);
 }
 

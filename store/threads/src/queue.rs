@@ -7,15 +7,15 @@ use std::task::{Poll, Waker};
 use crate::sync::Mutex;
 use crate::wake::wake_after_ready_tasks;
 
-/// The queue has no limit of its own: senders need a permit for each item, or check the length in
-/// [`Queue::change`].
+/// The queue has no limit of its own: senders must limit it, either with a semaphore permit for each
+/// item, or by checking the length in [`Queue::change`].
 pub struct Queue<T>(Mutex<State<T>>);
 
 struct State<T> {
     items: VecDeque<T>,
     /// The waker of the waiting receiver. It stays here until the receiver runs again, so every
-    /// sender wakes the receiver. One wake-up is not enough: a busy sender may postpone its wake-up
-    /// for a long time.
+    /// sender wakes the receiver. It is not enough that only the first sender wakes it: a busy sender
+    /// may postpone its wake-up for a long time.
     receiver: Option<Waker>,
 }
 

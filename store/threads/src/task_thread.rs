@@ -14,7 +14,8 @@ use crate::{STACK_BYTES, names};
 /// and end after ten idle seconds.
 pub const BLOCKING_THREADS_MAX: usize = 16;
 
-/// Dropping it ends its tasks, and waits until the thread and its blocking work have ended.
+/// Dropping this value ends the tasks of the thread, and waits until the thread and its blocking work
+/// have ended.
 pub struct TaskThread {
     runtime: Handle,
     /// The thread ends when this is dropped.
@@ -26,7 +27,7 @@ impl TaskThread {
     /// Starts the consensus thread.
     ///
     /// # Errors
-    /// If the process may not start another thread or open another file.
+    /// If the operating system refuses to start another thread or to open another file.
     pub fn consensus() -> io::Result<TaskThread> {
         TaskThread::start(names::CONSENSUS, Role::Consensus)
     }
@@ -66,7 +67,7 @@ impl Drop for TaskThread {
     fn drop(&mut self) {
         self.running = None;
         if let Some(thread) = self.thread.take() {
-            // The panic hook has already reported a panic.
+            // Ignore the result: if the thread has panicked, the panic hook has already reported that.
             drop(thread.join());
         }
     }

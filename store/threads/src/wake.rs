@@ -47,8 +47,8 @@ pub fn client_task<F: Future>(mut task: Pin<&mut F>) -> impl Future<Output = F::
     })
 }
 
-/// Runs `notify`, which may use any channel or lock to wake tasks. Client tasks are woken when it has
-/// returned, with one wake-up for each client thread. Other tasks are woken immediately.
+/// Runs `notify`, which may use any channel or lock to wake tasks. Client tasks are woken only after
+/// `notify` has returned, with one wake-up for each client thread. Other tasks are woken immediately.
 pub fn wake_together<T>(notify: impl FnOnce() -> T) -> T {
     let outer = BATCHES.with(|batches| batches.replace(Some(Vec::new())));
     let _send = SendBatches { outer };
@@ -87,7 +87,8 @@ async fn wake_batch(batch: Batch) {
 }
 
 impl ClientWaker {
-    /// Returns false if [`wake_together`] does not run on this thread.
+    /// Adds this waker to the batch for its client thread. Returns false if the calling thread is not
+    /// inside a call of [`wake_together`].
     fn add_to_batch(self: &Arc<Self>) -> bool {
         let add = |batches: &mut Vec<Batch>| {
             let is_same_thread = |other: &Arc<Self>| other.thread.id() == self.thread.id();
@@ -122,8 +123,9 @@ thread_local! {
     static POSTPONED: Postponed = Postponed::default();
 }
 
-/// Wakes a task of another thread. A client thread first runs its tasks that are ready, because they
-/// probably have more work for the same task. Other threads wake it immediately.
+/// Wakes a task of another thread. If the caller is a client thread, it first runs its own ready tasks,
+/// because they probably have more work for the task to be woken. Any other caller wakes the task
+/// immediately.
 pub(crate) fn wake_after_ready_tasks(waker: Waker) {
     if Role::current() != Role::Client {
         return waker.wake();

@@ -31,7 +31,7 @@ async fn run_on<T: Send + 'static>(
     result.await.unwrap()
 }
 
-/// Starts requests on the calling thread. Each one counts itself when `event` has changed.
+/// Starts requests on the calling thread. Each one adds 1 to `served` when `event` has changed.
 async fn start_requests(count: usize, event: watch::Receiver<()>, served: Arc<AtomicUsize>) {
     for _ in 0..count {
         let (mut event, served) = (event.clone(), served.clone());
@@ -40,7 +40,7 @@ async fn start_requests(count: usize, event: watch::Receiver<()>, served: Arc<At
             served.fetch_add(1, Relaxed);
         });
     }
-    // Tasks run in order: when this one has run, all requests are waiting.
+    // Tasks run in order: when the empty task below has run, all requests are waiting.
     tokio::spawn(async {}).await.unwrap();
 }
 
@@ -124,7 +124,7 @@ async fn requests_that_are_ready_together_arrive_in_one_batch() {
     let receiver = queue.clone();
     let batch = async move { receiver.receive_all().await };
     let batch = consensus.runtime().spawn(batch);
-    // Tasks run in order: when this one has run, the receiver is waiting.
+    // Tasks run in order: when the empty task below has run, the receiver is waiting.
     consensus.runtime().spawn(async {}).await.unwrap();
     let threads = client_threads(1);
     run_on(&threads, async move {
@@ -132,7 +132,7 @@ async fn requests_that_are_ready_together_arrive_in_one_batch() {
             let queue = queue.clone();
             tokio::spawn(async move {
                 queue.push(number);
-                // If the receiver was woken, it can run now.
+                // Give the receiver a chance to run, in case this push has woken it too early.
                 thread::yield_now();
             });
         }
@@ -148,7 +148,7 @@ async fn a_client_thread_can_block_until_the_receiver_has_an_item() {
     let (receiver, (received, until_received)) = (queue.clone(), mpsc::channel());
     let receive = async move { received.send(receiver.receive_all().await) };
     consensus.runtime().spawn(receive);
-    // Tasks run in order: when this one has run, the receiver is waiting.
+    // Tasks run in order: when the empty task below has run, the receiver is waiting.
     consensus.runtime().spawn(async {}).await.unwrap();
     let items = run_on(&client_threads(1), async move {
         queue.push_and_wake(7);

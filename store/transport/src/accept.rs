@@ -131,8 +131,8 @@ impl Tls {
         }
     }
 
-    /// Checks the client's address against its certificate, if the flags ask for it, and returns
-    /// the connection.
+    /// Checks the client's address against its certificate, if `TlsPolicy::verify_source` is set,
+    /// and returns the connection.
     async fn check_source<S>(
         &self,
         stream: TlsStream<RawStream<S>>,
@@ -221,8 +221,9 @@ async fn send(socket: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Result<()
     sent.await.map_err(|error| HandshakeError::from_io(&error))
 }
 
-/// Length of the complete TLS records at the start (RFC 8446, section 5.1). Returns the whole
-/// length if the bytes are not TLS, so that the handshake fails with the right error.
+/// Total length of the complete TLS records at the start of `received` (RFC 8446, section 5.1).
+/// Returns the length of `received` if the bytes are not TLS, so that the handshake fails with the
+/// right error.
 fn complete_records_length(received: &[u8]) -> usize {
     /// Change cipher spec, alert, handshake, application data.
     const KINDS: std::ops::RangeInclusive<u8> = 20..=23;

@@ -29,7 +29,7 @@ pub struct CertificateMonitor {
 /// Longest sleep before the clock is read again, because the system time may have been changed.
 const CLOCK_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Returns once `expiry` has passed; never if there is none.
+/// Returns once `expiry` has passed. Never returns if `expiry` is `None`.
 async fn wait_until_expired(expiry: Option<SystemTime>) {
     let Some(expiry) = expiry else {
         return std::future::pending().await;
@@ -65,7 +65,8 @@ impl CertificateMonitor {
             chain,
             server,
             changes,
-            // A handshake lasts at most `HANDSHAKE_TIMEOUT`, so the chain was verified after this time.
+            // A handshake lasts at most `HANDSHAKE_TIMEOUT`, so the chain was verified later than
+            // the time that is computed here.
             verified_at: SystemTime::now() - HANDSHAKE_TIMEOUT,
         }
     }

@@ -46,7 +46,7 @@ impl ClientTls {
     }
 
     /// Like `open`, with PEM contents of a Kubernetes Secret: a CA bundle, and a certificate with
-    /// its key. Errors call them `ca.crt`, `tls.crt` and `tls.key`.
+    /// its key. Error messages use the names `ca.crt`, `tls.crt` and `tls.key` for these three.
     pub fn from_pem(bundle: &[u8], pair: (&[u8], &[u8]), alpn: &[&[u8]]) -> Result<Self, Error> {
         let trusted = tls_files::parse_certificates(Path::new("ca.crt"), bundle)?;
         let pair = CertAndKey::parse(pair.0, pair.1)?;

@@ -18,8 +18,8 @@ use crate::signatures;
 use crate::tls_files::FileContents;
 use crate::trust_store::{Purpose, TrustStore};
 
-/// Verifies with webpki first, then with Go's rules (`trust_store.rs`). Then checks that the
-/// certificate contains an allowed name.
+/// Verifies with webpki. If webpki refuses, tries the rules of Go, which etcd uses (`trust_store.rs`).
+/// Then checks that the certificate contains an allowed name.
 #[derive(Debug)]
 struct ClientVerifier {
     /// `None` if webpki can use none of the trusted CAs now.
@@ -116,7 +116,8 @@ fn is_format_error(webpki_error: &TlsError) -> bool {
 }
 
 impl ClientVerifier {
-    /// True if the certificate contains a name of each list that is not empty.
+    /// True if the certificate contains one of `common_names` and one of `hostnames`. An empty list is
+    /// not checked.
     fn has_allowed_names(&self, end_entity: &CertificateDer<'_>) -> bool {
         let has_common_name = self.common_names.is_empty()
             || Certificate::read(end_entity)
@@ -133,8 +134,8 @@ impl ClientVerifier {
     }
 }
 
-/// Builds the verifier of client certificates; `None` if clients need none. As in etcd, clients
-/// need a certificate if a trusted CA is given, even without `--client-cert-auth`.
+/// Builds the verifier of client certificates; `None` if clients need no certificate. As in etcd,
+/// clients need one if a trusted CA is given, even without `--client-cert-auth`.
 pub(crate) fn build(
     contents: &FileContents,
     trust: Option<&Arc<TrustStore>>,
@@ -153,8 +154,8 @@ pub(crate) fn build(
         Some(roots) => {
             let mut builder = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
             if !contents.crls.is_empty() {
-                // A revocation list covers only the certificates of its own issuer. Those of others
-                // count as not revoked.
+                // A revocation list covers only the certificates of its own issuer. Certificates of
+                // other issuers count as not revoked.
                 builder = builder
                     .with_crls(contents.crls.clone())
                     .allow_unknown_revocation_status();

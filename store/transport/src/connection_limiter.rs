@@ -8,6 +8,8 @@
 //!
 //! Active connections have their own limit. If it is exceeded, the limiter finds the client network
 //! with the most active connections and closes the newest of them.
+//!
+//! A *client network* is one IPv4 address or one IPv6 /64 (see [`host_network`]).
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -21,11 +23,12 @@ use tokio::sync::oneshot;
 
 use crate::address::RemoteAddress;
 
-/// Shortest time between two log lines about a full listener. The counters have the exact numbers.
+/// Shortest time between two log lines about a full listener. `ConnectionLimit::refused` still counts
+/// every connection that the limiter closes.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// IPv6 providers give each host at least a /64, so a host can use a new address for each
-/// connection.
+/// IPv6 addresses that share this many leading bits count as one client network. Providers give each
+/// host at least a /64, so a host can use a new address for each connection.
 const IPV6_PREFIX_BITS: u32 = 64;
 
 /// A maximum of connections, and the counter of connections closed because of it.
@@ -243,16 +246,16 @@ impl Connections {
         self.by_network.get(&network).map_or(0, BTreeMap::len)
     }
 
-    /// The network with the most connections, and their number. Among equals, the one with the
-    /// oldest connection.
+    /// The network with the most connections, and how many it has. If several networks have equally
+    /// many, the network with the oldest connection.
     fn largest(&self) -> Option<(Network, usize)> {
         let rank = |connections: &BTreeMap<u64, _>| {
             let first = connections.first_key_value().map(|(number, _)| *number);
             (connections.len(), std::cmp::Reverse(first))
         };
         let networks = self.by_network.iter();
-        let (network, count) = networks.max_by_key(|(_, connections)| rank(connections))?;
-        Some((*network, count.len()))
+        let (network, connections) = networks.max_by_key(|(_, connections)| rank(connections))?;
+        Some((*network, connections.len()))
     }
 }
 
@@ -302,7 +305,7 @@ mod tests {
         assert_eq!(ended, [true, true, true, false, false]);
         assert!(client.1.try_recv().is_err());
         assert_eq!(limiter.0.pending.refused.load(Relaxed), 3);
-        // Active connections are not closed for pending ones.
+        // The limiter never closes an active connection to make room for a pending one.
         client.0.activate();
         let third = limiter.admit(from("10.0.0.2"));
         assert!(!self::is_evicted(&mut idle[3]));
@@ -330,8 +333,8 @@ mod tests {
         );
         let mut other = active("fd00:0:0:1::1");
         assert!(!is_evicted(&mut other));
-        let left: Vec<bool> = same_network.iter_mut().map(is_evicted).collect();
-        assert_eq!(left, [false, false, false, true]);
+        let evicted: Vec<bool> = same_network.iter_mut().map(is_evicted).collect();
+        assert_eq!(evicted, [false, false, false, true]);
         assert_eq!(limiter.0.active.refused.load(Relaxed), 2);
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use crate::resolver::{ResolveError, Resolver};
 use crate::socket::set_tcp_options;
 
-/// After this time the next address is tried as well (RFC 8305).
+/// If an address has not answered after this time, the next address is tried in parallel (RFC 8305).
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 
 impl Resolver {
@@ -23,8 +23,9 @@ impl Resolver {
     }
 }
 
-/// While no address answers, `lookup` is called again. A pod that was replaced has a new address, and
-/// its old one answers nothing, not even with an error.
+/// Connects to the address that answers first. As long as no address answers, this function calls
+/// `lookup` again to find new addresses: a pod that was replaced has a new address, and its old
+/// address does not answer, not even with an error.
 async fn connect_to_first<F>(lookup: impl Fn() -> F, port: u16) -> io::Result<TcpStream>
 where
     F: Future<Output = Result<Vec<IpAddr>, ResolveError>>,

@@ -32,9 +32,9 @@ struct Shared {
 #[derive(Default)]
 struct State {
     next_number: u64,
-    /// Handshakes whose cryptography runs or waits for a thread. They are never ended: their
-    /// clients have done their part, and many honest clients at the same time would otherwise evict
-    /// each other.
+    /// Handshakes whose cryptography runs or waits for a thread. They are never evicted, because
+    /// their clients have already sent their data. Otherwise many honest clients that connect at the
+    /// same time would evict each other.
     working: usize,
     /// Handshakes that wait for their client, by age. Each `Notify` evicts its handshake.
     waiting: BTreeMap<u64, Arc<Notify>>,
@@ -52,8 +52,8 @@ impl HandshakeLimiter {
     /// Takes a slot. Waits only while all slots are busy with cryptography.
     pub async fn acquire(&self) -> HandshakeSlot {
         loop {
-            // Register before the attempt: `Notify` stores only one wake-up, and other threads can
-            // free several slots before this one waits.
+            // Register for the wake-up before `try_acquire`: `Notify` stores only one wake-up, and
+            // other threads can free several slots before this task waits.
             let mut freed = std::pin::pin!(self.0.freed.notified());
             freed.as_mut().enable();
             if let Some(slot) = self.try_acquire() {

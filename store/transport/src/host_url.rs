@@ -1,7 +1,7 @@
 //! Parses `http://host:port`, as etcd reads the URLs of members.
 //!
-//! Any text before the port is accepted as a host. Host names in private networks may contain
-//! underscores or end with a number, which the URL rules of browsers forbid.
+//! Any text before the port is accepted as a host. Host names in private networks can contain
+//! underscores or end with a number. The URL rules of browsers are too strict for these names.
 
 use std::net::IpAddr;
 

@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, UnixListener};
 use crate::address::{ListenAddress, RemoteAddress, canonical};
 use crate::socket::{Socket, set_tcp_options};
 
-/// Connections that the kernel queues until they are accepted.
+/// Largest number of connections that the kernel queues until they are accepted.
 const BACKLOG: i32 = 4096;
 
 /// A listening TCP or unix socket.
@@ -103,7 +103,7 @@ fn new_socket(domain: Domain) -> io::Result<socket2::Socket> {
 #[derive(Debug)]
 pub struct SocketFile {
     path: PathBuf,
-    /// Device and inode, to recognise the file if another process has replaced it.
+    /// Device and inode. If another process has replaced the file, they differ, and `drop` keeps that file.
     identity: (u64, u64),
 }
 

@@ -14,7 +14,7 @@ pub enum TlsVersion {
     Tls13,
 }
 
-/// The names that `--cipher-suites` accepts, as in etcd: all those that Go knows.
+/// The names that `--cipher-suites` accepts. As in etcd, these are all names that Go's `crypto/tls` knows.
 const CIPHER_SUITES: &[(&str, rustls::CipherSuite)] = {
     use rustls::CipherSuite as S;
     macro_rules! named {
@@ -79,7 +79,7 @@ pub struct TlsPolicy {
     /// `--client-cert-allowed-hostname`: the certificate must be valid for one of these; empty
     /// allows all.
     pub allowed_hostnames: Vec<String>,
-    /// A client must connect from a host or address that its certificate names.
+    /// A client must connect from a host or address that is listed in its certificate.
     pub verify_source: bool,
     pub min_version: TlsVersion,
     pub max_version: TlsVersion,

@@ -50,8 +50,8 @@ impl Tls {
         }
     }
 
-    /// Reads the files and uses them if they have changed. Returns true if the configuration is
-    /// new, which also happens when a CA expires or becomes valid.
+    /// Reads the files and uses them if they have changed. Returns true if it has built a new
+    /// configuration. It also builds one from unchanged files when a CA has expired or become valid.
     pub fn reload(&self) -> Result<bool, Error> {
         let contents = FileContents::read(&self.0.files)?;
         let current = self.current();

@@ -18,9 +18,10 @@ use hickory_resolver::proto::rr::{Name, RData};
 /// Timeout for one name server.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Longest time that a record or "not found" is cached, whatever its time to live. A new pod has a new
-/// address, and runs before its name has this address. Its member cannot become ready until the others
-/// find it. hickory rounds this time down to whole seconds for records, so it caches only "not found".
+/// Longest time that a DNS record or the answer "not found" is cached, whatever its time to live. The time
+/// is short because a new pod already runs before its name resolves to its new address, and its member
+/// cannot become ready until the other members find it. For records, the hickory resolver rounds this time
+/// down to whole seconds, which gives zero. So it caches only "not found".
 const CACHE_TTL_MAX: Duration = Duration::from_millis(200);
 
 /// Asks the system's name servers. Clones share the cache.

@@ -25,10 +25,10 @@ pub(crate) struct ServerVerifier {
 #[derive(Debug)]
 enum Rule {
     /// Accepts any certificate: with `--peer-auto-tls`, where all are self-signed, and for clients
-    /// that skip verification. As in etcd, the server must only prove that it has the private key.
+    /// that skip verification. As in etcd, the server only needs to prove that it has the private key.
     /// This protects against eavesdropping, but not against a server that pretends to be another.
     Any,
-    /// Verifies with webpki first, then with Go's rules.
+    /// Verifies with webpki. If webpki refuses the certificate, tries Go's rules (`trust_store.rs`).
     Trusted {
         /// `None` if webpki can use none of the trusted CAs now.
         webpki: Option<Arc<WebPkiServerVerifier>>,

@@ -1,5 +1,5 @@
-//! Verifies the signatures of certificates and handshakes, for certificates of every X.509 version:
-//! webpki supports version 3 only.
+//! Verifies the signatures of certificates and handshakes, for certificates of every X.509 version.
+//! We cannot leave this check to webpki, because it supports only version 3.
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};

@@ -15,7 +15,7 @@ use tokio::net::{TcpStream, UnixStream};
 use crate::address::canonical;
 
 /// Idle time before the kernel sends TCP keepalive probes, which notice a vanished client or
-/// member. Go and therefore etcd use the same.
+/// member. etcd uses the same time.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 
 /// The read half of a connection, with or without TLS.
@@ -47,8 +47,8 @@ impl DetachedSocket {
 }
 
 impl Socket {
-    /// Removes the socket from its runtime. Otherwise the thread of that runtime would wake up for
-    /// every packet, even if another thread uses the socket.
+    /// Removes the socket from its runtime. If the socket stayed registered there, the thread of that
+    /// runtime would wake up for every packet, even if another thread uses the socket.
     pub fn detach(self) -> io::Result<DetachedSocket> {
         match self {
             Socket::Tcp(stream) => stream.into_std().map(DetachedSocket::Tcp),

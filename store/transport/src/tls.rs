@@ -163,8 +163,8 @@ impl LoadedConfig {
         };
         let mut server = server.with_cert_resolver(certified_key(&contents.listening, &provider)?);
         server.alpn_protocols.clone_from(&policy.alpn);
-        // Session resumption is off: a resumed session presents no certificate, so an expired or
-        // revoked one would be accepted.
+        // Session resumption is off: a resumed session presents no certificate, so a client whose
+        // certificate has expired or was revoked would be accepted.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
         let client = match &server_verifier {
@@ -203,8 +203,8 @@ fn client_config(
     Ok(config)
 }
 
-/// Loads a certificate with its key. Fails if they do not match, so that the error appears at the
-/// start and not at the first handshake.
+/// Loads a certificate with its key. Fails if they do not match, so that the error appears when the
+/// files are loaded and not at the first handshake.
 pub(crate) fn certified_key(
     pair: &CertAndKey,
     provider: &CryptoProvider,

@@ -16,8 +16,8 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 /// The paths in the TLS flags of one [`Side`](crate::Side).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberTlsFiles {
-    /// `--cert-file` and `--key-file`: presented to clients that connect, and also to servers
-    /// unless `client_cert` and `client_key` are given.
+    /// `--cert-file` and `--key-file`: the certificate that this member presents to its clients. Unless
+    /// `client_cert` and `client_key` are given, the member also presents it when it connects to a server.
     pub cert: PathBuf,
     pub key: PathBuf,
     /// `--client-cert-file` and `--client-key-file`: presented to servers.
@@ -41,7 +41,7 @@ pub(crate) struct CertAndKey {
 pub(crate) struct FileContents {
     /// Presented to clients.
     pub listening: CertAndKey,
-    /// Presented to servers, if it differs from `listening`.
+    /// Presented when this member connects to a server. If `None`, the member presents `listening`.
     pub dialling: Option<CertAndKey>,
     pub trusted: Option<Vec<CertificateDer<'static>>>,
     pub crls: Vec<CertificateRevocationListDer<'static>>,
@@ -54,7 +54,8 @@ impl CertAndKey {
         read_pair(cert, key, &mut read)
     }
 
-    /// Parses PEM contents of a Kubernetes Secret. Errors call them `tls.crt` and `tls.key`.
+    /// Parses the PEM certificate and key of a Kubernetes Secret. Error messages use the file names
+    /// `tls.crt` and `tls.key` for them.
     pub fn parse(cert: &[u8], key: &[u8]) -> Result<CertAndKey, Error> {
         let names = [Path::new("tls.crt"), Path::new("tls.key")];
         let mut read = |path: &Path| Ok(if path == names[0] { cert } else { key }.to_vec());

@@ -1,6 +1,6 @@
 //! Verifies certificates by the rules of Go's `crypto/x509`. People create certificates with
-//! openssl and test them with etcd, but webpki refuses some of these: X.509 version 1, a
-//! self-signed certificate that is its own CA, and the extended key usage `any`.
+//! openssl and test them with etcd, but webpki refuses some of these certificates: those of X.509
+//! version 1, self-signed ones that are their own CA, and those with the extended key usage `any`.
 //!
 //! This module checks only certificates that webpki has not accepted. It never accepts a certificate
 //! that Go refuses. If a certificate needs a rule of Go that is missing here, such as name
@@ -18,9 +18,9 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate, 
 use crate::error::Error;
 use crate::signatures;
 
-/// Certificates between the leaf and the root. Real chains have one or two.
+/// Largest number of certificates between the leaf and the root. Real chains have one or two.
 const INTERMEDIATES_MAX: usize = 5;
-/// Signatures verified for one handshake. Each takes up to 0.1 ms.
+/// Largest number of signatures that are verified for one handshake. Each takes up to 0.1 ms.
 const SIGNATURES_MAX: usize = 20;
 
 /// Critical extensions that this module supports.
@@ -100,10 +100,10 @@ impl TrustStore {
             .collect()
     }
 
-    /// The roots that may sign other certificates at the time `now`, for webpki. Roots that limit
-    /// the length of chains are left out, because webpki ignores this limit and only `verify` checks
-    /// it. A leaf certificate in the CA file is left out too, and is trusted only for itself.
-    /// Otherwise its owner could sign new certificates.
+    /// The roots that webpki gets: those that may sign other certificates at the time `now`. Roots that
+    /// limit the length of chains are left out, because webpki ignores this limit and only `verify` checks
+    /// it. A leaf certificate in the CA file is left out too, because webpki would accept new
+    /// certificates that its owner signs. `verify` accepts only that leaf certificate itself.
     pub fn authorities(
         &self,
         purpose: Purpose,
@@ -159,7 +159,7 @@ impl TrustStore {
         search.extend(&[&parsed], &intermediates)
     }
 
-    /// Checks that apply to each certificate of a chain, including the root.
+    /// Runs the checks that each certificate of a chain must pass, including the root.
     fn check(
         &self,
         certificate: &X509Certificate<'_>,
@@ -270,8 +270,8 @@ impl Search<'_> {
     }
 }
 
-/// True if a certificate may sign others with this many intermediates below it. A certificate of
-/// X.509 version 1 has no such information and may sign only if it is a root.
+/// True if `issuer` may sign in a chain that has `intermediates` certificates between it and the leaf. A
+/// certificate of X.509 version 1 does not say whether it is a CA, and may sign only if it is a root.
 fn may_sign(issuer: &X509Certificate<'_>, intermediates: usize, is_root: bool) -> bool {
     let (Ok(constraints), Ok(usage)) = (issuer.basic_constraints(), issuer.key_usage()) else {
         return false;

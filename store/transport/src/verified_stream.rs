@@ -33,7 +33,7 @@ impl<S> VerifiedStream<S> {
     pub(crate) fn new(stream: S, certificates: CertificateMonitor) -> VerifiedStream<S> {
         let (end, ended) = oneshot::channel();
         let monitor = tokio::spawn(async move {
-            // Fails if the connection has been closed already.
+            // `send` fails if the connection has been closed already.
             let _ = end.send(certificates.wait_until_invalid().await);
         });
         VerifiedStream {

@@ -8,8 +8,8 @@ use tokio::sync::Semaphore;
 use crate::error::HandshakeError;
 
 /// Runs cryptography on the runtime's blocking threads, using at most half of the cores. If a
-/// thousand clients connect at the same time, they wait for each other and established connections
-/// keep working.
+/// thousand clients connect at the same time, their handshakes wait for each other, while
+/// established connections keep working.
 #[derive(Clone)]
 pub(crate) struct Workers(Arc<Semaphore>);
 

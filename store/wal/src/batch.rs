@@ -49,8 +49,9 @@ pub(crate) fn seal(
     buf[..4].copy_from_slice(&sum.to_le_bytes());
 }
 
-/// Reads the header at `offset` of a segment of `generation`. The checksum is computed with this
-/// generation and offset instead of those on disk, so an old batch of a recycled file fails too.
+/// Reads the header at `offset` of a segment of `generation`. The checksum is computed with the
+/// arguments `generation` and `offset` instead of the values on disk. So an intact but old batch of a
+/// recycled file also fails the check.
 pub(crate) fn header(bytes: &[u8], generation: u64, offset: u64) -> Result<BatchHeader, Mismatch> {
     let expected = u32_at(bytes, 0).unwrap_or(0);
     let Some(disk) = bytes.first_chunk::<BATCH_HEADER>() else {
@@ -93,7 +94,7 @@ pub(crate) fn may_be_header(bytes: &[u8], generation: u64) -> bool {
 pub(crate) enum BodyError {
     /// A record failed its checksum, at this offset in the batch.
     Record(usize, Mismatch),
-    /// The checksums are valid, but the header names another number of records.
+    /// The checksums are valid, but the number of records differs from the count in the header.
     Count,
 }
 

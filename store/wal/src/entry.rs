@@ -22,8 +22,8 @@ pub struct Entry {
     pub id: EntryId,
     /// Set by the raft crate: blank, normal or membership.
     pub kind: u8,
-    /// The log write and the entries in memory share these bytes. If they are a slice of a large network
-    /// buffer, that buffer stays in memory as long as the entry does.
+    /// The writer's queue and the entries in memory share these bytes without a copy. If the bytes are a
+    /// slice of a large network buffer, that buffer stays in memory as long as the entry does.
     pub payload: Bytes,
 }
 
@@ -67,5 +67,5 @@ pub struct TornTail {
 }
 
 /// Called once, on the writer thread, when a change is durable or has failed. It must be fast and must
-/// not call the log: the next batch waits for it.
+/// not call the log: the next batch waits until the callback returns.
 pub type Callback = Box<dyn FnOnce(Result<(), Error>) + Send>;

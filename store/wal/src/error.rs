@@ -81,7 +81,9 @@ pub enum Error {
         got: u64,
     },
     /// The index is already purged.
-    #[error("entry {index} of the raft log is below the purge point {purged}")]
+    #[error(
+        "cannot truncate the raft log after entry {index}: entries up to {purged} are already purged"
+    )]
     Purged {
         /// The index in the call.
         index: u64,
@@ -123,7 +125,7 @@ impl Error {
         }
     }
 
-    /// Wraps the error that stopped the log, for all later callers.
+    /// Wraps the error that stopped the log in [`Error::Poisoned`], which all later callers get.
     pub(crate) fn poison(self) -> Self {
         match self {
             Self::Poisoned(_) => self,

@@ -7,7 +7,7 @@ use crate::segment::Segment;
 
 /// Positions of the entries `first..first + locations.len()` on disk.
 ///
-/// The writer updates it after each batch. Entries that are visible to readers but have no position yet are in
+/// The writer updates this index after each batch. Entries that are visible to readers but have no position yet are in
 /// the [`Tail`](crate::tail::Tail).
 #[derive(Default)]
 pub(crate) struct Index {

@@ -25,7 +25,7 @@ pub enum LogItem {
     /// A record of the last reported segment.
     Record { offset: u64, record: LogRecord },
     /// Invalid data, and the offset of the next valid batch, if there is one. At the end of the last
-    /// segment it may be a batch that was being written when the power failed.
+    /// segment, the invalid data may be a batch that was being written when the power failed.
     Damage { error: Error, next: Option<u64> },
     /// The batches of the segment end here.
     End { offset: u64 },
@@ -132,7 +132,8 @@ impl LogEnd {
             term: first.term,
         });
         // After a snapshot was installed, there may be no entry after the purge point. Then the purge point
-        // is the last entry. Use its own term: `terms` has only older entries, whose terms may differ.
+        // is the last entry. Take the term from the purge point: `terms` has only older entries, whose terms
+        // may differ.
         let is_last = |purged: &EntryId| entry.is_none_or(|entry| entry.index <= purged.index);
         self.purged.filter(is_last).or(entry)
     }
@@ -149,7 +150,7 @@ fn report_segment(file: &Path, sequence: u64, bytes: &Bytes, report: &mut impl F
     let generation = match header {
         Ok(header) => header.generation,
         Err(error) => {
-            // Only the generation is needed, and every batch repeats it.
+            // The segment header is damaged. We need only its generation, and every batch header has a copy.
             let found = first_generation(bytes);
             let next = found.map(|_| FIRST_BATCH);
             report(LogItem::Damage { error, next });

@@ -12,7 +12,7 @@ use crate::{Callback, Entry, EntryId, Options, Wal};
 
 /// Number of orders that each of the two schedulers tries. Each run opens a log on disk.
 const ORDERS: usize = 500;
-/// Preemptions in one run of the second scheduler.
+/// Preemptions in one run of the `PctScheduler`.
 const PREEMPTIONS: usize = 3;
 
 fn explore(scenario: impl Fn() + Send + Sync + 'static) {
@@ -100,7 +100,7 @@ fn closing_the_log_still_calls_back_for_every_accepted_change() {
 }
 
 #[test]
-fn the_last_change_is_written_without_a_later_one() {
+fn the_last_change_is_written_although_no_later_change_wakes_the_writer() {
     explore(|| {
         let dir = tempfile::tempdir().unwrap();
         let wal = Wal::open(options(dir.path())).unwrap();

@@ -15,7 +15,7 @@ pub const SEGMENT_BYTES: u64 = 64 << 20;
 /// Default limit in bytes for durable payloads kept in memory.
 pub const TAIL_BYTES_MAX: usize = 8 << 20;
 
-/// Largest size of a batch in bytes. A larger record gets its own batch.
+/// Largest size of a batch in bytes. The exception is a record that is larger than this limit: it gets its own batch.
 pub const BATCH_BYTES_MAX: usize = 4 << 20;
 
 /// Largest configurable size of a segment in bytes. The index stores offsets in 32 bits.
@@ -35,13 +35,13 @@ pub struct Options {
     /// Limit in bytes for durable payloads kept in memory, [`TAIL_BYTES_MAX`] by default. Payloads that
     /// are not durable yet always stay in memory.
     pub tail_bytes_max: usize,
-    /// Whether to call fdatasync. False is etcd's `--unsafe-no-fsync`: a power cut can then lose
+    /// Whether to call fdatasync. `false` is like etcd's `--unsafe-no-fsync`: a power cut can then lose
     /// acknowledged entries.
     pub sync: bool,
     /// The file system; tests use one that simulates power cuts.
     pub storage: Arc<dyn Storage>,
-    /// Whether a helper thread zeroes the next segment in advance, true by default. This makes a small
-    /// sync about a third faster.
+    /// Whether a helper thread zeroes the next segment in advance, true by default. In a zeroed segment,
+    /// the sync of a small batch takes about a third less time.
     pub zero_next_segment: bool,
     /// Receives durations and sizes for metrics.
     pub observer: Arc<dyn Observer>,

@@ -40,7 +40,8 @@ pub(crate) fn read(
         if !range.contains(&at) || at >= to {
             return Ok(out);
         }
-        // The entries read so far may have been replaced meanwhile. Then the next entry does not follow them.
+        // A new leader may have replaced the entries in `out` while the lock was released. In that case stop,
+        // so that the result does not mix old and new entries.
         let is_replaced = |last: &Entry| {
             let current = state.visible.id_of(last.id.index);
             current.is_some_and(|current| current != last.id)
@@ -88,7 +89,8 @@ pub(crate) fn read_cached(
     Ok(Some(out))
 }
 
-/// Adds entries from memory to `out` until their payloads exceed `bytes_max`, but at least one in total.
+/// Adds entries from memory to `out`, and stops before the entry with which `bytes` would exceed `bytes_max`.
+/// If `out` is empty, the first entry is added whatever its size.
 fn take_cached(
     state: &LogState,
     range: Range<u64>,

@@ -55,7 +55,7 @@ pub(crate) fn verify(bytes: &[u8], generation: u64, offset: u64) -> Result<usize
                 Err(Mismatch { expected, actual })
             }
         }
-        // The length exceeds the batch, so report the checksum of the bytes that exist.
+        // According to its length, the record ends after the batch. So report the checksum of the bytes that exist.
         None => Err(Mismatch {
             expected,
             actual: checksum(generation, offset, bytes.get(4..).unwrap_or_default()),

@@ -22,10 +22,10 @@ pub(crate) struct RecoveredLog {
     pub segments: VecDeque<TrackedSegment>,
     /// Offset of the next batch in the last segment.
     pub end: u64,
-    /// The durable offset that the newest batch in the last segment contains.
+    /// `ValidPart::recorded_durable_offset` of the last segment.
     pub recorded_durable_offset: u64,
     pub spares: Vec<Spare>,
-    /// The highest number of a spare file.
+    /// The highest number in the name of a spare file.
     pub spare_number: u64,
     pub recovery: Recovery,
 }
@@ -189,16 +189,17 @@ fn repair_tail(
     Ok((bytes > 0).then_some(tail))
 }
 
+/// The batches that `later_batches` found after the valid part of a segment.
 struct LaterBatches {
-    /// Whether one of them says that bytes after the valid part were durable.
+    /// Whether one of these batches says that bytes after the valid part were durable.
     durable_beyond: bool,
     /// Offset where the last of them ends.
     end: u64,
 }
 
 /// Searches for batch headers of the segment's generation after an invalid batch at `offset`. The records of
-/// these batches are not checked. A valid header proves that this log wrote it, and that the bytes below its
-/// durable offset were durable at that time.
+/// these batches are not checked. A valid header proves that this log wrote the header, and that the bytes
+/// below its durable offset were durable at that time.
 fn later_batches(
     segment: &Segment,
     window: &mut Window<'_>,
@@ -243,7 +244,8 @@ fn zero(segment: &Segment, window: &mut Window<'_>, from: u64, to: u64) -> std::
     Ok(dirty_bytes)
 }
 
-/// Opens the spare files. Removes incomplete ones, those of another size, and those above the limit.
+/// Opens the spare files. Removes those that do not have the size of a segment, such as incomplete ones, and keeps
+/// at most `SPARES_MAX`.
 fn open_spares(options: &Options, numbers: &[u64]) -> Result<Vec<Spare>, Error> {
     let mut spares = Vec::new();
     for &number in numbers {

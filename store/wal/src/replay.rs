@@ -27,15 +27,15 @@ pub(crate) struct ValidPart {
     pub end: u64,
     /// The durable offset in the newest valid batch; equal to `end` if the log was closed.
     pub recorded_durable_offset: u64,
-    /// Why the next batch is invalid; `None` if the segment is full.
+    /// Why the next batch is invalid; `None` if the replay reached the end of the segment or its `limit`.
     pub error: Option<Error>,
     /// Size of the next batch if its header is valid, otherwise 0.
     pub torn_bytes: u64,
 }
 
 impl Replay {
-    /// Applies the batches of a segment up to the first invalid one, or up to `limit`, the end of this
-    /// segment according to the next one.
+    /// Applies the batches of a segment up to the first invalid one, or up to `limit`. That is the offset
+    /// where the batches of this segment end, according to the header of the next segment.
     pub fn apply_segment(
         &mut self,
         segment: &Arc<Segment>,

@@ -53,8 +53,8 @@ impl SegmentHeader {
         page
     }
 
-    /// Reads the header of `file`. It was durable before the file got its name, so an invalid header is
-    /// corruption and not a torn write.
+    /// Reads the header of `file`. The header was durable before the file got its `.wal` name, so an
+    /// invalid header is corruption and not a torn write.
     pub fn decode(page: &[u8], file: &Path) -> Result<Self, Error> {
         let malformed = |what| Error::Malformed {
             file: file.to_path_buf(),

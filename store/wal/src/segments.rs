@@ -106,7 +106,7 @@ impl Segments {
         usize::try_from(capacity.saturating_sub(self.end)).unwrap_or(usize::MAX)
     }
 
-    /// Whether a closing batch must still record that the last batch is durable.
+    /// Whether closing the log must add a batch without entries, to record that the last batch is durable.
     pub fn needs_closing_batch(&self) -> bool {
         self.recorded_durable_offset < self.end && !self.at_start()
     }
@@ -130,7 +130,7 @@ impl Segments {
         self.roll(bytes_needed)
     }
 
-    /// Syncs the current segment, then starts a new one of at least `bytes_needed`. The new header records where
+    /// Syncs the active segment, then starts a new one of at least `bytes_needed`. The new header records where
     /// the previous segment ends.
     fn roll(&mut self, bytes_needed: u64) -> Result<(), Error> {
         if self.durable_offset < self.end {
@@ -180,8 +180,8 @@ impl Segments {
         Ok(())
     }
 
-    /// Makes the written batches durable. A failure is final: the kernel may have dropped the pages, and the
-    /// next call would still succeed.
+    /// Makes the written batches durable. Never retry after a failure: the kernel may have dropped the pages,
+    /// and a second sync would succeed although the data is lost.
     pub fn sync(&mut self) -> Result<(), Error> {
         if !self.options.sync {
             return Ok(());
@@ -260,7 +260,7 @@ fn create_segment(
     Ok(Arc::new(Segment { path, file, header }))
 }
 
-/// A random generation, taken from the random keys of the standard library's hash maps.
+/// A random generation number. The randomness comes from `RandomState`, which seeds the standard library's hash maps.
 fn generation() -> u64 {
     loop {
         let number = RandomState::new().build_hasher().finish();

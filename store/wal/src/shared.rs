@@ -40,8 +40,9 @@ pub(crate) struct QueuedChange {
     pub done: Option<Callback>,
     /// Length of its records in bytes.
     pub body_len: usize,
-    /// Number of truncations that were queued up to and including this change. If more were queued since,
-    /// they may have removed its entries. Then readers must not see these entries as durable.
+    /// Number of truncations that were queued up to and including this change. A later truncation may have
+    /// replaced the entries of this change with new ones that are not on disk yet. So if one was queued, the
+    /// writer must not mark the indices of this change as durable.
     pub truncations: u64,
 }
 
@@ -51,7 +52,7 @@ pub(crate) enum Op {
     Committed(Bytes),
     Truncate(Option<u64>),
     Purge(EntryId),
-    /// Changes nothing. Its callback is called after all earlier changes.
+    /// Changes nothing. Its callback is called when all earlier changes are durable.
     Barrier,
 }
 

@@ -1,8 +1,8 @@
 //! Spare files for the next segments: recycled segments, and new files that a helper thread zeroes.
 //!
 //! If the log only overwrites blocks that were written before, the file system needs no journal commit for the
-//! sync. In our measurements that saves a third of the time of a small sync. The log also works without spare
-//! files. Their content has no meaning until they get a header.
+//! sync. In our measurements that saves a third of the time to sync a small batch. The log also works without
+//! spare files. Their content has no meaning until they get a header.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -64,12 +64,12 @@ impl Spares {
         }
     }
 
-    /// Whether [`Spares::take`] would find one.
+    /// Whether [`Spares::take`] would find a spare file.
     pub fn has_spare(&self) -> bool {
         !self.pool.lock().ready.is_empty()
     }
 
-    /// Takes a spare file, if there is one. If none is left, the helper thread creates a new one.
+    /// Takes a spare file, if there is one. If the pool is empty afterwards, the helper thread creates a new one.
     pub fn take(&self) -> Option<Spare> {
         let mut pool = self.pool.lock();
         let spare = pool.ready.pop();
@@ -87,9 +87,9 @@ impl Spares {
         FileName::Spare(pool.last_number).path(&self.dir)
     }
 
-    /// Turns a segment that is no longer needed into a spare file, or removes it if there are enough.
-    /// The directory is synced before the file can be overwritten. Otherwise the old file name could
-    /// return after a power cut, with the new content.
+    /// Turns a segment that is no longer needed into a spare file, or removes it if there are enough spare
+    /// files or if it has another size. The directory is synced before the file can be overwritten. Without
+    /// that sync, the file could have its old name again after a power cut, but the new content.
     pub fn recycle(&self, path: &Path, file: &Arc<dyn File>, capacity: u64) -> Result<(), Error> {
         let keep = capacity == self.segment_bytes && self.pool.lock().ready.len() < SPARES_MAX;
         let spare = self.new_path();

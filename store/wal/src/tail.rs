@@ -58,9 +58,9 @@ impl Tail {
         }
     }
 
-    /// Records that the entries below `durable_end` are on disk, then removes the oldest of them until at most
-    /// `bytes_max` bytes of payloads are left. Entries that are not durable stay: they cannot be read from
-    /// disk.
+    /// Records that the entries below `durable_end` are on disk, then removes the oldest of them from memory
+    /// until at most `bytes_max` bytes of payloads are left. Entries that are not durable stay: they cannot be
+    /// read from disk.
     pub fn evict(&mut self, durable_end: u64, bytes_max: usize) {
         self.durable_end = self.durable_end.max(durable_end);
         while self.bytes > bytes_max

@@ -135,7 +135,8 @@ impl VisibleLog {
         Ok(true)
     }
 
-    /// Removes the entries up to `upto`, which may be after the last one. False if they are already purged.
+    /// Removes the entries up to and including `upto`, which may be after the last entry.
+    /// False if they are already purged.
     pub fn purge(&mut self, upto: EntryId) -> bool {
         if self.purged.is_some_and(|purged| purged.index >= upto.index) {
             return false;

@@ -31,7 +31,7 @@ impl Wal {
     ///
     /// # Errors
     /// [`Error::Checksum`], [`Error::Malformed`] or [`Error::MissingSegment`] if durable bytes are
-    /// damaged; this does not change the files. [`Error::Version`] for another version of the format.
+    /// damaged; in that case no file is changed. [`Error::Version`] for another version of the format.
     /// [`Error::Io`] or [`Error::NoSpace`] if a system call fails.
     pub fn open(options: Options) -> Result<Self, Error> {
         let options = options.normalized();
@@ -95,8 +95,8 @@ impl Wal {
     }
 
     /// Appends entries. Readers see them immediately. `done` is called when they and all earlier changes
-    /// are durable. Like all changes, this call never waits for the disk. So the caller must limit the
-    /// number of bytes for which `done` was not called yet.
+    /// are durable. Like every call that changes the log, this call never waits for the disk. So the caller
+    /// must limit the number of bytes for which `done` was not called yet.
     ///
     /// # Errors
     /// [`Error::Gap`] if the entries do not follow the last one, [`Error::TooLarge`], or the error
@@ -148,7 +148,7 @@ impl Wal {
         Ok(())
     }
 
-    /// Removes the entries after `index`, or all entries. Changes take effect in the order of the calls.
+    /// Removes the entries after `index`; `None` removes all. Changes take effect in the order of the calls.
     ///
     /// # Errors
     /// [`Error::Purged`] if `index` is below the purge point, or the error that stopped the log.
@@ -215,7 +215,7 @@ impl Wal {
         read::read_cached(&self.0.shared, from, to_exclusive, bytes_max)
     }
 
-    /// The id of the entry at `index`, or of the purge point; `None` for every other index.
+    /// The id of the entry at `index`, if the log has this entry or if it is the purge point; otherwise `None`.
     ///
     /// # Errors
     /// The error that stopped the log.
@@ -265,7 +265,7 @@ impl Handle {
         let Some(writer) = self.writer.lock().take() else {
             return;
         };
-        // A callback may drop the last handle. It runs on the writer thread, which cannot wait for itself.
+        // If a callback drops the last handle, this code runs on the writer thread, which cannot wait for itself.
         if writer.thread().id() != thread::current().id() && writer.join().is_err() {
             tracing::error!("the thread that writes the log has panicked");
         }
@@ -289,7 +289,8 @@ fn check_size(bytes: usize) -> Result<(), Error> {
     }
 }
 
-/// Shortens `entries` so that they fit into one batch, and returns the rest if there is any.
+/// Shortens `entries` to at most half of `BATCH_BYTES_MAX`, so that they fit into one batch. Returns the
+/// entries that were cut off, if there are any.
 fn split(entries: &mut Vec<Entry>) -> Option<Vec<Entry>> {
     let mut bytes = 0;
     let over = entries.iter().position(|entry| {

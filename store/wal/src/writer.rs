@@ -76,7 +76,7 @@ impl Meta {
 struct EncodedBatch {
     /// Number of queued changes in it.
     changes: usize,
-    /// Offset of the first record after the repeated state.
+    /// Offset in the segment of the first record of the queued changes. Only the records of [`Meta`] can come before it.
     first_record: u64,
     records: u32,
 }
@@ -104,7 +104,7 @@ impl Writer {
         }
     }
 
-    /// Waits for changes and takes all of them. True if the log must be closed after them.
+    /// Waits for changes and moves all of them to `work`. True if the log must be closed after they are written.
     fn take(&self, work: &mut VecDeque<QueuedChange>) -> bool {
         let mut state = self.shared.state.lock();
         while state.queue.is_empty() && !state.closing {

@@ -14,8 +14,8 @@ pub(crate) const REQUESTS_MAX: usize = 64;
 #[error("the watch stream has ended")]
 pub struct StreamEnded;
 
-/// Sends requests to a stream. Dropping it means that the client closed its side for sending;
-/// events continue.
+/// Sends requests to a stream. Dropping this handle means that the client will send no more requests.
+/// The stream continues to send events.
 #[derive(Debug, Clone)]
 pub struct StreamControl(mpsc::Sender<Request>);
 
@@ -29,7 +29,8 @@ pub(crate) enum Request {
     PauseWhen(PauseCondition),
 }
 
-/// A value of the caller that is dropped when its watch ends, for example a trace span.
+/// A value that the caller passes with a create request, for example a trace span. It is dropped when
+/// the watch ends.
 pub(crate) struct DropGuard(
     #[expect(dead_code, reason = "only ever dropped")] Box<dyn Send + Sync>,
 );
@@ -119,8 +120,9 @@ impl StreamControl {
     /// Pauses the events of the stream when `condition` becomes true, until the next call replaces
     /// the condition. A paused stream still handles requests, and loses no events.
     ///
-    /// The stream calls `condition` after it has read events and before it accepts them. So if the
-    /// condition becomes true before a revision is published, the events of that revision wait.
+    /// The stream calls `condition` after it has learned of new revisions and before it queues their
+    /// events for the client. So if the condition becomes true before a revision is published, the
+    /// events of that revision wait.
     pub async fn pause_when(
         &self,
         condition: impl Fn() -> bool + Send + Sync + 'static,

@@ -8,7 +8,7 @@ use prost::{
     encoding::{encode_varint, encoded_len_varint},
 };
 
-/// Estimated memory of an event in addition to its encoded bytes, for the limit of the ring.
+/// Estimated memory of an event in addition to its encoded bytes. It counts towards the size limit of the ring.
 const EVENT_OVERHEAD: usize = 160;
 
 /// Protobuf tag of `WatchResponse.events`: field 11, length-delimited.
@@ -170,8 +170,8 @@ fn put_nested(out: &mut BytesMut, tag: u8, kv: &KeyValue) {
     kv.encode_raw(out);
 }
 
-/// Returns the key as a slice of the encoded event, where it is the first field of `kv`, to avoid a
-/// copy.
+/// Returns the key as a slice of the encoded event, to avoid a copy. The event must end with `kv`, whose
+/// first field is the key.
 fn key_within(event: &Bytes, change: &Change) -> Bytes {
     let key_len = change.kv.key.len();
     let kv_len = change.kv.encoded_len();

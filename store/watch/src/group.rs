@@ -13,7 +13,8 @@ use crate::{
 };
 
 /// Maximum number of references to events (32 bytes each) collected at a time, for all watches of a
-/// stream. The last revision may exceed it, because a revision is always collected completely.
+/// stream. The last revision of a batch may take the batch over this limit, because a revision is
+/// always collected completely.
 const BATCH_EVENTS_MAX: usize = 16 << 10;
 
 /// Watches that get their events together, from one walk over the revisions.

@@ -1,4 +1,4 @@
-//! Reads revisions that are no longer in the ring from the store. Each read returns a window of
+//! Reads revisions from the store when the ring no longer has them. Each read returns a window of
 //! consecutive revisions, which all streams share.
 
 use std::{collections::VecDeque, sync::Arc};
@@ -14,8 +14,9 @@ use crate::{
 /// revisions can share the window.
 pub(crate) const WINDOW_REVISIONS: i64 = 1000;
 
-/// Maximum bytes of keys and values in a window; a revision is never split. This keeps responses,
-/// previous records included, well below 4 MiB, the limit of many gRPC clients.
+/// A window ends with the revision that takes its keys and values over this number of bytes; a revision
+/// is never split. This limit keeps responses, previous records included, well below 4 MiB, the limit of
+/// many gRPC clients.
 pub(crate) const WINDOW_BYTES_MAX: usize = 1 << 20;
 
 /// Maximum size of all cached windows in bytes.
@@ -53,7 +54,8 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// Returns a window that contains revision `from`. `to` must already be published.
+    /// Returns a window that contains revision `from`. If no such window is cached, reads one that ends at
+    /// revision `to` or earlier. `to` must already be published.
     pub(crate) async fn window(
         self: &Arc<Self>,
         store: Store,

@@ -23,8 +23,8 @@ use crate::{
 
 /// A stream collects at most 1/64 of the unused part of [`Options::pending_bytes_max`].
 const SHARES: usize = 64;
-/// Bytes that a stream may always collect. This is enough for some normal events, so slow clients do
-/// not affect clients that keep up.
+/// Bytes that a stream may always collect. This is enough for a few events of normal size, so slow
+/// clients do not affect clients that keep up.
 const COLLECT_BYTES_MIN: usize = 16 << 10;
 
 /// Receives committed changes from apply and informs the streams. Cheap to clone.
@@ -49,8 +49,8 @@ pub(crate) struct Inner {
     closed: AtomicBool,
 }
 
-/// The watched keys and ranges, grouped by stream: a thousand watches of one key on one stream need
-/// only one match.
+/// The watched keys and ranges, each with the streams that watch it. A stream is listed once for a key,
+/// so a thousand watches of that key on one stream need only one match.
 #[derive(Default)]
 struct Registry {
     streams: HashMap<u64, Arc<Mailbox>>,
@@ -148,14 +148,14 @@ impl Hub {
         wake_all(&wake);
     }
 
-    /// Whether any watch needs previous records. If so, commits should include them, because these
-    /// watches must otherwise read the history of the store.
+    /// Whether any watch needs previous records. If so, the published changes should include these
+    /// records. Otherwise the watch has to read them from the history of the store.
     pub fn wants_prev(&self) -> bool {
         self.0.want_prev_count.load(Ordering::Relaxed) > 0
     }
 
     /// Switches to the store of an installed snapshot. Watches read missed events from its history,
-    /// or are cancelled if these are compacted.
+    /// or are cancelled if the missed revisions are compacted.
     pub fn reset(&self, store: Store) {
         let revision = store.revision();
         let mut wake = Vec::new();
@@ -242,7 +242,7 @@ impl Inner {
 
     /// Takes the matches of a stream. Also returns the revision up to which they are complete.
     pub(crate) fn take_matches(&self, mailbox: &Mailbox) -> (Matches, i64) {
-        // Read this before taking the matches, so that they include everything up to this revision.
+        // Read the published revision before taking the matches, so that they are complete up to it.
         let published = self.published();
         if let Some(matches) = mailbox.take_listed() {
             return (matches, published);

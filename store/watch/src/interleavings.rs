@@ -19,9 +19,9 @@ use shuttle::{
 
 use crate::{CancelReasons, HeaderIds, Hub, Options, Stream, StreamControl, mailbox::MATCHES_MAX};
 
-/// Number of orders that each of the two schedulers tests.
+/// Number of interleavings that each of the two schedulers in [`explore`] tests.
 const ORDERS: usize = 2_000;
-/// Maximum number of preemptions with the second scheduler.
+/// Maximum number of preemptions in a run of `PctScheduler`.
 const PREEMPTIONS: usize = 3;
 /// Stack size in bytes. The store is opened and read on these stacks too.
 const STACK_BYTES: usize = 1 << 20;
@@ -131,7 +131,8 @@ fn revision(response: &WatchResponse) -> i64 {
 }
 
 /// Reads until the event of revision `last` arrives. Each event must arrive exactly once and in
-/// order, beginning with `first`, or with the revision after the creation of the watch.
+/// order, beginning with `first`. If `first` is `None`, the events begin with the revision after the
+/// creation of the watch.
 fn read_to(stream: &mut Stream, first: Option<i64>, last: i64) {
     let created = next(stream);
     assert!(created.created, "{created:?}");
@@ -183,7 +184,8 @@ fn the_first_stream_gets_every_event_after_its_creation() {
 fn a_watch_that_begins_in_the_past_gets_the_last_event() {
     explore(ORDERS, |stores| {
         let hub = hub(stores);
-        // The store is empty, and the hub keeps events only while it has a stream.
+        // The store is empty, so the past event must come from the ring. The hub keeps events there only
+        // while it has a stream, so open one.
         let _other = hub.open_stream();
         publish(&hub, FIRST..=FIRST);
         let (_control, mut stream) = watch(&hub, FIRST);

@@ -23,7 +23,8 @@ impl End {
     }
 }
 
-/// A treap, ordered by start and end. Each node also stores the greatest end in its subtree.
+/// A treap (a search tree that is also a heap of random ranks), ordered by the start and then the end
+/// of the intervals. Each node also stores the greatest end in its subtree.
 /// Finding the k intervals that contain a key usually costs O(log n + k).
 #[derive(Debug)]
 pub(crate) struct Intervals<V> {
@@ -77,7 +78,7 @@ impl<V: Default> Intervals<V> {
         visit(&self.root, key, found);
     }
 
-    /// Calls `found` with the value of every interval that overlaps this one.
+    /// Calls `found` with the value of every interval that overlaps the one from `start` to `end`.
     pub(crate) fn visit_overlapping(&self, start: &[u8], end: &End, found: &mut impl FnMut(&V)) {
         visit_overlapping(&self.root, start, end, found);
     }

@@ -9,8 +9,8 @@ use crate::sync::{
 };
 
 /// Maximum number of revisions (8 bytes each) stored for a stream that does not fetch them. If more
-/// revisions match, only the first of them is stored, in `all_from`. The stream must then check every
-/// revision from there on.
+/// revisions match, the first one that does not fit is stored in `all_from`, and later ones are not
+/// stored. The stream must then check every revision from `all_from` on.
 pub(crate) const MATCHES_MAX: usize = 1024;
 
 /// Shared by a stream and the hub.
@@ -31,7 +31,7 @@ pub(crate) struct Mailbox {
 pub(crate) struct Matches {
     /// In ascending order.
     pub revisions: Vec<i64>,
-    /// From this revision on, `revisions` has no entries, and every revision may match.
+    /// This revision and all later ones are not listed in `revisions`. Any of them may match.
     pub all_from: Option<i64>,
 }
 

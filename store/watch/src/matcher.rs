@@ -87,8 +87,8 @@ impl<V: Default> Matcher<V> {
         self.ranges.visit(key, &mut found);
     }
 
-    /// Calls `found` with the value of every scope that overlaps this one. It checks all single
-    /// keys, so use it only for rare events.
+    /// Calls `found` with the value of every scope that overlaps `scope`. For a range, this function
+    /// checks every single key in the map, so call it only rarely.
     pub(crate) fn visit_overlapping(&self, scope: &Scope, mut found: impl FnMut(&V)) {
         let (start, end) = match scope {
             Scope::Key(key) => return self.visit(key, found),

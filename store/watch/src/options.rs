@@ -12,7 +12,7 @@ pub const PENDING_BYTES_MAX: usize = 256 << 20;
 /// Default interval between progress notifications of an idle watch (etcd's default).
 pub const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Minimum interval; a shorter one is raised to it (etcd's rule).
+/// Minimum interval between progress notifications; a shorter interval is raised to this value (etcd's rule).
 pub const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Default limit for fragments: etcd's default `--max-request-bytes` of 1.5 MiB plus 512 KiB of
@@ -27,7 +27,7 @@ pub struct HeaderIds {
     pub raft_term: u64,
 }
 
-/// Called once per response; must be cheap.
+/// Returns the ids for a response header. It is called for every response, so it must be cheap.
 pub type HeaderSource = Arc<dyn Fn() -> HeaderIds + Send + Sync>;
 
 /// Texts for `cancel_reason`. Only the API knows etcd's texts, so it passes them in.
@@ -50,7 +50,8 @@ pub struct Options {
     pub ring_bytes_max: usize,
     /// Limit for events that streams have collected and clients have not received yet, in bytes, for
     /// all streams together. Near the limit, streams collect smaller batches and read the rest from the
-    /// ring or the history when their client continues. A single revision is always allowed.
+    /// ring or the history when their client continues. A stream may always collect one revision,
+    /// however large it is.
     pub pending_bytes_max: usize,
     /// Interval between progress notifications. Zero means the default, and less than
     /// [`PROGRESS_INTERVAL_MIN`] is raised to it. Up to a tenth is added as jitter.

@@ -29,13 +29,13 @@ impl PendingRevisions {
         }
     }
 
-    /// Whether to fetch more matches: there is space for them, or nothing else to do.
+    /// Whether to fetch more matches: true if there is space for them, or if no revision can be checked now.
     pub(crate) fn wants_matches(&self) -> bool {
         self.first().is_none() || (self.all_from.is_none() && self.matched.len() < MATCHES_MAX)
     }
 
-    /// Adds fetched matches. `fetched_to` was already published when they were taken, so they are
-    /// complete up to it.
+    /// Adds fetched matches. Revision `fetched_to` was already published when they were taken from the
+    /// mailbox, so no match up to that revision is missing.
     pub(crate) fn add(&mut self, matches: Matches, fetched_to: i64) {
         self.matched.extend(matches.revisions);
         // After a snapshot without new revisions, `all_from` is after `fetched_to`, and there is nothing to

@@ -137,7 +137,8 @@ fn set_ids(response: &mut WatchResponse, ids: HeaderIds) {
     }
 }
 
-/// Number of events that fit below the limit in addition to `size` bytes, but at least one.
+/// Number of events that fit into a response that already has `size` bytes and must stay below `limit`.
+/// The first event is counted even if it does not fit.
 fn count_fitting(events: &[Bytes], mut size: usize, limit: usize) -> usize {
     for (count, event) in events.iter().enumerate() {
         size += event.len();

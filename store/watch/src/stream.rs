@@ -1,4 +1,4 @@
-//! One watch stream. The connection of its client pulls responses from it.
+//! One watch stream. The client's connection pulls responses from the stream.
 
 mod live;
 mod requests;
@@ -27,7 +27,7 @@ use crate::{
 /// Maximum number of watches on one stream. Further create requests are refused.
 const WATCHES_MAX: usize = 1 << 20;
 
-/// The watches of one client connection. All work happens in [`Stream::next`], on the task that
+/// The watches of one watch stream. All work happens in [`Stream::next`], on the task that
 /// calls it. Dropping the stream ends its watches.
 ///
 /// Memory is limited for every client: one batch of references to shared events, one response at a
@@ -35,14 +35,14 @@ const WATCHES_MAX: usize = 1 << 20;
 pub struct Stream {
     hub: Arc<Inner>,
     mailbox: Arc<Mailbox>,
-    /// `None` after the client closed its side for sending.
+    /// `None` after the client has closed its sending side of the stream.
     requests: Option<mpsc::Receiver<Request>>,
     /// See [`crate::StreamControl::pause_when`].
     pause_condition: Option<PauseCondition>,
     watchers: HashMap<i64, Watcher>,
     /// Where the search for a free watch id continues.
     next_id: i64,
-    /// Watches that get events when they are published.
+    /// Watches that get each event as soon as it is published.
     live_group: Group,
     /// Live watches have all events up to this revision.
     live_revision: i64,
@@ -55,7 +55,8 @@ pub struct Stream {
     /// The bytes of `out`, counted as pending.
     pending_bytes: PendingBytesGuard,
     encoder: Encoder,
-    /// A progress request. It gets its response when all events up to this revision are sent.
+    /// Set while a progress request waits. The request gets its response when all events up to this
+    /// revision are sent.
     progress: Option<i64>,
     /// Number of watches with progress notifications.
     progress_watches: usize,

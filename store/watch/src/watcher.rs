@@ -5,7 +5,7 @@ use mainstay_proto::etcdserverpb::{WatchCreateRequest, watch_create_request::Fil
 
 use crate::{control::DropGuard, matcher::Scope};
 
-/// The id of the group of live watches, which get events when they are published.
+/// The id of the group of live watches, which get each event as soon as it is published.
 pub(crate) const LIVE: u64 = 0;
 
 /// A watch: its key or range, its options and its position. It has no queue of its own; `events` is
@@ -23,7 +23,7 @@ pub(crate) struct Watcher {
     pub prev_kv: bool,
     pub fragment: bool,
     pub progress_notify: bool,
-    /// Whether nothing was sent since the last progress tick.
+    /// True if the watch has got no event since the last progress tick.
     pub idle: bool,
     no_put: bool,
     no_delete: bool,

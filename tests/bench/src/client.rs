@@ -1,4 +1,5 @@
-//! Runs the clients of the workloads: etcd's `benchmark` and `etcdctl`, and those in this program.
+//! Runs the clients of the workloads: etcd's `benchmark` and `etcdctl`, and the clients that are built into
+//! this program.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -10,7 +11,7 @@ use mainstay_harness::{command, interrupt, process};
 use tokio::runtime::Builder;
 use tokio::time::sleep;
 
-/// The time limit for one load.
+/// The time limit for one load: one run of `benchmark`, or one call of [`block_on`].
 const LIMIT: Duration = Duration::from_secs(600);
 /// How many lines at the end of the output of `benchmark` are read. They contain the last summary.
 const OUTPUT_LINES: usize = 100;
@@ -29,7 +30,7 @@ pub struct Summary {
 /// Runs etcd's client programs, `benchmark` and `etcdctl`, against one cluster.
 #[derive(Clone)]
 pub struct Client {
-    /// The folder of both programs.
+    /// The folder that contains `benchmark` and `etcdctl`.
     pub peers: PathBuf,
     pub endpoints: Vec<String>,
     /// Additional flags for both programs, for TLS.
@@ -39,8 +40,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client that uses only one member. `benchmark` sends requests to all its endpoints in turn, even
-    /// with `--conns=1`.
+    /// A client that uses only one member. `--conns=1` is not enough for that: `benchmark` would still send
+    /// requests to all its endpoints in turn.
     pub fn with_endpoint(&self, endpoint: &str) -> Client {
         Client {
             endpoints: vec![endpoint.to_owned()],
@@ -48,8 +49,8 @@ impl Client {
         }
     }
 
-    /// Runs `benchmark` with `clients` clients that share `connections` connections. `line` is the load
-    /// with its flags, separated by spaces.
+    /// Runs `benchmark` with `clients` clients that share `connections` connections. `line` is the
+    /// subcommand of `benchmark` with its flags, separated by spaces.
     pub fn load(&self, connections: u32, clients: u32, line: &str) -> Result<Summary> {
         let log = self.folder.join("benchmark.log");
         let mut benchmark = self.command("benchmark");
@@ -84,7 +85,7 @@ impl Client {
         Ok(())
     }
 
-    /// One of the two programs, with the flags for the connection.
+    /// A command that runs `program` (`benchmark` or `etcdctl`) with the flags for the connection.
     fn command(&self, program: &str) -> Command {
         let mut command = Command::new(self.peers.join(program));
         let endpoints = self.endpoints.join(",");

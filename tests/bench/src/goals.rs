@@ -15,10 +15,10 @@ use crate::threads;
 use crate::workloads::ClusterSetup::{Empty, MillionKeys, Unshared};
 use crate::workloads::{WORKLOADS, Workload, random_puts, workload};
 
-/// The workloads of `cargo xtask bench` that this command runs too.
+/// The workloads that both `cargo xtask bench` and `cargo xtask bench goals` run.
 const SHARED_WORKLOADS: [&str; 3] = ["put", "range", "list"];
 
-/// The workloads that only this command runs.
+/// The workloads that only `cargo xtask bench goals` runs.
 const OWN_WORKLOADS: &[Workload] = &[
     workload(
         "floor",
@@ -35,7 +35,7 @@ const OWN_WORKLOADS: &[Workload] = &[
     ),
 ];
 
-/// All workloads of this command.
+/// All workloads of `cargo xtask bench goals`.
 pub fn workloads() -> Vec<&'static Workload> {
     let is_shared = |workload: &&Workload| SHARED_WORKLOADS.contains(&workload.name);
     let shared = WORKLOADS.iter().filter(is_shared);
@@ -45,7 +45,7 @@ pub fn workloads() -> Vec<&'static Workload> {
 
 /// Returns the table of the goals, followed by the table of the threads.
 pub fn run(plan: &Plan, with_heartbeats: bool) -> Result<String> {
-    // Build first: a build that fails later would waste the measurements.
+    // Build `mainstay-chaos` first: a build that fails later would waste the measurements.
     let chaos = with_heartbeats.then(|| server::test_program("mainstay-chaos"));
     let chaos = chaos.transpose()?;
     let rounds = plan.measure()?;

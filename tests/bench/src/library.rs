@@ -49,7 +49,7 @@ pub async fn measure(
     })
 }
 
-/// The results of one load. In each round, the reference client comes first, then our client.
+/// The results of one load. Each element of `rounds` has the result of the reference client, then ours.
 struct Comparison {
     load: &'static str,
     reference: &'static str,
@@ -93,7 +93,8 @@ async fn compare(url: &str, rounds: u32) -> Result<Vec<Comparison>> {
     Ok(vec![puts, gets, events])
 }
 
-/// Runs both clients one after the other. The result of the reference always comes first.
+/// Runs both clients one after the other. `ours_first` sets the order in which they run. In the
+/// returned array, the reference always comes first.
 pub async fn run_both(
     ours_first: bool,
     reference: impl Future<Output = Result<Measurement>>,

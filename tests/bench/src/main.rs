@@ -38,7 +38,7 @@ struct Options {
     /// How many times everything is measured
     #[arg(long, global = true, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// Measure only these workloads
+    /// Measure only these workloads; `--list` shows their names
     #[arg(long, global = true, value_delimiter = ',', value_name = "ROW,...")]
     rows: Vec<String>,
     /// Factor for the number of requests; less than 1 gives quick, less exact results
@@ -53,9 +53,9 @@ struct Options {
 enum Command {
     /// Measure our client library instead of the server
     Client,
-    /// Measure the CPU time of each server thread for one request
+    /// Measure the CPU time that each server thread needs per request
     Threads,
-    /// Check the performance goals, and measure the threads too
+    /// Check the performance goals, and also measure the CPU time of each server thread
     Goals,
 }
 

@@ -16,9 +16,10 @@ use crate::client::{Client, Summary, block_on};
 use crate::readings::{QUANTITIES, Readings};
 use crate::workloads::{ClusterSetup, Workload, fill};
 
-/// The time limit for a start, also with a million keys on disk.
+/// The time limit for the start of members. It is long enough for a million keys on disk.
 const START_LIMIT: Duration = Duration::from_secs(180);
-/// How often the log of a starting member is read. A start may take less than a second.
+/// How often the log output of a starting member is read to see whether it serves clients. The interval is
+/// short because the whole start may take less than a second.
 const START_POLL: Duration = Duration::from_millis(1);
 const MEMBERS: usize = 3;
 
@@ -39,7 +40,7 @@ impl Product {
     }
 }
 
-/// Deletes the data of the last run from the folder with this name, and returns its path.
+/// Deletes the folder `bench/<name>` in the cache, which has the data of the last run. Returns its path.
 pub fn clear_folder(name: &str) -> Result<PathBuf> {
     let folder = paths::cache()?.join("bench").join(name);
     if folder.exists() {

@@ -41,7 +41,7 @@ pub struct Quantity {
     pub decimals: usize,
     pub unit: &'static str,
     pub better: Better,
-    /// The ratio to etcd's value that we want to reach.
+    /// The ratio that we want to reach: Mainstay's value divided by etcd's.
     pub goal: Option<f64>,
 }
 

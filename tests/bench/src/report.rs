@@ -40,7 +40,7 @@ fn line(quantity: &Quantity, rounds: &[[Readings; 2]]) -> Option<String> {
     Some(format!("| {load} | {name} | {cells} | {goal} |"))
 }
 
-/// The values of etcd and Mainstay in each round that has measured `key`.
+/// The values of etcd and Mainstay for `key`: one pair for each round in which it was measured.
 pub fn collect_pairs(key: &str, rounds: &[[Readings; 2]]) -> Vec<[f64; 2]> {
     let pair = |[etcd, ours]: &[Readings; 2]| Some([etcd.get(key)?, ours.get(key)?]);
     rounds.iter().filter_map(pair).collect()

@@ -1,7 +1,8 @@
-//! `cargo xtask bench threads`: the CPU time of each server thread for one request.
+//! `cargo xtask bench threads`: the CPU time that each server thread needs per request.
 //!
-//! The other benchmarks show what the members reach on the cores of this machine. This one shows what
-//! more cores can change: work that only one thread can do limits the throughput on any machine.
+//! The other benchmarks show the throughput that the members reach on this machine. This one shows how much
+//! additional cores would help: if only one thread can do some work, that thread limits the throughput
+//! on any machine.
 
 mod cpu_times;
 mod http2;
@@ -119,7 +120,7 @@ fn measure_requests(
         let mut client = LeanClient::connect(&cluster.client.endpoints).await?;
         // The reads need this key.
         client.send("KV/Put", &[encoded_put(0)]).await?;
-        // The first request of each client is not measured.
+        // Warm up with one request for each client. These requests are not measured.
         let first = requests.len().min(CLIENTS);
         client.send(method, &requests[..first]).await?;
         let before = CpuTimes::read(&cluster.pids())?;
@@ -147,7 +148,7 @@ async fn open_watches(endpoints: &[String]) -> Result<Vec<WatchStream>> {
     Ok(watches)
 }
 
-/// Records the CPU time since `before`, in microseconds for one of the requests.
+/// Records the CPU time since `before`, in microseconds per request.
 fn record(
     cluster: &RunningCluster,
     readings: &mut Readings,

@@ -9,7 +9,7 @@ use crate::readings::Readings;
 pub const VALUE_SIZE: usize = 256;
 /// The number of keys of [`ClusterSetup::MillionKeys`].
 const MILLION: f64 = 1_000_000.0;
-/// Operations in each transaction that writes these keys.
+/// The number of puts in each transaction of [`fill`].
 const OPERATIONS: u64 = 100;
 /// The number of keys that the workload `list` reads.
 const LISTED_KEYS: usize = 10_000;
@@ -101,7 +101,7 @@ fn measure_puts(
     Ok(())
 }
 
-/// The load of `total` puts to random keys.
+/// The arguments with which etcd's tool `benchmark` sends `total` puts to random keys.
 pub fn random_puts(total: u64) -> String {
     format!("put --key-space-size 1000000 --val-size {VALUE_SIZE} --total {total}")
 }
@@ -125,8 +125,8 @@ fn range(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     Ok(())
 }
 
-/// `benchmark` can only repeat the same range, so it runs once for each page of the list. The time of
-/// a list is the sum of the mean times of its pages.
+/// etcd's tool `benchmark` can only repeat the same range, so it runs once for each page of the list. The time
+/// of a page is one divided by its requests per second. The time of a list is the sum over its pages.
 fn list(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     let repeats = cluster.scaled(200.0);
     let value = "v".repeat(VALUE_SIZE);

@@ -33,7 +33,7 @@ const PUT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A steady writer waits this long after an error.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(20);
 
-/// Random bytes. Values are parts of them.
+/// A buffer of random bytes. The values of puts are slices of this buffer.
 #[derive(Clone, Debug)]
 pub struct ValuePool(Bytes);
 
@@ -101,7 +101,7 @@ pub struct SteadyWriters {
 }
 
 impl SteadyWriters {
-    /// Starts one writer for each connection. It waits `pause` between its puts.
+    /// Starts one writer for each connection. Each writer waits `pause` between its puts.
     #[must_use]
     pub fn spawn(connections: &[Connection], pool: &ValuePool, pause: Duration) -> SteadyWriters {
         let mut writers = SteadyWriters {
@@ -165,7 +165,7 @@ impl SteadyWriters {
     /// Stops the writers and waits for their last responses.
     ///
     /// # Errors
-    /// If one panicked.
+    /// If a writer panicked.
     pub async fn stop(&mut self) -> anyhow::Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks.drain(..) {

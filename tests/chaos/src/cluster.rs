@@ -25,7 +25,7 @@ const ELECTION_MILLIS: u32 = 500;
 /// All members must serve requests within this time after the faults have ended.
 pub const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The time limit of one probe.
+/// The time limit of one probe: a request that checks whether a member serves, or whether it is the leader.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
 const PROBE_PAUSE: Duration = Duration::from_millis(50);
@@ -114,7 +114,7 @@ impl Cluster {
                 format!("--election-timeout={ELECTION_MILLIS}"),
             ]);
             if !options.is_etcd() {
-                // By default a member on two cores has only one client thread.
+                // Test with several client threads on every machine. By default a member on two cores has only one.
                 member.set_flags(["--client-threads=3".to_owned()]);
             }
             if setup.uses_relays {
@@ -221,7 +221,7 @@ impl Cluster {
         matches!(tokio::time::timeout(PROBE_TIMEOUT, read).await, Ok(Ok(_)))
     }
 
-    /// HashKV at a revision and the compacted revision, for each member.
+    /// Returns a pair for each member: its HashKV at `revision`, and its compacted revision.
     ///
     /// # Errors
     /// If a member does not respond.

@@ -1,5 +1,5 @@
-//! Records all events of one member, starting at the first revision. The checkers use these logs as the
-//! member's version of the history.
+//! Records all events of one member, starting at the first revision. The checkers use the recorded events
+//! as this member's version of the history.
 
 use std::{
     sync::{

@@ -113,7 +113,8 @@ pub fn create_watch(create: pb::WatchCreateRequest) -> pb::WatchRequest {
     }
 }
 
-/// All requests of a watch. As with etcd's own client, this stream stays open while the watch runs.
+/// The request stream of a watch, with only the create request. As with etcd's own client, this stream stays
+/// open while the watch runs.
 pub fn watch(create: pb::WatchCreateRequest) -> impl Stream<Item = pb::WatchRequest> + Send {
     tokio_stream::iter([create_watch(create)]).chain(tokio_stream::pending())
 }

@@ -3,7 +3,7 @@
 //! SIGKILL does not lose written data, because the page cache survives the process. For a power cut
 //! the member has its own file system: ext4 on a loop device with a backing file. Data that was
 //! written but not synced is in the page cache and not in the backing file. So a copy of the backing
-//! file, made while the member is stopped, has the content of a disk after a power cut. The copy is
+//! file, made while the member is paused, has the content of a disk after a power cut. The copy is
 //! valid only if the device wrote nothing while it was made.
 
 use std::{
@@ -15,8 +15,8 @@ use std::{
 use anyhow::{Context, bail};
 use mainstay_harness::command;
 
-/// The size of a member's file system. It must hold up to six log segments and all data of a run. The
-/// backing file is sparse.
+/// The size of a member's file system. It needs room for as many as six log segments and all data of a run.
+/// The backing file is sparse.
 pub const IMAGE_MIB: u64 = 1024;
 
 /// Seconds between automatic journal commits. Longer than a run, so that only the server's own syncs
@@ -96,7 +96,7 @@ impl Disk {
         image.context("a power cut needs a separate file system")
     }
 
-    /// Copies the data that has reached the device. The member must be stopped.
+    /// Copies the data that has reached the device. The member must be paused (SIGSTOP).
     ///
     /// # Errors
     /// If this is a plain directory, or the device does not stop writing.

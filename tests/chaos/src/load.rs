@@ -210,7 +210,7 @@ impl Generator {
         })
     }
 
-    /// A transaction without a condition that contains a nested transaction.
+    /// A transaction that has no condition and contains a nested transaction.
     fn nested_txn(&mut self) -> Request {
         let first = self.random.random_range(0..4u32);
         let (first, second) = (format!("t{first}"), format!("t{}", (first + 1) % 4));

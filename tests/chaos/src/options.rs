@@ -69,7 +69,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// Builds the servers that `MAINSTAY_BIN` and `MAINSTAY_PLANTED_BIN` do not name.
+    /// Chooses the seed and the directory, and builds the servers that `suites` need. A server is not built if
+    /// its path is given in `MAINSTAY_BIN` or `MAINSTAY_PLANTED_BIN`.
     ///
     /// # Errors
     /// If a build fails, or the directory is not empty.
@@ -81,8 +82,8 @@ impl Options {
             Some(directory) => directory.clone(),
             None => env::temp_dir().join(format!("mainstay-chaos-{seed}")),
         };
-        // Every history must begin with an empty store. `check` starts no members, and the file that it
-        // reads may be in this directory.
+        // The directory must be empty, because every history must begin with an empty store. The suite `check`
+        // is an exception: it starts no members, and the file that it reads may be in this directory.
         if suites != ["check"]
             && directory
                 .read_dir()
@@ -123,7 +124,7 @@ impl Options {
     }
 
     /// Rules that this server is known to break. In etcd 3.7.1, a former leader reports a time to live of zero when
-    /// it gets a keep-alive for a newer lease.
+    /// it gets a keep-alive for a lease that the new leader has granted.
     #[must_use]
     pub fn known_defects(&self) -> &'static [Rule] {
         if self.is_etcd() {

@@ -1,4 +1,4 @@
-//! Records the requests, responses and faults of all tasks with times of one clock.
+//! Records the requests, responses and faults of all tasks. All recorded times come from the same clock.
 
 use std::{
     sync::{

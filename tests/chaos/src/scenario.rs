@@ -69,7 +69,7 @@ pub const SUITES: &[Suite] = &[
     },
     Suite {
         name: "replace",
-        about: "replace members one by one under load; half of the clusters use relays",
+        about: "replace members one by one under load; in half of the clusters, members connect through TCP proxies",
         cases: |_| vec![scenario("replaced members", members::replacing::run)],
     },
     Suite {
@@ -133,7 +133,7 @@ fn scenario(
             .with_context(|| format!("seed {}", options.seed))?;
         if !options.flags.keep {
             fs::remove_dir_all(&options.directory)?;
-            // This fails if the folder contains the data of a failed case.
+            // Remove `base` too, unless it still contains the data of a failed case.
             let _ = fs::remove_dir(base);
         }
         Ok(())

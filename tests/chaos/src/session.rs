@@ -34,7 +34,7 @@ use crate::{
 /// Pause between two compactions.
 const COMPACTION_MILLIS: std::ops::Range<u64> = 500..2500;
 
-/// Revisions that a compaction leaves readable.
+/// How many of the newest revisions a compaction leaves readable. Each compaction picks a random number.
 const COMPACTION_DISTANCE: std::ops::Range<i64> = 5..250;
 
 /// After the load, all leases must have expired and all events must have arrived within this time.
@@ -122,8 +122,8 @@ impl Session {
         self.tasks.push(tokio::spawn(task));
     }
 
-    /// Starts all clients. Three of four clients send to only one member, the others to all members
-    /// in turn.
+    /// Starts all clients. Three of every four ordinary clients send to only one member. The others send
+    /// to all members in turn.
     fn start_load(&mut self, seed: u64) -> anyhow::Result<()> {
         let (config, leases) = (self.config, SharedLeases::default());
         for id in 0..config.clients {
@@ -257,8 +257,8 @@ impl Session {
     }
 }
 
-/// Compacts at random intervals. It never compacts events that a collector has not received yet, or
-/// the recorded events would have gaps.
+/// Compacts at random intervals. It never compacts events that a collector has not received yet.
+/// Otherwise the recorded events would have gaps.
 async fn compact(
     mut client: Client,
     collected_revisions: Vec<Arc<AtomicI64>>,

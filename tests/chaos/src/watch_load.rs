@@ -49,8 +49,8 @@ pub async fn run(
     }
 }
 
-/// Chooses range, start revision and options. One of three watches continues after `last_revision`, where
-/// the previous one ended, like a client that reconnects.
+/// Chooses range, start revision and options. About a third of the watches continue after
+/// `last_revision`, where the previous watch ended, like a client that reconnects.
 fn choose(revision: i64, last_revision: i64, random: &mut StdRng) -> Watcher {
     let ranges = [("\0", "\0"), ("k", "l"), ("k2", "k6"), ("k5", "")];
     let (key, range_end) = ranges[random.random_range(0..ranges.len())];
@@ -83,7 +83,8 @@ pub async fn follow(
     progress_interval: Duration,
 ) -> Result<(), Status> {
     let mut ticks = interval(progress_interval);
-    // Otherwise a member that has stopped reading would get many requests at once when it reads again.
+    // Skip missed ticks. Otherwise a member that has stopped reading would get many requests at once when it
+    // reads again.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     let progress = IntervalStream::new(ticks).map(|_| progress_request());
     let requests = tokio_stream::iter([create_request(watcher)]).chain(progress);

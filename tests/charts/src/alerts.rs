@@ -110,8 +110,8 @@ pub fn check_metrics_exist() -> Result<()> {
     Ok(())
 }
 
-/// The names under which the source code may declare a metric: without the suffixes that are added later,
-/// and in the operator without its common prefix.
+/// The names under which the source code may declare a metric: the full name, the name without a suffix that
+/// the metrics library adds and, for the operator's metrics, the name without the prefix `mainstay_operator_`.
 fn declared_names(name: &str) -> impl Iterator<Item = &str> {
     let histogram = HISTOGRAM_SUFFIXES
         .iter()

@@ -18,7 +18,7 @@ const CLUSTER_WIDE: &[&str] = &[
     "CustomResourceDefinition",
 ];
 
-/// Chart, app and workspace have the same version.
+/// `version` and `appVersion` in `Chart.yaml` are equal to the version of the Cargo workspace.
 pub fn check_versions() -> Result<()> {
     let chart: Value = serde_yaml::from_str(&paths::read("charts/mainstay-operator/Chart.yaml")?)?;
     let ours = env!("CARGO_PKG_VERSION");

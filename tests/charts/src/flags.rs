@@ -15,7 +15,8 @@ const VALUES: &[&str] = &[
     "tolerations:=[{\"operator\":\"Exists\"}]",
 ];
 
-/// The operator's `options.rs` has every flag that the chart sets, and the subcommand that its test pod runs.
+/// The operator's `options.rs` has every flag that the chart sets, and the subcommand that the chart's test
+/// pod runs.
 pub fn check(helm: &Helm) -> Result<()> {
     let source = paths::read("operator/controller/src/options.rs")?;
     let objects = helm.template(VALUES)?;

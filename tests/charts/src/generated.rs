@@ -15,11 +15,12 @@ use xtask::paths;
 use crate::helm::{Helm, NAMESPACE};
 
 const HEADER: &str = "# Written by `cargo xtask charts render` from charts/mainstay-operator.\n";
-const CHART: &str = "charts/mainstay-operator/files";
+const CHART_FILES: &str = "charts/mainstay-operator/files";
 const CHART_CRDS: &str = "charts/mainstay-operator/files/crds";
 const RULES: &str = "charts/mainstay-operator/templates/_rules.tpl";
 const BASE: &str = "deploy/kustomize/base";
-/// The names of the images in the kustomize base. They can never exist: the domain `invalid` is reserved (RFC 2606).
+/// Placeholder names for the images in the kustomize base. No image can have such a name: the domain `invalid` is
+/// reserved (RFC 2606).
 const BASE_IMAGES: &[&str] = &[
     "image.repository=registry.invalid/mainstay-operator",
     "server.repository=registry.invalid/mainstay",
@@ -50,7 +51,7 @@ type Files = BTreeMap<PathBuf, String>;
 /// Writes all generated files and deletes obsolete ones.
 pub fn write() -> Result<()> {
     let root = paths::checkout()?;
-    // First the copies, because the chart that `kustomize_base` renders contains them.
+    // Write the copies first: they are part of the chart, and `kustomize_base` renders the chart.
     let mut files = copies(&root)?;
     write_changed(&root, &files)?;
     files.extend(kustomize_base()?);
@@ -92,10 +93,10 @@ fn write_changed(root: &Path, files: &Files) -> Result<()> {
     Ok(())
 }
 
-/// Files in the folders of generated files that are not generated any more.
+/// The files that are not generated any more: they are in a folder for generated files, but not in `files`.
 fn obsolete(root: &Path, files: &Files) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    for folder in [CHART, CHART_CRDS, BASE] {
+    for folder in [CHART_FILES, CHART_CRDS, BASE] {
         for entry in fs::read_dir(root.join(folder)).context(folder)? {
             let path = Path::new(folder).join(entry?.file_name());
             if !files.contains_key(&path) && !root.join(&path).is_dir() {
@@ -112,7 +113,7 @@ fn copies(root: &Path) -> Result<Files> {
     files.insert(RULES.into(), crate::permissions::templates()?);
     for name in ["alerts.yaml", "dashboard.json"] {
         let text = paths::read(&format!("deploy/monitoring/{name}"))?;
-        files.insert(Path::new(CHART).join(name), text);
+        files.insert(Path::new(CHART_FILES).join(name), text);
     }
     for entry in fs::read_dir(root.join("crds")).context("cannot read crds/")? {
         let entry = entry?;

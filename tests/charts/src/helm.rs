@@ -11,7 +11,7 @@ use crate::{manifest, programs};
 
 /// The version of Kubernetes in `tests/peers`. Without an API server, helm needs it as a flag.
 const KUBERNETES: &str = "1.34.4";
-/// The APIs of an API server with the Prometheus operator.
+/// The APIs that the Prometheus operator adds to an API server.
 const MONITORING: &[&str] = &[
     "monitoring.coreos.com/v1/ServiceMonitor",
     "monitoring.coreos.com/v1/PodMonitor",

@@ -41,8 +41,8 @@ pub fn check_kustomize_base(server: &Kubernetes) -> Result<()> {
     check_example_overlay(server)
 }
 
-/// The example overlay replaces all images: that of the operator, and those that the operator uses for members and
-/// jobs.
+/// The example overlay replaces all images: the operator's own image, and the images that the operator uses for
+/// members and jobs.
 fn check_example_overlay(server: &Kubernetes) -> Result<()> {
     let folder = paths::checkout()?.join("deploy/kustomize/example");
     let text = server.kubectl(&["kustomize", &folder.display().to_string()])?;

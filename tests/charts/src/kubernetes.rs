@@ -31,7 +31,7 @@ pub struct Kubernetes {
 }
 
 impl Kubernetes {
-    /// Starts an API server that listens on `address`. Services have the same IP family.
+    /// Starts an API server that listens on `address`. Its Services have the same IP family as `address`.
     pub fn start(address: IpAddr, helm: &Helm) -> Result<Kubernetes> {
         let folder = tempfile::Builder::new()
             .prefix("mainstay-charts-")
@@ -121,7 +121,7 @@ impl Kubernetes {
         self.apply_with(namespace, &[], objects)
     }
 
-    /// Runs `kubectl apply`. Objects without a namespace get `namespace`, if it is not empty.
+    /// Runs `kubectl apply`. If `namespace` is not empty, it is used for the objects that set no namespace.
     fn apply_with(&self, namespace: &str, flags: &[&str], objects: &[Value]) -> Result<()> {
         let apply = ["apply", "--server-side", "-n", namespace, "-f", "-"];
         let list = json!({"apiVersion": "v1", "kind": "List", "items": objects});

@@ -2,8 +2,9 @@
 //! the kustomize base.
 //!
 //! Some of the tests need only helm. The others start a real API server to check whether objects are valid,
-//! which objects CEL rules reject, and what the operator's service account may do. The operator runs against
-//! it too, but no pods run; `tests/kubernetes` tests running clusters. Read next: `suites.rs`.
+//! which objects are rejected by the CEL rules, and what the operator's service account may do. The operator
+//! runs against this API server too, but no pods run. The tests that need running clusters are in
+//! `tests/kubernetes`. Read next: `suites.rs`.
 
 mod alerts;
 mod chart;

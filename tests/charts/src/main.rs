@@ -1,4 +1,4 @@
-//! `mainstay-charts`: the test `charts` as a program, for `cargo xtask`.
+//! `mainstay-charts`: the program that `cargo xtask` runs. It has the same test cases as `tests/charts.rs`.
 
 use std::process::ExitCode;
 

@@ -62,15 +62,16 @@ fn run_steps(server: &Kubernetes, folder: &Path) -> Result<()> {
         bail!("the operator exited with {status}");
     }
     wait_lease(server, "the operator releases the Lease", false)?;
-    // Delete the cluster for the next test. Without an operator its finalizer must be removed first.
+    // Delete the cluster, so that the next test does not see it. No operator runs any more, so the test must
+    // remove the cluster's finalizer itself.
     let patch = json!({"metadata": {"finalizers": null}});
     server.patch(SAMPLES, "msc/formed", &patch, &[])?;
     server.kubectl(&["delete", "msc/formed", "-n", SAMPLES])?;
     Ok(())
 }
 
-/// By default the operator may not read Certificates. If a cluster needs Certificates, its status reports
-/// the missing permission, and the cluster can be deleted.
+/// By default the operator has no permission to read cert-manager's Certificates. If a cluster needs them, its
+/// status reports the missing permission, and the cluster can still be deleted.
 fn check_without_cert_manager(server: &Kubernetes) -> Result<()> {
     let field = |path: &str| {
         let field = format!("jsonpath={path}");

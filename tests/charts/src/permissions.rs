@@ -55,7 +55,7 @@ fn read_rows() -> Result<[Vec<Row>; 3]> {
 ///
 /// 1. needed in every namespace with clusters
 /// 2. needed in addition if cert-manager issues certificates
-/// 3. read access to objects without a namespace
+/// 3. read access to cluster-scoped objects
 pub fn tables() -> Result<[Permissions; 3]> {
     Ok(read_rows()?.map(|rows| {
         let each = |row: Row| {
@@ -93,8 +93,8 @@ pub fn templates() -> Result<String> {
     Ok(text)
 }
 
-/// The Roles and ClusterRoles contain exactly the permissions of the tables, for all namespaces and with
-/// `watchNamespaces`.
+/// The Roles and ClusterRoles contain exactly the permissions of the tables. This is checked both when the
+/// operator watches all namespaces and when `watchNamespaces` is set.
 pub fn check(helm: &Helm) -> Result<()> {
     let [needed, cert_manager, clusterwide] = tables()?;
     let (lease, namespaced): (Permissions, Permissions) = needed

@@ -1,11 +1,13 @@
 //! Tests chart and operator on special platforms: IPv6 only, and OpenShift.
 //!
-//! OpenShift gives each namespace a range of user ids and rejects pods with a user outside of it. Here an
-//! admission policy does the same, and a CRD in OpenShift's API group makes chart and operator detect OpenShift.
+//! OpenShift gives each namespace a range of user ids and rejects pods whose user id is outside of that range.
+//! Here an admission policy does the same. The tests also install a CRD in OpenShift's API group, because the
+//! chart and the operator detect OpenShift by that group.
 
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use mainstay_harness::api_server::OPENSHIFT;
 use mainstay_harness::process;
 use serde_json::{Value, json};
 
@@ -18,32 +20,9 @@ use crate::{install, manifest, operator, programs};
 const LIMIT: Duration = Duration::from_secs(60);
 const POLICY_MESSAGE: &str = "not in the range of the namespace";
 
-/// The CRD by which programs detect OpenShift, and the binding of [`policy`].
-const OPENSHIFT: &str = "
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: securitycontextconstraints.security.openshift.io}
-spec:
-  group: security.openshift.io
-  scope: Cluster
-  names: {plural: securitycontextconstraints, kind: SecurityContextConstraints}
-  versions:
-    - name: v1
-      served: true
-      storage: true
-      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
----
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
-metadata: {name: user-ranges}
-spec: {policyName: user-ranges, validationActions: [Deny]}
-";
-
 /// Makes the API server behave like OpenShift.
 pub fn imitate_openshift(server: &Kubernetes) -> Result<()> {
-    let mut objects = manifest::objects(OPENSHIFT)?;
-    objects.push(policy());
-    server.apply("default", &objects)?;
+    server.apply("default", &manifest::objects(OPENSHIFT)?)?;
     samples::wait_crds(server)?;
     // A pod with a fixed user, as on other platforms.
     let pod = manifest::pod(&json!({
@@ -57,9 +36,11 @@ pub fn imitate_openshift(server: &Kubernetes) -> Result<()> {
     Ok(())
 }
 
-/// Installs the chart, runs the operator, and checks that the API server admits the pods of both.
+/// Installs the chart, runs the operator, and checks that the API server admits the operator's pod and the
+/// pod of a member.
 ///
-/// cloudnative-pg/cloudnative-pg#11245: pods had a fixed user id, which OpenShift rejects.
+/// This test looks for a bug like cloudnative-pg/cloudnative-pg#11245: there, pods had a fixed user id, which
+/// OpenShift rejects.
 pub fn check_platform(server: &Kubernetes) -> Result<()> {
     install::install(server)?;
     operator::run(server)?;
@@ -101,38 +82,4 @@ fn pod(owner: &Value) -> Value {
         volumes.extend(claims);
     }
     manifest::pod(&spec)
-}
-
-/// The rules of OpenShift's `restricted-v2` for users and groups, with a typical range.
-fn policy() -> Value {
-    let allowed = |context: &str, field: &str| {
-        format!(
-            "!has({context}.{field}) || ({context}.{field} >= 1000680000 && {context}.{field} < 1000690000)"
-        )
-    };
-    let pod = "object.spec.securityContext";
-    let mut rules: Vec<String> = ["runAsUser", "runAsGroup", "fsGroup"]
-        .map(|field| format!("!has({pod}) || {}", allowed(pod, field)))
-        .into();
-    let container = allowed("c.securityContext", "runAsUser");
-    rules.push(format!(
-        "object.spec.containers.all(c, !has(c.securityContext) || {container})"
-    ));
-    let rules = rules
-        .iter()
-        .map(|rule| json!({"expression": rule, "message": POLICY_MESSAGE}));
-    json!({
-        "apiVersion": "admissionregistration.k8s.io/v1",
-        "kind": "ValidatingAdmissionPolicy",
-        "metadata": {"name": "user-ranges"},
-        "spec": {
-            "matchConstraints": {"resourceRules": [{
-                "apiGroups": [""],
-                "apiVersions": ["v1"],
-                "operations": ["CREATE"],
-                "resources": ["pods"],
-            }]},
-            "validations": rules.collect::<Vec<_>>(),
-        },
-    })
 }

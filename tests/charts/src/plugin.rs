@@ -1,5 +1,5 @@
 //! Tests `kubectl mainstay` against a real API server, also with an account that has few permissions. No
-//! member runs here; `tests/kubernetes` tests commands that need members.
+//! member runs here; the commands that need members are tested in `tests/kubernetes`.
 
 use std::path::Path;
 use std::process::Command;
@@ -69,13 +69,13 @@ impl Plugin<'_> {
         let token = self.create_viewer()?;
         let mut doctor = self.command(&token, &["doctor", CLUSTER])?;
         let reported = command::output(&mut doctor)?;
-        for wanted in ["not processed yet", "you may not get secrets"] {
+        for wanted in ["not processed yet", "you are not allowed to get secrets"] {
             ensure!(reported.contains(wanted), "{wanted:?} is not in {reported}");
         }
         Ok(())
     }
 
-    /// Creates an account that may read the namespace, except Secrets. Returns its token.
+    /// Creates an account that may read the objects in the namespace, except Secrets. Returns its token.
     fn create_viewer(&self) -> Result<String> {
         let server = self.server;
         server.kubectl(&["create", "serviceaccount", VIEWER, "-n", SAMPLES])?;

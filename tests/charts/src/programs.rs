@@ -5,8 +5,8 @@ use std::process::Command;
 use anyhow::{Error, Result, bail};
 use mainstay_harness::command::{self, CommandOutput};
 
-/// Runs a command with `input` as its standard input. If the command fails, the cause of the error is its standard
-/// error.
+/// Runs a command with `input` as its standard input. If the command fails, the root cause of the returned
+/// error is the text that the command wrote to stderr.
 pub fn run(command: &mut Command, input: &str) -> Result<CommandOutput> {
     let output = command::run(command, input)?;
     match output.success() {

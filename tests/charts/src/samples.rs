@@ -102,6 +102,11 @@ pub fn resource(kind: &str, name: &str, spec: Value) -> Value {
 pub fn check_kubectl_commands(server: &Kubernetes) -> Result<()> {
     create_namespace(server)?;
     server.apply(SAMPLES, &[cluster("shown", json!({}))])?;
+    // Without this default, Flux would treat the new cluster as ready.
+    let initial = &server.get(SAMPLES, "msc/shown")?["status"];
+    if initial["observedGeneration"] != -1 {
+        bail!("a new cluster has the status {initial}");
+    }
     let status = json!({
         "ready": "2/3", "replicas": 3, "readyReplicas": 2, "leader": "shown-1", "version": "0.1.0", "phase": "Degraded",
     });

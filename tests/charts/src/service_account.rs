@@ -33,7 +33,8 @@ const DENIED: &[(&str, &str, &str, &str, &str)] = &[
     (NAMESPACE, LEASES, "leases", RELEASE, "delete"),
 ];
 
-/// Asks whether a service account has a permission, for the object `name` or for all objects.
+/// Builds a `SubjectAccessReview` that asks whether a service account has a permission for the object `name`,
+/// or for all objects if `name` is empty.
 fn review(account: &str, permission: &Permission, namespace: &str, name: &str) -> Value {
     let (group, resource, verb) = permission;
     let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
@@ -91,8 +92,8 @@ pub fn check_all_namespaces(server: &Kubernetes) -> Result<()> {
         reviews.push((review(account, &permission, namespace, name), false));
     }
     check_answers(server, &reviews)?;
-    // Normally a controller adds roles with this label to the role `edit`. That controller does not run
-    // here, so only check the label.
+    // Normally a controller adds the rules of all roles with the label `aggregate-to-edit` to the role `edit`.
+    // That controller does not run here, so only check the label.
     let role = server.get("", "clusterrole/mainstay-operator-edit")?;
     let label = "rbac.authorization.k8s.io/aggregate-to-edit";
     if role["metadata"]["labels"][label] != "true" {

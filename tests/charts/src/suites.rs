@@ -16,10 +16,10 @@ use crate::{
     samples, service_account, tenant, validation, value_sets, values, workflows,
 };
 
-/// The flags of the command line, besides those of every Rust test.
+/// The command-line flags that this program has in addition to the usual flags of a Rust test.
 #[derive(Args)]
 pub struct Flags {
-    /// Update the generated files instead of checking them (lint)
+    /// Update the generated files instead of checking them (only in the suite `lint`)
     #[arg(long)]
     write: bool,
 }

@@ -1,5 +1,6 @@
-//! A tenant may create only Mainstay's resources in one namespace. The tenant must not be able to use the
-//! operator for actions that need other permissions, such as reading Secrets or creating pods.
+//! A tenant is an account that has permissions only for Mainstay's resources, and only in one namespace. The
+//! tenant must not be able to use the operator for actions that need other permissions, such as reading Secrets
+//! or creating pods.
 
 use std::collections::BTreeMap;
 
@@ -116,7 +117,7 @@ pub fn check_deletion_protection(server: &Kubernetes) -> Result<()> {
     delete().map(drop)
 }
 
-/// An administrator has set fields that the tenant may not set. The tenant can still change other fields.
+/// An administrator has set fields that the tenant has no permission to set. The tenant can still change other fields.
 fn change_other_field(server: &Kubernetes) -> Result<()> {
     let client = json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ["192.0.2.0/24"]});
     let spec = json!({"image": {"repository": "example.com/mine"}, "services": {"client": client}});
@@ -130,7 +131,8 @@ fn change_other_field(server: &Kubernetes) -> Result<()> {
     expect_error(ranges, &["permission to create services"])
 }
 
-/// An administrator has created a key set with a user. The tenant must not write other keys as this user.
+/// An administrator has created a key set that sets `spec.user`. The tenant must not be able to change other
+/// keys as this user by editing the key set.
 fn change_keys_of_user(server: &Kubernetes) -> Result<()> {
     let keys = json!([{"key": "a", "value": "b"}]);
     let spec = json!({"cluster": "db", "prefix": "a/", "user": "theirs", "keys": keys});
@@ -169,7 +171,7 @@ fn create_all(server: &Kubernetes, resources: &[BTreeMap<String, Value>]) -> Res
 /// Creates a resource as the tenant, as a dry run.
 fn create(server: &Kubernetes, kind: &str, spec: &Value) -> Result<()> {
     let resource = resource(kind, "mine", spec.clone()).to_string();
-    // For validation, kubectl would read the CRDs, but the account may not read them.
+    // `--validate=false`: to validate, kubectl would read the CRDs, and the account has no permission for that.
     let create = ["create", "--dry-run=server", "--validate=false", "-f", "-"];
     let arguments = [&create[..], &["-n", NAMESPACE, "--as", ACCOUNT]].concat();
     let created = server.kubectl_with(&arguments, &resource);

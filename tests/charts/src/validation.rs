@@ -11,7 +11,7 @@ use crate::{manifest, programs};
 /// A row of the tables below.
 #[derive(Deserialize)]
 struct Invalid {
-    /// By default a cluster.
+    /// The kind of the resource. The default is `MainstayCluster`.
     kind: Option<String>,
     spec: Value,
     /// A merge patch for the spec.

@@ -8,7 +8,8 @@ use serde_json::Value;
 use crate::helm::Helm;
 use crate::{chart, manifest, values};
 
-/// Values that are not booleans, and a text that the rendered objects must then contain.
+/// Tests for the values that are not booleans. Each row has `values` to set, and a `text` that the rendered
+/// objects must then contain.
 const ROWS: &str = r#"
 - values: [image.repository=example.com:5000/op]
   text: example.com:5000/op:0.1.0
@@ -171,8 +172,8 @@ pub fn check(helm: &Helm) -> Result<()> {
     Ok(())
 }
 
-/// The pods set a user. There are two exceptions: OpenShift, which assigns the users itself, and
-/// `runAsUser=null`.
+/// The chart sets a user id for its pods. It sets none in two cases: on OpenShift, which assigns user ids
+/// itself, and with `runAsUser=null`.
 pub fn check_users(helm: &Helm) -> Result<()> {
     let sets_user = |objects: &[Value]| {
         // CRDs contain the names of these fields too.

@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::helm::Helm;
 use crate::programs;
 
-/// Values that the schema rejects, and a word of the error message.
+/// Values that the schema rejects, each with a word that the error message must contain.
 const INVALID: &[(&str, &str)] = &[
     ("replicas=9", "replicas"),
     ("replicas=-1", "replicas"),
@@ -52,8 +52,8 @@ pub fn check_required_images(helm: &Helm) -> Result<()> {
     Ok(())
 }
 
-/// Every key of `values.yaml` has a comment and a description in the schema, and every property of the schema
-/// has a default value.
+/// Every key of `values.yaml` has a comment above it, and also a description in the schema. Every property of
+/// the schema has a default value in `values.yaml`.
 pub fn check_descriptions(helm: &Helm) -> Result<()> {
     let text = std::fs::read_to_string(helm.chart.join("values.yaml"))?;
     let mut previous_line = "";

@@ -111,7 +111,7 @@ async fn stop_extra(
             Some(number) if number < count && worker.job == kind.spec.job => {
                 remaining.insert(number, worker);
             }
-            // The worker stops when its lease ends, and its key is deleted.
+            // Revoking the lease deletes the worker's key and makes the worker exit.
             _ => context.client.revoke_lease(kv.lease).await?,
         }
     }
@@ -155,7 +155,7 @@ fn spawn(context: &Context, name: &str, worker: &Worker, lease: i64) -> Result<(
         .args(["--name", name, "--job", &worker.job])
         .args(["--lease", &format!("{lease:x}")])
         .stdin(Stdio::null())
-        // In its own process group the worker survives the end of this controller.
+        // The worker gets its own process group, so that it keeps running when this controller ends.
         .process_group(0);
     let mut child = tokio::process::Command::from(command)
         .spawn()

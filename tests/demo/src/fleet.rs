@@ -60,17 +60,17 @@ impl Resource for Worker {
     type Format = Json;
 }
 
-/// The kind of a worker.
+/// The kind in the name of a worker: `blue` for `blue.3`.
 pub fn kind_of(worker: &str) -> Option<&str> {
     worker.rsplit_once('.').map(|(kind, _)| kind)
 }
 
-/// The rest of a key that begins with `prefix`.
+/// The part of the key after `prefix`. `None` if the key does not begin with `prefix`.
 pub fn name_after<'a>(prefix: &str, kv: &'a KeyValue) -> Option<&'a str> {
     std::str::from_utf8(&kv.key).ok()?.strip_prefix(prefix)
 }
 
-/// Decodes the key of a worker into its name and value.
+/// Decodes the key-value pair of a worker. Returns the worker's name and the decoded value.
 pub fn read(kv: &KeyValue) -> Option<(String, Worker)> {
     let name = name_after("fleet/workers/", kv)?;
     let worker = serde_json::from_slice(&kv.value).ok()?;

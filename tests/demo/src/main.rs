@@ -35,7 +35,7 @@ enum Role {
         name: String,
         #[arg(long)]
         job: String,
-        /// ID of the lease of the worker's key, hexadecimal.
+        /// Hexadecimal ID of the lease that the worker's key is attached to.
         #[arg(long)]
         lease: String,
     },

@@ -88,7 +88,7 @@ impl Table {
         }
     }
 
-    /// Returns a description of the change.
+    /// Stores the new leader, and returns a text that describes the change.
     fn set_leader(&mut self, leader: Option<Leader>) -> String {
         self.leader = leader.map(|leader| String::from_utf8_lossy(&leader.value).into_owned());
         match &self.leader {

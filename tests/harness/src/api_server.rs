@@ -14,6 +14,10 @@ use crate::ports::free_port;
 /// An administrator's token.
 pub const TOKEN: &str = "administrator";
 
+/// YAML objects that make an API server look like OpenShift. They also make it reject pods whose user or group ids
+/// OpenShift would reject.
+pub const OPENSHIFT: &str = include_str!("openshift.yaml");
+
 /// A running API server. Dropping it kills the process.
 #[derive(Debug)]
 pub struct ApiServer {

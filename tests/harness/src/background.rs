@@ -44,7 +44,7 @@ impl Background {
         }
     }
 
-    /// The last lines of its output.
+    /// The last lines of the process's output.
     pub fn log_tail(&self) -> String {
         last_lines(&self.log, 15)
     }

@@ -1,4 +1,4 @@
-//! Runs a cluster of real server processes on loopback, etcd or Mainstay.
+//! Runs a cluster of real etcd or Mainstay processes on loopback.
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
@@ -13,7 +13,7 @@ use crate::process;
 /// How to start a cluster.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
-    /// A server that accepts etcd's flags.
+    /// The server program. It must accept etcd's flags.
     pub program: PathBuf,
     /// Contains a data directory and a log file for each member.
     pub folder: PathBuf,

@@ -176,12 +176,12 @@ impl Member {
         Ok(())
     }
 
-    /// The process id, if the process was started and nobody has stopped it.
+    /// The process id, if the process was started and `kill`, `stop` or `wait_exit` has not ended it.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
 
-    /// The exit status, if the process has exited by itself.
+    /// The exit status, if the process has exited. `None` after `kill`, `stop` or `wait_exit` has ended it.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         self.child.as_mut()?.try_wait().ok().flatten()
     }

@@ -6,13 +6,14 @@ use std::ops::Range;
 use anyhow::{Context, Result, bail};
 use parking_lot::Mutex;
 
-/// The loopback ports that tests may use. The kernel chooses the local ports of clients above this range.
+/// The loopback ports that tests may use. The ports that the kernel chooses for outgoing connections are
+/// above this range.
 const PORTS: Range<u16> = 24_000..30_000;
 /// Number of ports for one run of a test program. So 48 runs can use ports at the same time.
 const BLOCK_SIZE: u16 = 125;
 
-/// The ports of one run. The run listens on the first port until it exits: this keeps other runs
-/// out, and the kernel releases the port even after a crash.
+/// The ports of one run. To reserve the block, the run listens on its first port until the run exits. So
+/// other runs cannot take the block, and the kernel releases the reservation even after a crash.
 struct Block {
     first: u16,
     /// The last port that was given out, as an offset from `first`. After the end of the block, the next

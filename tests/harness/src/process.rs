@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-/// The unit of times in `/proc/<pid>/stat`. The kernel never changes it.
+/// Times in `/proc/<pid>/stat` are in ticks. The kernel never changes the length of a tick.
 const TICKS_PER_SECOND: u64 = 100;
 /// The interval of loops that wait for a condition.
 pub const POLL: Duration = Duration::from_millis(20);
@@ -92,7 +92,8 @@ fn signal(pid: u32, signal: Signal, send: fn(Pid, Signal) -> rustix::io::Result<
 /// Calls `ready` until it returns true, and returns how long that took.
 ///
 /// # Errors
-/// When `limit` has passed or the user interrupted the program. The text begins with `what`.
+/// If `limit` has passed or the user interrupted the program; the error message then begins with `what`.
+/// An error of `ready` is returned unchanged.
 pub fn wait_until(
     what: &str,
     limit: Duration,

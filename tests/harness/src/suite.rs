@@ -30,7 +30,7 @@ type Run<P> = Box<dyn FnOnce(&P) -> Result<()> + Send>;
 /// A test case. Its name is unique in its suite.
 pub struct Case<P> {
     name: String,
-    /// What the case needs and this machine does not have. The case is then skipped.
+    /// Something that the case needs but this machine does not have. If it is `Some`, the case is skipped.
     missing: Option<&'static str>,
     pub(crate) run: Run<P>,
 }
@@ -67,8 +67,9 @@ struct CommandLine<F: Args> {
     flags: F,
 }
 
-/// Runs the cases that the command line selects, one after another. `prepare` gets the names of their
-/// suites, and finds or builds the programs that they need. If `prepare` fails, the test program exits.
+/// Runs the cases that the command line selects, one after another. `prepare` gets the names of the
+/// suites of these cases, and finds or builds the programs that the cases need. If `prepare` fails, the test
+/// program exits.
 ///
 /// After an interrupt no further case starts, but the program still drops what the cases share: processes,
 /// mounts and temporary folders.
@@ -127,7 +128,8 @@ pub fn exit_code(conclusion: &Conclusion) -> ExitCode {
     conclusion.exit_code()
 }
 
-/// The filter is the name of a suite, or a part of the name of a case.
+/// Whether the filter of the command line selects `case`. The filter is the name of a suite, or a part of the
+/// name of a case.
 fn is_selected<F, P>(test: &Arguments, suites: &[Suite<F, P>], suite: &str, case: &str) -> bool {
     match &test.filter {
         None => true,

@@ -1,9 +1,9 @@
 //! The control groups of the node. They contain every process of the node, including those that
 //! containers started.
 //!
-//! `mainstay-node/system` holds the programs that the first process starts, and the kubelet manages
-//! `mainstay-node/kubepods`. With cgroup v1 there is one hierarchy for each controller, so this
-//! module looks for processes in all hierarchies.
+//! `mainstay-node/system` holds the programs that the node's first process (`init.rs`) starts. The
+//! kubelet manages `mainstay-node/kubepods`. With cgroup v1 there is one hierarchy for each controller,
+//! so this module looks for processes in all hierarchies.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -58,8 +58,9 @@ pub fn add(pid: u32) -> Result<()> {
     fs::write(create()?, pid.to_string()).context("cannot add a process to the node's group")
 }
 
-/// cgroup v2 only: enables the controllers that pods need for the top-level groups. An init system
-/// has usually done this already, so errors are ignored; the kubelet reports missing controllers.
+/// cgroup v2 only: pods need certain cgroup controllers, and this function enables them for the
+/// top-level groups. An init system has usually done this already, so errors are ignored; the kubelet
+/// reports missing controllers.
 fn delegate(root: &Path) {
     let Some(control) = root
         .parent()
@@ -94,7 +95,8 @@ pub fn first_process() -> Result<Option<u32>> {
         let ids = namespace_pids(*pid);
         ids.len() > 1 && ids.last().is_some_and(|id| id == "1")
     };
-    // The first process of a pod also has id 1, but in a nested namespace, so it has more ids.
+    // The first process of a pod also has id 1, but its namespace is nested inside that of the node, so it
+    // has more ids. The process with the fewest ids is therefore the first process of the node.
     let depth = |pid: &u32| namespace_pids(*pid).len();
     Ok(processes()?.into_iter().filter(first).min_by_key(depth))
 }

@@ -2,14 +2,14 @@
 
 use anyhow::Result;
 
-use crate::network::{API, API_PORT, DNS, SERVICES};
+use crate::addresses::API_PORT;
 use crate::node_config::{NodeConfig, Program};
 
 // The node has its own network namespace, so the default ports are free.
 const DATASTORE: &str = "https://127.0.0.1:2379";
 const DATASTORE_PEERS: &str = "https://127.0.0.1:2380";
 
-/// etcd or Mainstay; both accept these flags.
+/// The command line of the datastore, which is etcd or Mainstay. Both accept these flags.
 pub fn datastore(node: &NodeConfig) -> Program {
     let folder = &node.folder;
     let pair = mainstay_pki::CertFiles {
@@ -33,13 +33,15 @@ pub fn datastore(node: &NodeConfig) -> Program {
 
 pub fn api_server(node: &NodeConfig) -> Program {
     let pki = node.folder.path_string("pki");
+    let address = node.ip_families.node();
+    let services = node.ip_families.list(|family| family.services);
     node.peer("kube-apiserver").arguments(&format!(
         "--etcd-servers={DATASTORE}
         --etcd-cafile={pki}/ca.crt
         --etcd-certfile={pki}/datastore.crt
         --etcd-keyfile={pki}/datastore.key
-        --bind-address={API}
-        --advertise-address={API}
+        --bind-address={address}
+        --advertise-address={address}
         --secure-port={API_PORT}
         --cert-dir={pki}/generated
         --tls-cert-file={pki}/server.crt
@@ -50,13 +52,16 @@ pub fn api_server(node: &NodeConfig) -> Program {
         --kubelet-client-key={pki}/kubelet-client.key
         // The host name of the node does not resolve, so exec and logs use its address.
         --kubelet-preferred-address-types=InternalIP
-        --service-cluster-ip-range={SERVICES}
+        --service-cluster-ip-range={services}
         --service-account-issuer=https://kubernetes.default.svc.cluster.local
         --service-account-key-file={pki}/service-accounts.crt
         --service-account-signing-key-file={pki}/service-accounts.key
         --authorization-mode=Node,RBAC
         // OpenShift enables the second plugin too. It checks who may change the owners of an object.
         --enable-admission-plugins=NodeRestriction,OwnerReferencesPermissionEnforcement
+        // The test for OpenShift assigns user ids with a MutatingAdmissionPolicy, which is a beta feature.
+        --feature-gates=MutatingAdmissionPolicy=true
+        --runtime-config=admissionregistration.k8s.io/v1beta1=true
         --allow-privileged=true"
     ))
 }
@@ -96,13 +101,15 @@ pub fn scheduler(node: &NodeConfig) -> Program {
     ))
 }
 
-/// CoreDNS for names of the cluster. For all other names it answers NXDOMAIN.
+/// CoreDNS. It resolves the DNS names inside the Kubernetes cluster, and answers NXDOMAIN for all other names.
 pub fn name_server(node: &NodeConfig) -> Result<Program> {
     let kubeconfig = node.folder.kubeconfig();
-    // There are two zones: in a single one, the plugin `template` would answer before the plugin `kubernetes`.
+    let address = node.ip_families.node();
+    // The Corefile has two server blocks. In a single block, the plugin `template` would answer before the
+    // plugin `kubernetes`.
     let corefile = format!(
         "cluster.local in-addr.arpa {{
-            bind {DNS}
+            bind {address}
             errors
             kubernetes cluster.local in-addr.arpa {{
                 kubeconfig {kubeconfig}
@@ -111,7 +118,7 @@ pub fn name_server(node: &NodeConfig) -> Result<Program> {
             }}
         }}
         . {{
-            bind {DNS}
+            bind {address}
             template ANY ANY {{
                 rcode NXDOMAIN
             }}

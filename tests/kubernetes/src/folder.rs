@@ -38,7 +38,7 @@ impl Folder {
         self.0.join(name)
     }
 
-    /// The path of a file or folder, as a flag value.
+    /// Like [`Folder::join`], but returns a string, for use as the value of a flag.
     pub fn path_string(&self, name: &str) -> String {
         self.join(name).display().to_string()
     }
@@ -47,7 +47,7 @@ impl Folder {
         self.join("logs")
     }
 
-    /// The output of the node's init process: one line for each step of the start, then
+    /// The file with the output of the node's init process: one line for each step of the start, then
     /// [`crate::init::READY`], then errors.
     pub fn progress(&self) -> PathBuf {
         self.join("logs/init.log")

@@ -64,8 +64,8 @@ impl HostChanges {
             }
         }
         for path in &changes.created_folders {
-            // This fails if another program has written to the folder meanwhile. Then the folder
-            // stays.
+            // `remove_dir` fails if another program has put files into `path` meanwhile. Then that
+            // folder stays.
             let _ = fs::remove_dir(path);
         }
         Ok(())

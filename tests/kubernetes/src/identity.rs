@@ -1,6 +1,7 @@
-//! Certificates and kubeconfigs for all programs and users of the node. Each node gets new ones.
+//! Certificates and kubeconfigs for all programs and users of the node. They are created again for each
+//! new node.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use mainstay_pki::{Authority, CertFiles, Leaf, write_atomically};
@@ -8,12 +9,13 @@ use serde_json::json;
 use time::Duration;
 
 use crate::NAME;
+use crate::addresses::IpFamilies;
 use crate::folder::{Folder, create_folder};
-use crate::network::{API, API_PORT, FIRST_SERVICE};
 
 const LIFETIME: Duration = Duration::days(365);
 
-/// The host names and addresses at which clients reach the API server.
+/// The names in the API server's certificate. The certificate also has the addresses of the node and of the
+/// Service `kubernetes`.
 const SERVER_NAMES: &[&str] = &[
     "kubernetes",
     "kubernetes.default",
@@ -21,8 +23,6 @@ const SERVER_NAMES: &[&str] = &[
     "kubernetes.default.svc.cluster.local",
     "localhost",
     "127.0.0.1",
-    FIRST_SERVICE,
-    API,
 ];
 
 /// Users of the API server: file name, user and group. Kubernetes' default RBAC rules grant them
@@ -34,9 +34,9 @@ const USERS: &[(&str, &str, &str)] = &[
     ("proxy", "system:kube-proxy", ""),
 ];
 
-/// Writes certificates, keys and one kubeconfig for each user to the folder `pki`, and the
-/// administrator's kubeconfig also to [`Folder::kubeconfig`].
-pub fn write(folder: &Folder) -> Result<()> {
+/// Writes certificates, keys and one kubeconfig for each user to the folder `pki`. Also writes the
+/// administrator's kubeconfig to [`Folder::kubeconfig`].
+pub fn write(folder: &Folder, families: IpFamilies) -> Result<()> {
     let dir = folder.join("pki");
     create_folder(&dir)?;
     let authority = Authority::new("mainstay-node-ca")?;
@@ -52,7 +52,10 @@ pub fn write(folder: &Folder) -> Result<()> {
         };
         authority.write(&dir, name, &leaf)
     };
-    issue("server", "kube-apiserver", "", SERVER_NAMES)?;
+    let node = families.node().to_string();
+    let addresses = [node.as_str(), families.all()[0].first_service];
+    let names = [SERVER_NAMES, &addresses].concat();
+    issue("server", "kube-apiserver", "", &names)?;
     issue(
         "kubelet-client",
         "kube-apiserver-kubelet",
@@ -63,19 +66,29 @@ pub fn write(folder: &Folder) -> Result<()> {
     issue("datastore", "datastore", "", &["127.0.0.1", "localhost"])?;
     for (name, user, group) in USERS {
         let pair = issue(name, user, group, &[])?;
-        write_kubeconfig(folder.join(&format!("pki/{name}.kubeconfig")), &ca, &pair)?;
+        write_kubeconfig(
+            folder.join(&format!("pki/{name}.kubeconfig")),
+            families,
+            &ca,
+            &pair,
+        )?;
         if *name == "admin" {
-            write_kubeconfig(folder.kubeconfig(), &ca, &pair)?;
+            write_kubeconfig(folder.kubeconfig(), families, &ca, &pair)?;
         }
     }
     let user = format!("system:node:{NAME}");
-    let pair = issue("kubelet", &user, "system:nodes", &[NAME, API])?;
-    write_kubeconfig(dir.join("kubelet.kubeconfig"), &ca, &pair)
+    let pair = issue("kubelet", &user, "system:nodes", &[NAME, &node])?;
+    write_kubeconfig(dir.join("kubelet.kubeconfig"), families, &ca, &pair)
 }
 
 /// Writes a kubeconfig with the paths of a user's certificate and key. JSON is valid YAML.
-fn write_kubeconfig(path: PathBuf, ca: &std::path::Path, pair: &CertFiles) -> Result<()> {
-    let server = format!("https://{API}:{}", API_PORT);
+fn write_kubeconfig(
+    path: PathBuf,
+    families: IpFamilies,
+    ca: &Path,
+    pair: &CertFiles,
+) -> Result<()> {
+    let server = format!("https://{}", families.api_server());
     let config = json!({
         "apiVersion": "v1",
         "kind": "Config",

@@ -33,15 +33,15 @@ const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") {
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
-/// The public certificate authorities. Programs need them to connect to public S3 endpoints.
+/// The file with the certificates of the public CAs. Programs need it to connect to public S3 endpoints.
 const CA_CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// A file, folder or link in an image.
 #[derive(Debug)]
 enum Entry {
-    /// Mode.
+    /// A folder with this file mode.
     Folder(u32),
-    /// Mode and content.
+    /// A file with this mode and content.
     File(u32, Vec<u8>),
     /// The target of a symbolic link.
     Link(String),
@@ -53,7 +53,8 @@ pub struct Image {
     /// Registry, repository and tag.
     name: String,
     entries: Vec<(String, Entry)>,
-    entrypoint: String,
+    /// The program and its first arguments.
+    entrypoint: Vec<String>,
 }
 
 /// An image with one of our programs in `/usr/local/bin`, like the images of `deploy/`.
@@ -65,8 +66,17 @@ pub fn program(name: &str, version: &str, binary: &Path) -> Result<Image> {
         // The kubelet adds this prefix to image names without a registry.
         name: format!("docker.io/library/{name}:{version}"),
         entries,
-        entrypoint: format!("/{path}"),
+        entrypoint: vec![format!("/{path}")],
     })
+}
+
+/// Like [`program`], for a program that was built for arm64. The image runs it in QEMU.
+pub fn emulated_arm64_program(name: &str, version: &str, binary: &Path) -> Result<Image> {
+    let mut image = program(name, version, binary)?;
+    let emulator = read_program(Path::new("/usr/bin/qemu-aarch64-static"))?;
+    image.entries.push(("qemu".into(), emulator));
+    image.entrypoint.insert(0, "/qemu".into());
+    Ok(image)
 }
 
 /// The image of the process that keeps a pod's namespaces open.
@@ -74,7 +84,7 @@ pub fn pause(binary: &Path) -> Result<Image> {
     Ok(Image {
         name: worker::PAUSE.into(),
         entries: vec![("pause".into(), read_program(binary)?)],
-        entrypoint: "/pause".into(),
+        entrypoint: vec!["/pause".into()],
     })
 }
 
@@ -90,7 +100,7 @@ pub fn busybox() -> Result<Image> {
     Ok(Image {
         name: "mainstay.invalid/busybox:1".into(),
         entries,
-        entrypoint: "/bin/sh".into(),
+        entrypoint: vec!["/bin/sh".into()],
     })
 }
 
@@ -183,7 +193,7 @@ impl Image {
             "config": {
                 "User": USER,
                 "Env": ["PATH=/usr/local/bin:/bin"],
-                "Entrypoint": [self.entrypoint],
+                "Entrypoint": self.entrypoint,
                 "WorkingDir": "/",
             },
             "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", digest(&layer))]},

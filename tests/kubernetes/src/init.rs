@@ -1,10 +1,10 @@
 //! The first process in the node's namespaces, like `init` in a container. It starts all programs
 //! of the node and reaps processes that have exited.
 //!
-//! When this process exits, the kernel kills all other processes of the node. During the start it
-//! prints a line for each step and finally [`READY`]. After that it prints only errors.
+//! When this process exits, the kernel kills all other processes of the node. While the node starts, this
+//! process prints a line for each step and finally [`READY`]. After that it prints only errors.
 
-use std::net::TcpStream;
+use std::net::{IpAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -49,7 +49,8 @@ impl Init {
         self.wait("the network link to the machine", || {
             network::exists(network::UPLINK)
         })?;
-        network::configure_node()?;
+        let families = self.config.ip_families;
+        network::configure_node(families)?;
         self.spawn(worker::containerd(&self.config)?)?;
         self.spawn(control_plane::datastore(&self.config))?;
         self.wait("the datastore", || {
@@ -72,7 +73,7 @@ impl Init {
         let wait_node = format!("wait --for=condition=Ready --timeout=1s node/{NAME}");
         self.wait("the node's kubelet", || succeeds(&wait_node))?;
         self.wait("the name server", || {
-            resolves("kubernetes.default.svc.cluster.local")
+            resolves("kubernetes.default.svc.cluster.local", families.node())
         })
     }
 
@@ -132,8 +133,8 @@ impl Init {
     }
 }
 
-/// Mounts an empty file system over `/run` and over the folders whose paths cannot be configured.
-/// Only the node sees these mounts.
+/// Mounts an empty file system over `/run` and over the folders that the kubelet, CNI and containerd
+/// use at fixed paths. Only the node sees these mounts.
 fn mount_file_systems() -> Result<()> {
     // The kubelet needs mounts that propagate into pods.
     command::output(Command::new("mount").args(["--make-rshared", "/"]))?;
@@ -143,7 +144,7 @@ fn mount_file_systems() -> Result<()> {
     Ok(())
 }
 
-/// containerd's command line client, using the namespace of the kubelet's images.
+/// containerd's command line client. It uses the containerd namespace in which the kubelet looks for images.
 pub(crate) fn ctr(folder: &Folder) -> Command {
     let mut command = Command::new("ctr");
     command.arg("--address").arg(folder.containerd_socket());
@@ -156,8 +157,9 @@ pub(crate) fn import(folder: &Folder, archive: &Path) -> Result<()> {
     command::output(ctr(folder).args(["images", "import"]).arg(archive)).map(drop)
 }
 
-fn resolves(name: &str) -> bool {
-    command::output(Command::new("busybox").args(["nslookup", name, network::DNS])).is_ok()
+fn resolves(name: &str, name_server: IpAddr) -> bool {
+    let name_server = name_server.to_string();
+    command::output(Command::new("busybox").args(["nslookup", name, &name_server])).is_ok()
 }
 
 /// The lines that the first process has printed since the node was ready: errors, and programs

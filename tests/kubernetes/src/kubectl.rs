@@ -18,7 +18,8 @@ const LIMIT: Duration = Duration::from_secs(90);
 
 /// kubectl with the permissions of a cluster administrator.
 ///
-/// Commands are written as in a shell, without `kubectl`: `delete pod web-0`. Quotes have no meaning.
+/// Commands are written as in a shell, without `kubectl`: `delete pod web-0`. They are split at all
+/// whitespace, even between quotes.
 #[derive(Clone, Debug)]
 pub struct Kubectl {
     pub program: PathBuf,
@@ -48,7 +49,7 @@ impl Kubectl {
         }
     }
 
-    /// A command to which the caller can add arguments that contain spaces.
+    /// Builds a command without running it. The caller can then add arguments that contain spaces.
     pub fn command(&self, command: &str) -> Command {
         let mut kubectl = Command::new(&self.program);
         let namespace = self.namespace.iter();
@@ -154,7 +155,7 @@ impl Kubectl {
                     Ok(state) if accepts(&state) => return Ok(true),
                     Ok(state) => last = state,
                     Err(TryRecvError::Empty) => return Ok(false),
-                    // The object may not exist yet.
+                    // Perhaps the object does not exist yet. The next attempt starts a new watch.
                     Err(TryRecvError::Disconnected) => break,
                 }
             }

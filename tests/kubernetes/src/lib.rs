@@ -9,6 +9,7 @@
 //! The entry points are [`Node::up`] and [`Node::down`]. Read `node.rs` first, then `init.rs`, the
 //! first process of the node.
 
+mod addresses;
 mod cgroup;
 mod control_plane;
 mod folder;
@@ -29,6 +30,7 @@ mod tally;
 mod tools;
 mod worker;
 
+pub use addresses::IpFamilies;
 pub use folder::Folder;
 pub use kubectl::Kubectl;
 pub use node::{Node, Options, down, load};

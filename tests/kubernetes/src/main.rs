@@ -6,13 +6,14 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
 use mainstay_harness::interrupt;
-use mainstay_kubernetes::operator::{self, Programs, TestScope};
+use mainstay_kubernetes::operator::{self, Platform, Programs, TestScope};
 use mainstay_kubernetes::{Folder, Node, Options, image, init, provisioner, suite};
 use xtask::paths;
 
 /// Starts and stops the Kubernetes node, and runs the test suites on it
 ///
-/// The operator and `--datastore mainstay` use the server at MAINSTAY_BIN, or the development build.
+/// `--datastore mainstay` and the rolling updates in the operator tests use the server program at
+/// MAINSTAY_BIN. If this variable is not set, they use the development build.
 #[derive(Parser)]
 struct CommandLine {
     #[command(subcommand)]
@@ -33,7 +34,7 @@ enum Command {
     Down,
     /// Load an image archive into the node
     Load { image: PathBuf },
-    /// Write an archive of an image that starts a program, and print its path
+    /// Build an image that runs a program, write it to an archive and print the archive's path
     Image { name: String, program: PathBuf },
     /// Write an image archive for several architectures (amd64, arm64)
     ReleaseImage {
@@ -42,7 +43,7 @@ enum Command {
         #[arg(value_name = "ARCHITECTURE=PROGRAM")]
         programs: Vec<String>,
     },
-    /// Test the node itself; with images, also test the server image
+    /// Test the node itself; if image archives are given, also test the server image
     Node(NodeArguments),
     /// Test the operator with the images of the server and the operator
     Operator {
@@ -86,10 +87,16 @@ struct ScopeArguments {
     /// The standard tests, and additional tests and measurements
     #[arg(long)]
     long: bool,
+    /// Only a few operations, on a special platform
+    #[arg(long)]
+    platform: Option<Platform>,
 }
 
 impl ScopeArguments {
     fn scope(&self) -> TestScope {
+        if let Some(platform) = self.platform {
+            return TestScope::Platform(platform);
+        }
         let scopes = [
             (self.core, TestScope::Core),
             (self.access, TestScope::Access),

@@ -11,13 +11,15 @@ use mainstay_harness::background::Background;
 use mainstay_harness::{interrupt, process};
 use xtask::paths;
 
+use crate::addresses::IpFamilies;
 use crate::folder::{Folder, create_folder};
 use crate::host_changes::HostChanges;
 use crate::kubectl::Kubectl;
 use crate::node_config::{NodeConfig, Program};
 use crate::{NAME, cgroup, identity, image, init, network, tools};
 
-/// How long it may take until the first process runs, and until its network link is deleted.
+/// The time limit of two separate waits: until the first process runs when the node starts, and until
+/// the network link is deleted when the node stops.
 const PROCESS_LIMIT: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Debug)]
@@ -31,11 +33,12 @@ pub struct Options {
     pub images: Vec<PathBuf>,
     /// The folder with the programs `mainstay-kubernetes` and `mainstay-pause`.
     pub programs: PathBuf,
+    pub ip_families: IpFamilies,
 }
 
 impl Options {
-    /// The options for a node in the cache folder that uses etcd. `programs` is the folder of the
-    /// running program.
+    /// The options for a node that uses etcd and IPv4 and has its files in the cache folder. `programs` is
+    /// the folder of the running program.
     pub fn of_cache() -> Result<Self> {
         let this = std::env::current_exe().context("the path of this program is unknown")?;
         let programs = this.parent().context("this program is in no folder")?;
@@ -46,6 +49,7 @@ impl Options {
             peers,
             images: Vec::new(),
             programs: programs.to_path_buf(),
+            ip_families: IpFamilies::Ipv4,
         })
     }
 }
@@ -65,12 +69,12 @@ impl Node {
     /// Starts a node in the background, waits until it is ready and prints each step.
     ///
     /// An earlier node is stopped and deleted first. Returns an error if another program is using
-    /// it. If the start fails, everything except the logs is deleted.
+    /// that earlier node. If the start fails, everything except the logs is deleted.
     pub fn up(options: &Options) -> Result<Self> {
         tools::check()?;
         let lock = lock(&options.folder)?;
         stop(&options.folder)?;
-        network::check_free()?;
+        network::check_free(options.ip_families)?;
         let unshare = prepare(options).and_then(|()| start(options));
         match unshare {
             Ok(unshare) => Ok(Self {
@@ -91,8 +95,8 @@ impl Node {
         }
     }
 
-    /// Starts a program on this machine, outside of the node's namespaces. It is killed when the node
-    /// stops.
+    /// Starts a program on this machine, outside of the node's namespaces. The program is killed when the
+    /// node stops.
     pub(crate) fn spawn(&self, program: Program) -> Result<Background> {
         let running = program.spawn(&self.folder)?;
         cgroup::add(running.child.id())?;
@@ -159,7 +163,7 @@ fn prepare(options: &Options) -> Result<()> {
     // The folder holds private keys and the Secrets of all pods.
     fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o700))?;
     HostChanges::prepare(folder)?;
-    identity::write(folder)?;
+    identity::write(folder, options.ip_families)?;
     let pause = folder.join("etc/pause.tar");
     image::pause(&options.programs.join("mainstay-pause"))?.write(&pause)?;
     let config = NodeConfig {
@@ -167,6 +171,7 @@ fn prepare(options: &Options) -> Result<()> {
         peers: fs::canonicalize(&options.peers).context("cannot find the folder of the peers")?,
         datastore: options.datastore.clone(),
         images: [vec![pause], options.images.clone()].concat(),
+        ip_families: options.ip_families,
     };
     config.write()
 }
@@ -197,7 +202,8 @@ fn start(options: &Options) -> Result<Child> {
         first_pid = cgroup::first_process()?;
         Ok(first_pid.is_some() || unshare.try_wait()?.is_some())
     })?;
-    network::connect(first_pid.context("the node's first process exited immediately")?)?;
+    let first_pid = first_pid.context("the node's first process exited immediately")?;
+    network::connect(first_pid, options.ip_families)?;
     print_progress(&folder.progress(), &mut unshare)?;
     Ok(unshare)
 }

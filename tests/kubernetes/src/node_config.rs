@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use mainstay_harness::background::Background;
 use serde::{Deserialize, Serialize};
 
+use crate::addresses::IpFamilies;
 use crate::folder::Folder;
 
 /// [`crate::Node::up`] writes this configuration to a file, and the first process (`init.rs`) reads
@@ -21,6 +22,7 @@ pub struct NodeConfig {
     pub datastore: PathBuf,
     /// Image archives that are loaded during the start.
     pub images: Vec<PathBuf>,
+    pub ip_families: IpFamilies,
 }
 
 impl NodeConfig {

@@ -9,14 +9,15 @@ use serde_json::{Deserializer, Value};
 
 use crate::kubectl::Kubectl;
 
-/// Dropping it ends kubectl.
+/// A running `kubectl get --watch`. Dropping this value kills the kubectl process.
 pub struct ObjectWatch {
     kubectl: Child,
     states: Receiver<Value>,
 }
 
 impl ObjectWatch {
-    /// The first state is the current one. If the object does not exist, the watch ends immediately.
+    /// Starts the watch. The first state that it delivers is the object's current state. If the object does
+    /// not exist, the watch ends immediately.
     pub fn start(kubectl: &Kubectl, object: &str) -> Result<ObjectWatch> {
         let mut command = kubectl.command(&format!("get {object} --watch -o=json"));
         let started = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn();

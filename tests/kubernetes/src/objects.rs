@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-/// An object of the core API, with the content of its main field, such as `spec` or `data`.
+/// An object of the core API. `field` names its main field, such as `spec` or `data`, and `content` is
+/// the value of that field.
 pub fn core_object(kind: &str, name: &str, field: &str, content: Value) -> Value {
     json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, field: content})
 }

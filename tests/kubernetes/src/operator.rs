@@ -27,8 +27,10 @@ use crate::objects::restricted_namespace;
 use crate::tally::Tally;
 use cluster::Cluster;
 use install::Release;
+pub use scenarios::Platform;
 
-/// The version to which scenarios update the members. Its image contains the same server program.
+/// The version to which scenarios update the members. Only the number is new: its image contains the
+/// current server program.
 const NEXT_VERSION: &str = "0.1.1";
 
 /// Programs and files that the tests need in addition to a node.
@@ -48,6 +50,8 @@ pub struct Programs {
 /// Which tests to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TestScope {
+    /// A few operations on a special platform.
+    Platform(Platform),
     /// The basic operations of clusters: create, scale, replace a failed leader, update, delete. Every change of
     /// the project must pass them: `cargo xtask test` runs them.
     Core,
@@ -57,7 +61,7 @@ pub enum TestScope {
     Access,
     /// Backups, on a cluster with one member.
     Backups,
-    /// All of the above except `CertManager`, and more scenarios.
+    /// All of the above except `Platform` and `CertManager`, and more scenarios.
     Standard,
     /// Like `Standard`, with more measurements and all samples, including that for cert-manager.
     Long,
@@ -65,12 +69,20 @@ pub enum TestScope {
 
 /// Runs the tests on a new node and stops the node afterwards. Returns true if all cases passed.
 pub fn run(options: &Options, programs: &Programs, scope: TestScope) -> Result<bool> {
-    let next_version = image::program("mainstay", NEXT_VERSION, &programs.server)?;
+    let next_version = if scope == TestScope::Platform(Platform::Arm64) {
+        let server = programs.checkout.join("dist/arm64/mainstay");
+        image::emulated_arm64_program("mainstay", NEXT_VERSION, &server)?
+    } else {
+        image::program("mainstay", NEXT_VERSION, &programs.server)?
+    };
     let mut images = vec![next_version.write_temporary()?];
     if scope >= TestScope::Backups {
         images.push(s3::write_archive(&programs.s3_server)?);
     }
     let mut options = options.clone();
+    if let TestScope::Platform(platform) = scope {
+        options.ip_families = platform.ip_families();
+    }
     let paths = images.iter().map(|image| image.to_path_buf());
     options.images.extend(paths);
     let mut tally = Tally::default();
@@ -103,9 +115,12 @@ pub fn install_with_sample(node: &Node, programs: &Programs) -> Result<()> {
 /// Runs the tests on a node that is running.
 fn run_on(tally: &mut Tally, node: &Node, programs: &Programs, scope: TestScope) -> Result<()> {
     let release = Release::new(node, programs);
-    // Kubernetes rejects pods in these namespaces that violate the restricted Pod Security standard.
+    // In these namespaces, Kubernetes rejects pods that violate the restricted Pod Security standard.
     let namespaces = [cluster::NAMESPACE, install::NAMESPACE];
     node.kubectl.apply(&namespaces.map(restricted_namespace))?;
+    if let TestScope::Platform(platform) = scope {
+        platform.prepare(&node.kubectl)?;
+    }
     if tally.case("helm install", || release.install()).is_none() {
         return Ok(());
     }
@@ -138,6 +153,7 @@ fn run_with_cluster(
         TestScope::Backups => tally.case("create a cluster with one member", || {
             cluster.apply_and_wait(1, &json!({})).map(drop)
         }),
+        TestScope::Platform(platform) => platform.run(tally, cluster),
         _ => scenarios::run_core(tally, cluster, scope),
     };
     if created.is_none() {

@@ -177,8 +177,8 @@ impl Provisioner {
         Ok(())
     }
 
-    /// Deletes the directory, then the PersistentVolume, so that an interrupted deletion is
-    /// repeated.
+    /// Deletes the directory, then the PersistentVolume. If the deletion is interrupted, the
+    /// PersistentVolume still exists, so the provisioner repeats the deletion.
     async fn delete(&self, name: &str) -> Result<()> {
         let path = self.folder.join(name);
         if path.exists() {

@@ -73,8 +73,8 @@ const WORKLOAD_CASES: &[(&str, Case<Workload>)] = &[
     ("invalid-manifest-rejected", Workload::apply_invalid),
 ];
 
-/// The API server stays reachable when a port with a lower MAC address is added to the bridge and
-/// removed again, see `network.rs`.
+/// The API server stays reachable when a port is added to the bridge and removed again. The MAC address of
+/// this port is lower than those of the pods; `network.rs` explains why that matters.
 fn check_bridge_change(node: &Node) -> Result<()> {
     let pid = cgroup::first_process()?.context("the node has no process")?;
     let request = || node.kubectl.run("get --raw /readyz");
@@ -102,8 +102,8 @@ fn check_node_is_locked(options: &Options) -> Result<()> {
 
 /// A new run replaces the node of a run that was killed.
 fn start_after_killed_run(options: &Options) -> Result<()> {
-    // The first node is still running when the second one starts. The second node is killed, and
-    // only its folder remains.
+    // Starts three nodes. The first node is still running when the second one starts. The second node
+    // is killed, so only its folder remains when the third one starts.
     drop(Node::up(options)?);
     let first_processes = cgroup::processes()?;
     let node = Node::up(options)?;

@@ -6,7 +6,7 @@ use mainstay_pki::write_atomically;
 use serde_json::{Value, json};
 
 use crate::folder::Folder;
-use crate::network::{API, BRIDGE, DNS, POD_RANGE, PODS};
+use crate::network::BRIDGE;
 use crate::node_config::{NodeConfig, Program};
 use crate::{NAME, tools};
 
@@ -18,7 +18,7 @@ pub fn containerd(node: &NodeConfig) -> Result<Program> {
     let config = folder.join("etc/containerd.toml");
     write_atomically(&config, &containerd_config(folder))?;
     let network = folder.join("cni/conf/10-bridge.conflist");
-    write_atomically(&network, &network_config(folder).to_string())?;
+    write_atomically(&network, &network_config(node).to_string())?;
     let flag = format!("--config={}", config.display());
     Ok(Program::new("containerd", "containerd".as_ref()).arguments(&flag))
 }
@@ -53,7 +53,17 @@ Root = "{data}/runc"
 
 /// The CNI configuration: it connects pods to the node's bridge. `hairpinMode` allows a pod to
 /// reach itself through its own Service.
-fn network_config(folder: &Folder) -> Value {
+fn network_config(node: &NodeConfig) -> Value {
+    let (mut ranges, mut routes) = (Vec::new(), Vec::new());
+    for family in node.ip_families.all() {
+        ranges.push(json!([{
+            "subnet": family.subnet,
+            "gateway": family.node,
+            "rangeStart": family.pods.0,
+            "rangeEnd": family.pods.1,
+        }]));
+        routes.push(json!({"dst": family.everywhere}));
+    }
     json!({
         "cniVersion": "0.4.0",
         "name": NAME,
@@ -64,14 +74,9 @@ fn network_config(folder: &Folder) -> Value {
             "hairpinMode": true,
             "ipam": {
                 "type": "host-local",
-                "dataDir": folder.join("cni/addresses"),
-                "ranges": [[{
-                    "subnet": PODS,
-                    "gateway": API,
-                    "rangeStart": POD_RANGE.0,
-                    "rangeEnd": POD_RANGE.1,
-                }]],
-                "routes": [{"dst": "0.0.0.0/0"}],
+                "dataDir": node.folder.join("cni/addresses"),
+                "ranges": ranges,
+                "routes": routes,
             },
         }],
     })
@@ -80,26 +85,28 @@ fn network_config(folder: &Folder) -> Value {
 pub fn kubelet(node: &NodeConfig) -> Result<Program> {
     let folder = &node.folder;
     let config = folder.join("etc/kubelet.json");
-    write_atomically(&config, &format!("{:#}", kubelet_config(folder)))?;
+    write_atomically(&config, &format!("{:#}", kubelet_config(node)))?;
     Ok(node.peer("kubelet").arguments(&format!(
         "--config={config}
         --kubeconfig={folder}/pki/kubelet.kubeconfig
         --root-dir={folder}/kubelet
         --cert-dir={folder}/pki/generated
         --hostname-override={NAME}
-        --node-ip={API}",
+        --node-ip={addresses}",
+        addresses = node.ip_families.list(|family| family.node),
         config = config.display(),
         folder = folder.path().display(),
     )))
 }
 
-fn kubelet_config(folder: &Folder) -> Value {
+fn kubelet_config(node: &NodeConfig) -> Value {
+    let (folder, address) = (&node.folder, node.ip_families.node());
     let pki = |name: &str| folder.join(&format!("pki/{name}"));
     let socket = format!("unix://{}", folder.containerd_socket().display());
     json!({
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
-        "address": API,
+        "address": address,
         "authentication": {
             "anonymous": {"enabled": false},
             "webhook": {"enabled": true},
@@ -111,7 +118,7 @@ fn kubelet_config(folder: &Folder) -> Value {
         "containerRuntimeEndpoint": socket,
         "cgroupDriver": "cgroupfs",
         "cgroupRoot": format!("/{NAME}"),
-        "clusterDNS": [DNS],
+        "clusterDNS": [address],
         "clusterDomain": "cluster.local",
         // Pods do not inherit the DNS search domains of this machine.
         "resolvConf": "",
@@ -122,7 +129,7 @@ fn kubelet_config(folder: &Folder) -> Value {
         "makeIPTablesUtilChains": false,
         // A changed Secret appears in the volumes of pods within this time.
         "syncFrequency": "5s",
-        // The node shares the disk of this machine, so the kubelet must not react to its usage.
+        // The node shares the disk of this machine, so the kubelet must not react when the disk is nearly full.
         "imageGCHighThresholdPercent": 100,
         "imageGCLowThresholdPercent": 99,
         "evictionHard": {
@@ -149,7 +156,7 @@ pub fn proxy(node: &NodeConfig) -> Result<Program> {
         // Client and server pods are on one bridge. Without masquerading, responses would go
         // directly to the client, and the Service address would not be translated back.
         "iptables": {"masqueradeAll": true, "localhostNodePorts": false},
-        // The conntrack settings apply to the whole machine, so they stay unchanged.
+        // The conntrack settings apply to the whole machine. With 0, kube-proxy leaves them unchanged.
         "conntrack": {"maxPerCore": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"},
     });
     write_atomically(&config, &format!("{content:#}"))?;

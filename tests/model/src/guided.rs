@@ -118,8 +118,8 @@ fn check_read(
     Some(Violation::new(Rule::Read, message))
 }
 
-/// A read below a completed compaction must be refused, and a read may be refused as compacted only
-/// after a compaction began.
+/// After a compaction has completed, a read of a revision below the compacted one must be refused. A read
+/// may be refused as compacted only after the compaction of a higher revision has begun.
 fn check_compactions(history: &History, seen: &SeenRevisions<'_>) -> Vec<Violation> {
     let compactions: Vec<(i64, &Operation)> = history.compactions().collect();
     let operations = history.operations.iter();

@@ -22,7 +22,7 @@ pub struct History {
     pub watchers: Vec<Watcher>,
     pub members: Vec<MemberLog>,
     pub faults: Vec<Fault>,
-    /// When the cluster had recovered from the last fault.
+    /// The time at which the cluster had recovered from the last fault.
     pub end: u64,
 }
 
@@ -91,7 +91,7 @@ pub struct MemberLog {
     pub events: Vec<Event>,
 }
 
-/// An injected fault. The cluster may have no leader from `start` to `end`.
+/// An injected fault. Between `start` and `end`, it is possible that the cluster has no leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
     pub kind: String,
@@ -227,7 +227,7 @@ impl History {
     }
 }
 
-/// Converts a time of the history for a message.
+/// Converts a time of the history to seconds, for use in messages.
 pub(crate) fn seconds(nanoseconds: u64) -> f64 {
     nanoseconds as f64 / 1e9
 }

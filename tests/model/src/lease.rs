@@ -133,7 +133,8 @@ impl Lifetime {
 }
 
 /// A lease can end too early in two ways: its keys were deleted, or a response said that it does not
-/// exist. Such a response is a violation even if the member that sent it had not applied the grant yet.
+/// exist. Within the TTL, such a response is a violation even if the member that sent it had not applied
+/// the grant yet.
 fn check_early(lease: i64, lifetime: &Lifetime, seen: &SeenRevisions<'_>) -> Vec<Violation> {
     let expired = lifetime.expiry_revision.and_then(|at| seen.first_seen(at));
     let denied = "a response said that it does not exist";
@@ -180,7 +181,7 @@ fn delay_allowed_by(fault: &Fault, ttl: i64) -> u64 {
     fault.end.saturating_sub(fault.start) + duration(ttl) + ELECTION_BOUND
 }
 
-/// Shows until when a lease had its keys.
+/// The facts that show until when each lease certainly had its keys.
 struct Evidence<'a> {
     faults: &'a [Fault],
     end: u64,

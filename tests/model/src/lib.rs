@@ -1,5 +1,5 @@
-//! Checks a run of the store. It has a history of the clients' requests and responses, a sequential
-//! model of the store, and checkers that compare the two.
+//! Checks a run of the store. This crate defines a history of the clients' requests and responses, a
+//! sequential model of the store, and checkers that compare the two.
 //!
 //! This crate must not talk to a server, read a clock or a random number, or write a file.
 //! `tests/chaos` runs the processes, passes in a [`History`] and gets back [`Violation`]s, so a

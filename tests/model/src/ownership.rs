@@ -2,8 +2,8 @@
 //!
 //! The response to an acknowledged write contains its revision. The other revisions are assigned to
 //! writes of unknown outcome and to lease expiries. If several of them are possible (for example
-//! two deletes of the same key), a bipartite matching decides, so that a correct history never
-//! fails.
+//! two deletes of the same key), a bipartite matching decides, so that a wrong choice cannot
+//! make a correct history fail.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -91,9 +91,10 @@ impl Ownership {
 struct Unclaimed {
     revision: i64,
     owners: Vec<Owner>,
-    /// An operation that matches, but was called only after a client had seen the revision.
+    /// An operation that would cause the events of this revision, but was called only after a client had
+    /// seen the revision.
     late_operation: Option<usize>,
-    /// An operation that matches, but was refused.
+    /// An operation that would cause the events of this revision, but was refused.
     refused_operation: Option<usize>,
 }
 
@@ -101,9 +102,11 @@ struct Unclaimed {
 struct Index<'a> {
     /// Acknowledged writes by the revision in their response header.
     claims: BTreeMap<i64, Vec<usize>>,
-    /// Writes without an acknowledgement, by each value that they put. Values are unique.
+    /// Writes without an acknowledgement, by each value that they put. No two puts of a run have the
+    /// same value.
     values: HashMap<&'a str, Vec<usize>>,
-    /// Requests that may have deleted keys and whose response does not contain the revision.
+    /// Requests that may have deleted keys, but no response proves it: successful revokes, and deletes
+    /// and revokes of unknown outcome.
     deletes: Vec<usize>,
 }
 

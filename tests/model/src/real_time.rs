@@ -3,9 +3,9 @@
 //! When a client has seen a revision, no later request may return an older one, and a later write
 //! must return a newer one.
 //!
-//! Requests that may be stale are not checked. But the revisions in their responses count as seen:
-//! what a member has applied is committed, so no later response may be older. Revisions in watch
-//! responses count too.
+//! Serializable reads and keep-alives may get stale responses, so they are not checked. But the revisions
+//! in their responses count as seen: what a member has applied is committed, so later linearizable
+//! requests must not return an older revision. Revisions in watch responses count too.
 
 use crate::{
     history::{History, Operation, seconds},
@@ -142,9 +142,9 @@ mod tests {
     }
 
     #[test]
-    fn a_write_may_not_reuse_a_revision_that_was_seen() {
+    fn a_write_must_not_reuse_a_revision_that_was_seen() {
         let mut history = samples::good();
-        // The second put returns the revision of the first, which had already returned.
+        // The second put gets the same revision as the first put, although the first had already completed.
         response_mut(&mut history, 1).revision = 2;
         assert_eq!(rules(&check(&history)), [Rule::RealTime]);
     }

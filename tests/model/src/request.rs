@@ -115,8 +115,8 @@ impl Request {
     }
 
     /// Whether the response may be older than what the cluster has acknowledged. This includes
-    /// keep-alives: etcd takes their header from the member that got the request, before the
-    /// renewal.
+    /// keep-alives: in etcd, the member that gets the request fills in the response header from its own
+    /// state, before the lease is renewed.
     #[must_use]
     pub fn may_be_stale(&self) -> bool {
         match self {

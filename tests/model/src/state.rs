@@ -65,9 +65,9 @@ impl State {
         }
     }
 
-    /// The event that `event` must be equal to if it happens at `revision`, the next revision.
-    /// Kind, key, value and lease are copied from `event`. The create revision, the version and the
-    /// previous value follow from the state. `None` if `event` deletes a key that does not exist.
+    /// Returns what `event` must look like at `revision`, which is the next revision. Kind, key, value
+    /// and lease are copied from `event`. The create revision, the version and the previous value
+    /// follow from the state. `None` if `event` deletes a key that does not exist.
     #[must_use]
     pub fn expected(&self, event: &Event, revision: i64) -> Option<Event> {
         let kv = &event.kv;
@@ -127,7 +127,8 @@ fn delete(kv: &KeyValue, revision: i64) -> Event {
 
 /// Applies one request to a copy of the state.
 struct Scratch<'a> {
-    /// The state before the request. Comparisons use only this state, also those of nested transactions.
+    /// The state before the request. All comparisons, including those in nested transactions, use this
+    /// state.
     before: &'a State,
     after: State,
     events: Vec<Event>,
@@ -303,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_key_never_compares_by_value() {
+    fn a_missing_key_never_matches_a_comparison_by_value() {
         let compare = Compare {
             key: "x".into(),
             relation: Relation::NotEqual,

@@ -21,8 +21,8 @@ impl Timeline {
     /// Merges the logs of the members.
     ///
     /// # Errors
-    /// Rule 1: no log begins at the first revision, a log has a gap or goes back, two logs differ,
-    /// or an event contradicts the events before it.
+    /// Returns violations of rule 1 if no log begins at the first revision, a log has a gap, the revisions
+    /// in a log decrease, two logs differ, or an event contradicts the events before it.
     pub fn build(logs: &[MemberLog]) -> Result<Timeline, Vec<Violation>> {
         let base = logs
             .iter()
@@ -94,7 +94,7 @@ impl Timeline {
     }
 }
 
-/// Splits a log into revisions and reports gaps and steps back.
+/// Splits a log into revisions. Adds a violation to `found` if a revision is missing or out of order.
 fn by_revision(log: &MemberLog, found: &mut Vec<Violation>) -> Vec<Vec<Event>> {
     let from = log.from.max(FIRST_REVISION);
     let through = log.through;

@@ -9,7 +9,8 @@ pub struct Violation {
     pub message: String,
 }
 
-/// The rules that a history can break. The numbers are used by the revision-guided checker.
+/// The rules that a history can break. The revision-guided checker refers to six of them by the
+/// numbers 1 to 6, which are given below.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Rule {
     /// The history was not recorded correctly, or a search ended without a result.
@@ -27,7 +28,7 @@ pub enum Rule {
     UnknownWrite,
     /// 6: every event comes from a request.
     Orphan,
-    /// Reads below a completed compaction are refused, and no others.
+    /// Reads of compacted revisions are refused. No other read is refused as compacted.
     Compaction,
     /// No order of the operations explains all responses.
     Linearizable,

@@ -183,7 +183,7 @@ fn prev_kv(watcher: &Watcher, context: &Context<'_>) -> Option<String> {
     None
 }
 
-/// A put looks like a creation exactly if the key did not exist before.
+/// [`Event::is_create`] is true for a put if and only if the key did not exist before.
 fn is_create(watcher: &Watcher, context: &Context<'_>) -> Option<String> {
     let mut puts = events(watcher).filter(|(_, event)| event.kind == EventKind::Put);
     let wrong = puts.find(|(_, event)| {

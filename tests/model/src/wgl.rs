@@ -2,9 +2,10 @@
 //!
 //! This is the algorithm of Wing and Gong with the memoisation of Lowe. An operation can be the next one if no
 //! other remaining operation returned before its call. The search applies such an operation to the model and
-//! continues. If no operation fits, it backtracks. The search can take exponential time, so it checks windows
-//! of a run. From the timeline it takes only the state at the start of a window and the revisions of writes
-//! without a response. It finds the order of all other operations itself.
+//! continues. If no operation fits, it backtracks. The search can take exponential time, so a run is cut into
+//! sections, the *windows*, and each window is searched separately. From the timeline the checker takes only the
+//! state at the start of a window and the revisions of writes without a response.
+//! It finds the order of all other operations itself.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -91,8 +92,8 @@ fn steps_with_response(history: &History) -> impl Iterator<Item = Step> {
     })
 }
 
-/// The step for a write that got no response, but has a revision in the timeline. Such a write may take effect
-/// long after its client gave up, so the step never returns.
+/// The step for a write that got no response, but has a revision in the timeline, or for a lease expiry. Such
+/// a write may take effect long after its client gave up, so the step has no return time: `ret` is `u64::MAX`.
 fn step_without_response(history: &History, revision: i64, owner: Owner) -> Option<Step> {
     let (call, request) = match owner {
         Owner::Operation(index) => {

@@ -14,7 +14,7 @@ use time::{Duration, OffsetDateTime};
 
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
-/// The content of a certificate. By default it is valid for both sides of a connection on loopback.
+/// The content of a certificate. By default it is valid for clients, and for servers on loopback.
 #[derive(Clone, Debug)]
 pub struct Leaf {
     pub serial: u64,

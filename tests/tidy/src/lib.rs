@@ -1,8 +1,8 @@
 //! Helpers for the tests that enforce repository rules: tracked files, `Cargo.toml` manifests, and
 //! the sizes of files and functions.
 //!
-//! The rules themselves are tests in `tests/`. Sizes are only reported (`src/main.rs`), because a
-//! long file can be justified. Nothing here runs the store.
+//! The rules themselves are the tests in `tests/tidy/tests/`. Sizes are only reported (`src/main.rs`),
+//! because a long file can be justified. Nothing here runs the store.
 
 pub mod manifest;
 pub mod sizes;

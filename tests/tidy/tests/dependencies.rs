@@ -55,7 +55,7 @@ fn find<'a>(manifests: &'a [Manifest], folder: &str) -> Result<&'a Manifest> {
 }
 
 /// Checks that every crate in `folder` has a rule and depends only on the crates that the rule allows, or that
-/// `always_allowed` contains. Lists are separated by spaces.
+/// `always_allowed` contains. The crate names in a rule and in `always_allowed` are separated by spaces.
 fn check_rules(folder: &str, rules: &[(&str, &str)], always_allowed: &str) -> Result<()> {
     let manifests = manifest::all()?;
     for (name, allowed) in rules {

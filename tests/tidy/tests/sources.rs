@@ -12,8 +12,8 @@ fn find(path: &str, text: &str, is_match: impl Fn(&str) -> bool) -> Vec<String> 
         .collect()
 }
 
-/// Checks the files for which `applies` is true, without comments and unit tests. Fails if they contain one of the
-/// words, and lists all matches.
+/// Fails if a file for which `applies` is true contains one of the words, and lists all matches. Comments and unit
+/// tests are not searched.
 fn forbid(words: &[&str], why: &str, applies: impl Fn(&str) -> bool) -> Result<()> {
     let is_match = |line: &str| {
         !line.trim_start().starts_with("//") && words.iter().any(|word| line.contains(word))
@@ -101,7 +101,7 @@ fn the_state_machine_reads_no_clock_environment_or_random_number() -> Result<()>
 
 #[test]
 fn no_test_is_ignored_and_no_function_is_unfinished() -> Result<()> {
-    // In two parts, so that this test does not match its own source.
+    // Each word is written in two parts, so that this test does not match its own source.
     let words = [
         concat!("#[ign", "ore"),
         concat!("tod", "o!("),
@@ -140,7 +140,7 @@ fn no_module_file_is_named_mod_rs() -> Result<()> {
 
 #[test]
 fn no_file_contains_an_absolute_path_of_a_developer_machine() -> Result<()> {
-    // In two parts, so that this test does not match its own source.
+    // Each path is written in two parts, so that this test does not match its own source.
     let roots = [
         concat!("/ro", "ot/"),
         concat!("/ho", "me/"),

@@ -31,8 +31,8 @@ struct Fixture {
     cluster: Cluster,
 }
 
-/// kube-apiserver with three members of the subject as its only datastore. With `--tls` it uses
-/// client certificates and the members have kubeadm's flags.
+/// kube-apiserver with three members of the subject as its only datastore. With `--tls`, the API server
+/// connects with a client certificate, and the members have kubeadm's flags.
 pub fn cases(flags: &Flags) -> Vec<Case> {
     let mut cases = SharedCases::new(start(start_server));
     cases.add("kubectl commands", step(kubectl::run));
@@ -81,8 +81,8 @@ async fn check_probes(_: &Options, fixture: &mut Fixture) -> Result<()> {
     Ok(())
 }
 
-/// The API server must answer lists without a resource version from its watch cache, at a revision
-/// that it gets from the store. If the store did not support that, the API server would silently
+/// If a list request has no resource version, the API server must answer it from its watch cache, at a
+/// revision that it gets from the store. If the store did not support that, the API server would silently
 /// list from the store instead.
 async fn check_lists(_: &Options, fixture: &mut Fixture) -> Result<()> {
     const CACHED: &str = "apiserver_watch_cache_consistent_read_total{fallback=\"false\",\

@@ -15,7 +15,7 @@ pub type Suite = suite::Suite<Flags, Options>;
 /// Cases that share the state `S`, such as a pair of clusters.
 pub type SharedCases<S> = shared::SharedCases<Options, S>;
 
-/// All cases use one runtime: the connections of a shared cluster have tasks that run longer than one case.
+/// All cases use one runtime: the connections of a shared cluster have tasks that outlive a single case.
 static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Runtime::new().expect("the runtime needs threads and file descriptors"));
 

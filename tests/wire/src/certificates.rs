@@ -20,7 +20,7 @@ pub struct Certificates {
 }
 
 /// The properties of a client certificate. It has no common name: if authentication is enabled, a common
-/// name would log in the user of that name.
+/// name would authenticate the client as the user of that name.
 pub fn client_leaf() -> Leaf {
     Leaf {
         common_name: String::new(),

@@ -1,4 +1,4 @@
-//! Our own client (`store/client`) with both servers: it must behave the same with etcd and with
+//! Tests our own client (`store/client`) with both servers: it must behave the same with etcd and with
 //! the subject, also when members are killed, responses are lost or revisions are compacted.
 
 pub mod controllers;
@@ -109,8 +109,8 @@ pub(crate) async fn poll<T>(
     wait_for(name, found).await?
 }
 
-/// Whether a write may be lost, so that the caller must repeat it. Fails if it was refused. Only for
-/// writes that may be executed twice.
+/// Whether a write was possibly not executed, so that the caller must repeat it. Fails if the write was
+/// refused. Use it only for writes that are safe to execute twice.
 pub(crate) fn is_lost<T>(written: Result<T, Error>) -> Result<bool> {
     match written {
         Ok(_) => Ok(false),
@@ -119,7 +119,7 @@ pub(crate) fn is_lost<T>(written: Result<T, Error>) -> Result<bool> {
     }
 }
 
-/// Repeats a put until it succeeds. Only for values that may be written twice.
+/// Repeats a put until it succeeds. Use it only for values that are safe to write twice.
 pub(crate) async fn put_with_retries(client: &Client, key: &str, value: &str) -> Result<()> {
     while is_lost(client.put(key, value).await)? {}
     Ok(())

@@ -4,7 +4,7 @@
 //!
 //! Without `--plain`, authentication is enabled. The scripts then run as a user with few
 //! permissions and also test refused calls and calls by root. Tokens are signed, because a member
-//! of etcd may refuse a simple token that it has not applied yet.
+//! of etcd may refuse a simple token if it has not applied the login yet.
 
 mod program;
 mod rust;
@@ -27,7 +27,7 @@ type Clusters = [TlsCluster; 2];
 pub fn cases(flags: &Flags) -> Vec<Case> {
     let with_users = !flags.plain;
     let mut cases = SharedCases::new(start(start_clusters));
-    // This case runs first, because it compares revisions.
+    // This case compares revisions, so it must run before other cases write to the clusters.
     cases.add(
         "rust",
         step(async move |_, [reference, subject]: &mut Clusters| {
@@ -74,7 +74,7 @@ fn compare((reference, subject): (Output, Output)) -> Result<()> {
     }
 }
 
-/// The first different step. Output without any step counts as a difference.
+/// Describes the first step in which the outputs differ. Two empty outputs also count as a difference.
 fn difference(reference: &[String], subject: &[String]) -> Option<String> {
     if reference == subject && !reference.is_empty() {
         return None;

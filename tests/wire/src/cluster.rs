@@ -19,7 +19,7 @@ use crate::target::Connection;
 const READY_WAIT: Duration = Duration::from_secs(60);
 const READY_POLL: Duration = Duration::from_millis(25);
 
-/// A running cluster of one server, in a temporary directory.
+/// A running cluster in a temporary directory. Its members run either etcd or the subject.
 #[derive(Debug)]
 pub struct Cluster {
     /// The name in messages: `etcd`, `subject` or `mainstay`.
@@ -29,7 +29,7 @@ pub struct Cluster {
     pub certificates: Option<Certificates>,
     /// Ports of the listeners for metrics and probes, if there are any.
     pub metrics_ports: Vec<u16>,
-    /// The network of members in separate namespaces. It is dropped after the members.
+    /// The network between the members, if each has its own network namespace. It is dropped after the members.
     pub network: Option<Network>,
     dir: TempDir,
 }
@@ -43,7 +43,7 @@ pub struct Plan {
     pub flags: Vec<String>,
     /// TLS for clients and peers, both with client certificates.
     pub tls: bool,
-    /// With TLS: clients have no certificate.
+    /// With TLS: the members do not require certificates from clients.
     pub without_client_certificates: bool,
     /// Adds a listener without TLS for metrics and probes to every member.
     pub metrics: bool,
@@ -98,7 +98,7 @@ impl Cluster {
         Self::start_prepared(plan, async |_| Ok(())).await
     }
 
-    /// Starts etcd and the subject with the same flags. They use TLS if the command line says so.
+    /// Starts etcd and the subject with the same flags. They use TLS if this test program runs with `--tls`.
     pub async fn start_both(options: &Options, size: usize, flags: &[&str]) -> Result<[Self; 2]> {
         let plan = |binary: &Path, label| Plan {
             flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
@@ -263,8 +263,8 @@ impl Cluster {
     }
 }
 
-/// If there is an error, adds the names of the members that have exited by themselves, and the end of their
-/// logs.
+/// If `result` is an error, adds a report to it for each cluster in which a member has exited by itself: the
+/// name of the first such member and the end of its log.
 pub fn with_exit_reports(result: Result<()>, clusters: &mut [Cluster]) -> Result<()> {
     result.map_err(|error| {
         let exited = clusters.iter_mut().filter_map(Cluster::exited_member);
@@ -297,7 +297,8 @@ async fn is_ready(peer: &Member, certificates: Option<&Certificates>) -> bool {
             key: "ready".into(),
             ..RangeRequest::default()
         };
-        // With authentication, the member does the linearizable read before it checks the user.
+        // With authentication, the member does the linearizable read before it checks the user. So the
+        // error about the missing user also shows that the member is ready.
         let has_read = |error: Status| error.message().contains("user name is empty");
         Some(kv.range(request).await.map_or_else(has_read, |_| true))
     };

@@ -1,4 +1,4 @@
-//! Runs programs while other tasks continue.
+//! Runs programs without blocking other asynchronous tasks.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// The time limit of a command. Most take only some seconds, but much longer on a busy machine.
+/// The time limit of a command. Most commands take a few seconds, but can take much longer on a busy machine.
 pub const LIMIT: Duration = Duration::from_secs(300);
 
 /// Runs a command with `input` as its standard input. Kills it if it does not exit within `limit`.
@@ -25,7 +25,7 @@ pub async fn run(command: &mut Command, input: &str, limit: Duration) -> Result<
         .with_context(|| format!("cannot run {line}"))?;
     let mut stdin = child.stdin.take().context("the program has no input")?;
     let finished = async {
-        // Writing fails if the program exits early. Its status shows whether that is an error.
+        // Writing fails if the program exits early. Its exit status shows whether the early exit is an error.
         let _ = stdin.write_all(input.as_bytes()).await;
         drop(stdin);
         child.wait_with_output().await

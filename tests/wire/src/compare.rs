@@ -29,7 +29,7 @@ impl fmt::Display for Difference {
 }
 
 impl Difference {
-    /// Both servers have this result, but the test expects another one.
+    /// The error for a test in which both servers returned `result`, but another result was expected.
     pub fn unexpected(context: impl Into<String>, result: impl fmt::Debug) -> Self {
         Self {
             context: context.into(),
@@ -39,7 +39,7 @@ impl Difference {
     }
 }
 
-/// Returns the result of both servers, or an error if they differ.
+/// Returns the result if it is the same for both servers, and otherwise an error.
 pub fn equal<T: fmt::Debug + PartialEq>(
     context: impl Into<String>,
     reference: T,

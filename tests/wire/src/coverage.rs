@@ -32,8 +32,8 @@ impl Coverage {
         }
     }
 
-    /// Counts the fields of a message that differ from their defaults, the messages in it, and the
-    /// values of its enums: each one, and their combination.
+    /// Counts the fields of a message that differ from their defaults, and does the same for nested
+    /// messages. Also counts the value of each enum field, and the combination of all these values.
     fn count(&mut self, kind: &str, message: &DynamicMessage) {
         let mut combination = kind.to_owned();
         for field in message.descriptor().fields() {

@@ -12,11 +12,12 @@ use crate::server_pair::ServerPair;
 
 /// Number of operations after which the events of the watchers are compared.
 const SETTLE_EVERY: usize = 40;
-/// The coverage is checked only for runs with at least this many seeds and operations.
+/// The coverage is checked only for runs with at least this many seeds, and this many operations per seed.
 const COVERAGE_SEEDS: usize = 15;
 const COVERAGE_OPS: usize = 200;
 
-/// One case for each seed, with its own clusters. With enough seeds, the last case checks their coverage.
+/// One case for each seed, with its own clusters. With enough seeds, one more case at the end checks
+/// the coverage of all seeds together.
 pub fn cases(flags: &Flags) -> Vec<Case> {
     let mut cases = SharedCases::new(|_| Ok(Coverage::default()));
     for seed in flags.seeds() {

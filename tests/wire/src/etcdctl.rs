@@ -25,7 +25,7 @@ use cases::{CASES, Case};
 
 /// Maximum duration of one command.
 const COMMAND_WAIT: Duration = Duration::from_secs(40);
-/// A watch does not exit by itself. It is stopped when it has printed nothing for this time.
+/// `etcdctl watch` does not exit by itself. It is stopped when it has printed nothing for this long.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 
 /// One cluster, with the state that the cases need.
@@ -46,11 +46,11 @@ struct Output {
     err: String,
 }
 
-/// One case for each command, with etcd's own client on three members of each server.
+/// One case for each command. It runs etcdctl against two clusters of three members: etcd and the subject.
 pub fn cases(flags: &Flags) -> Vec<case::Case> {
     let mut cases = SharedCases::new(start(start_sides));
     for (at, command) in CASES.iter().chain(auth::CASES).enumerate() {
-        // Some commands occur twice, so the name has a number.
+        // Some commands occur twice, so the name of each case begins with a number.
         cases.add_dependent(
             format!("{:03} {}", at + 1, command.line),
             step(async move |options, sides| run_command(options, sides, command).await),

@@ -12,7 +12,7 @@ use rand::{Rng, SeedableRng};
 use crate::known_state::KnownState;
 use crate::request::{Metadata, Op, Request};
 
-/// Number of watch streams, without stream 0, which watches all keys (the witness).
+/// Number of watch streams for random watchers. In addition there is stream 0, the witness, which watches all keys.
 pub const STREAMS: usize = 3;
 /// Every n-th seed uses clusters with three members.
 const THREE_MEMBERS_EVERY: u64 = 5;
@@ -22,11 +22,12 @@ const SERVER_LEASE_IDS_EVERY: u64 = 4;
 /// Number of operations at the start of a seed that are mostly puts, so that later requests find
 /// keys.
 const FILL: usize = 25;
-/// Maximum number of operations with an active alarm, because the servers then refuse most writes.
+/// The generator deactivates an alarm after this many operations, because the servers refuse most writes
+/// while an alarm is active.
 const ALARM_OPERATIONS: usize = 8;
 
 /// Generates random requests. The next request depends only on the seed and the earlier responses
-/// of the reference.
+/// of the reference (etcd).
 #[derive(Debug)]
 pub struct Generator {
     pub rng: StdRng,

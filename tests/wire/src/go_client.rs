@@ -15,7 +15,7 @@ use crate::options::{Flags, Options};
 const LOAD_WAIT: Duration = Duration::from_secs(90);
 
 /// All commands of `benchmark` for the public API. They cover how the Go client batches, retries and
-/// streams. A row has the number of writes (`+` if it is random) and the arguments.
+/// streams. A row has the expected number of writes (`+` if that number is random), then the arguments.
 const LOADS: &[&str] = &[
     "2000 put --total=2000 --val-size=256 --sequential-keys --key-space-size=2000",
     "0 range foo --total=2000",

@@ -63,7 +63,8 @@ const METRICS_PORT_PATHS: &[&str] = &[
     "/nothing",
 ];
 
-/// Metrics that the alerts and dashboards of etcd's mixin use, from a cluster with three members.
+/// The metrics that are used by the alerts and dashboards of etcd's monitoring mixin. Each member of a cluster
+/// with three members must have them.
 const METRICS: &[&str] = &[
     "etcd_server_has_leader",
     "etcd_server_leader_changes_seen_total",
@@ -85,8 +86,8 @@ const METRICS: &[&str] = &[
     "grpc_server_handled_total",
     "process_resident_memory_bytes",
 ];
-/// The round-trip time between peers is measured only from time to time, so its metric appears
-/// late.
+/// How long to wait for all metrics. The round-trip time between peers is measured only now and then, so
+/// its metric appears late.
 const METRICS_WAIT: Duration = Duration::from_secs(45);
 /// How long a member may report that it is healthy after the others were killed.
 const QUORUM_LOSS_WAIT: Duration = Duration::from_secs(20);
@@ -170,8 +171,8 @@ async fn compare(ports: [u16; 2], method: &str, path: &str, state: &str) -> Resu
     Ok(())
 }
 
-/// Keeps only the headers that clients read, and sorts the lines of checks, because etcd's order
-/// varies.
+/// Keeps only the headers that clients read. If the body lists health checks, sorts its lines, because etcd
+/// lists the checks in varying order.
 fn normalise(mut response: HttpResponse) -> HttpResponse {
     response
         .headers
@@ -260,7 +261,8 @@ async fn mixin(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// The pause between two reads of the metrics. It is longer than usual, because their page is large.
+/// The pause between two reads of the metrics. It is longer than the usual pause of `wait_async`, because
+/// the response of `/metrics` is large.
 async fn pause(_: Duration) {
     tokio::time::sleep(Duration::from_millis(500)).await;
 }

@@ -1,5 +1,5 @@
 //! Problems that people had when they replaced etcd by another server: data directories with other
-//! content, flags that no longer match, and unusual certificates and addresses that etcd accepts.
+//! content, flags that no longer match the data, and unusual certificates and addresses that etcd accepts.
 //! Each case does the same with etcd and with the subject, and the results must be equal.
 
 mod backup;

@@ -11,8 +11,8 @@ use crate::request::{Op, Request};
 use crate::server_pair::header_revision;
 
 /// What the suite knows about the state of both servers, learnt from the responses of the
-/// reference. The generator uses this state to choose requests. The comparison uses it to know which
-/// events to expect.
+/// reference server, etcd. The generator uses this state to choose requests. The comparison uses it
+/// to know which events to expect.
 #[derive(Debug, Default)]
 pub struct KnownState {
     /// Number of members of each cluster.

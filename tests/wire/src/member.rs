@@ -1,5 +1,6 @@
-//! Changes of members as an administrator makes them, with etcdctl and processes. The same steps
-//! run with etcd and with the subject, and their recorded output must be equal.
+//! Changes the members of a cluster as an administrator does: runs etcdctl, and starts and kills
+//! processes. The same steps run with etcd and with the subject, and their recorded output must be
+//! equal.
 
 mod discovery;
 mod records;

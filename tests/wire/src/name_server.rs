@@ -10,7 +10,7 @@ use tokio::net::UdpSocket;
 use tokio::process::Command;
 use tokio::task::JoinHandle;
 
-/// `resolv.conf` cannot contain another port.
+/// The standard port of DNS. `resolv.conf` has no syntax for a different port.
 const PORT: u16 = 53;
 /// TTL of all records, in seconds.
 const TTL: u32 = 1;

@@ -9,7 +9,7 @@ use mainstay_harness::command;
 
 /// Prefix of the names of all interfaces and namespaces created here. The process id follows.
 const TAG: &str = "mw";
-/// The first half of the addresses. Each test uses the first free network `10.94.N.0/24`.
+/// The first two numbers of every IP address. Each test uses the first free network `10.94.N.0/24`.
 const NETWORKS: &str = "10.94";
 
 /// A bridge, and for each member a namespace that is connected to it.

@@ -64,7 +64,8 @@ pub struct Options {
     peers: PathBuf,
     /// Folder with the programs of `tests/wire/clients`.
     pub clients: PathBuf,
-    /// Folder with the built examples of `store/client`. The program of `tests/demo` is next to it.
+    /// Folder with the built examples of `store/client`. The program of `tests/demo` is in the parent
+    /// folder.
     pub examples: PathBuf,
 }
 
@@ -128,7 +129,7 @@ impl Options {
         Ok(path)
     }
 
-    /// etcd and the subject, with their names in messages.
+    /// The binaries of etcd and of the subject, each with the label that messages use for it.
     pub fn servers(&self) -> [(PathBuf, &'static str); 2] {
         [(self.etcd(), "etcd"), (self.subject.clone(), "subject")]
     }

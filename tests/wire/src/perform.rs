@@ -39,7 +39,7 @@ impl Interceptor for Metadata {
     }
 }
 
-/// Sends a request, except watch requests, and normalises the response.
+/// Sends a request and normalises the response. It cannot send watch requests, which need a stream.
 pub async fn perform(target: &Target, op: &Op) -> Outcome {
     // Requests to a target are sent one after another, so nothing else changes the ids.
     let mut ids = target.ids.lock().clone();
@@ -94,7 +94,8 @@ async fn send(target: &Target, op: &Op, ids: &mut Ids) -> Outcome {
         }
         Request::LeaseLeases => finish(leases.lease_leases(pb::LeaseLeasesRequest {}).await, ids),
         Request::Raw { path, body } => match raw::call(channel, path, body).await {
-            // Other responses contain ids, which cannot be normalised in raw bytes.
+            // Only the content of a health response is compared. Other responses contain ids, which
+            // cannot be normalised in raw bytes.
             Ok(response) if path.starts_with("/grpc.health") => {
                 Outcome::plain(format!("{:?}", response.into_inner()))
             }

@@ -37,7 +37,7 @@ pub async fn watch_streams(at: &HttpEndpoint) -> Result<u64> {
     Ok(found.context("the metric of watch streams is missing")? as u64)
 }
 
-/// Sends a request with a JSON body, unless `body` is empty.
+/// Sends a request. If `body` is not empty, it is sent as JSON.
 pub async fn send(
     at: impl Into<HttpEndpoint>,
     method: &str,
@@ -49,8 +49,8 @@ pub async fn send(
     send_with_headers(endpoint, method, path, &[("Host", &host)], body).await
 }
 
-/// Sends a request with these headers, which must include `Host`, and a JSON body, unless `body` is
-/// empty.
+/// Sends a request with these headers, which must include `Host`. If `body` is not empty, it is sent
+/// as JSON.
 pub async fn send_with_headers(
     at: impl Into<HttpEndpoint>,
     method: &str,

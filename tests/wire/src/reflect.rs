@@ -1,4 +1,5 @@
-//! Messages with the names and types of their fields. The generated Rust types do not have them.
+//! Protobuf reflection: messages whose field names and types can be read at run time. The generated
+//! Rust types do not offer that.
 
 use std::sync::LazyLock;
 
@@ -16,7 +17,8 @@ pub fn descriptor(name: &str) -> MessageDescriptor {
     descriptor.unwrap_or_else(|| panic!("there is no message {name}"))
 }
 
-/// Converts a message of the package `etcdserverpb`. `name` is the name of its type.
+/// Converts a message of the package `etcdserverpb` to a `DynamicMessage`. `name` is the name of the
+/// message's type.
 pub fn reflect(name: &str, message: &impl Message) -> DynamicMessage {
     let bytes = message.encode_to_vec();
     let message = DynamicMessage::decode(descriptor(name), bytes.as_slice());

@@ -164,7 +164,7 @@ pub enum Metadata {
     BadApiVersion,
 }
 
-/// A request with its member and metadata.
+/// A request, its metadata, and the position of the member that gets it.
 #[derive(Clone, Debug)]
 pub struct Op {
     pub member: usize,

@@ -1,9 +1,9 @@
-//! Everything that the random requests of one run must cover. If a run misses a name, it fails, so a
-//! change to the generator cannot silently reduce the coverage.
+//! The names of all fields, values and errors that the random requests of one run must cover. A run
+//! that misses one of them fails, so a change to the generator cannot silently reduce the coverage.
 
 use crate::reflect::descriptor;
 
-/// Messages of which all fields must differ from their defaults at least once.
+/// Each field of these messages must differ from its default in at least one request.
 const MESSAGES: &[&str] = &[
     "RangeRequest",
     "PutRequest",
@@ -102,7 +102,8 @@ pub fn required_names() -> Vec<String> {
     names
 }
 
-/// The fields of a message, with the name under which `coverage` counts the message.
+/// Returns `<counted_as>.<field>` for each field of `message`. `counted_as` is the name under which
+/// `coverage` counts the message.
 fn field_names(counted_as: &str, message: &str) -> Vec<String> {
     let message = descriptor(message);
     let fields = message.fields();

@@ -24,8 +24,8 @@ pub struct Script {
     pub body: Body,
 }
 
-/// Creates a table of scripts from functions. Each script has the name of its function, optionally
-/// followed by the cluster size and flags: `name(3, "--flag=value")`.
+/// Creates a table of scripts from functions. Each row names a function, and can add the cluster size
+/// and flags: `name(3, "--flag=value")`. A script gets the name of its function.
 macro_rules! scripts {
     ($($name:ident $(($members:literal $(, $flag:literal)*))?)*) => {
         pub const SCRIPTS: &[crate::script::Script] = &[$(

@@ -13,7 +13,7 @@ use crate::request::{Op, Request};
 use crate::script::requests::get;
 use crate::server_pair::{ServerPair, Side};
 
-/// How long a change without a request may take, for example the expiry of a lease.
+/// How long to wait for a change that a server makes by itself, for example the expiry of a lease.
 const INTERNAL_CHANGE_WAIT: Duration = Duration::from_secs(20);
 const INTERNAL_CHANGE_POLL: Duration = Duration::from_millis(100);
 
@@ -79,7 +79,7 @@ impl ScriptRunner {
         }
     }
 
-    /// Like [`Self::send`], for a request that both servers must refuse. `text` is the end of the error.
+    /// Like [`Self::send`], for a request that both servers must refuse. The error message must end with `text`.
     pub async fn expect_err(&mut self, request: impl Into<Op>, text: &str) -> StepResult {
         match self.send(request).await?.error {
             Some((_, message)) if message.ends_with(text) => Ok(()),

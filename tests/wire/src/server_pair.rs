@@ -31,6 +31,7 @@ const PROGRESS_ATTEMPTS: usize = 30;
 /// keys from the first revision, so it has the whole history.
 #[derive(Debug)]
 pub struct ServerPair {
+    /// First the reference (etcd), then the subject.
     pub sides: [Side; 2],
     pub state: KnownState,
 }
@@ -80,7 +81,7 @@ impl Side {
         Some(response)
     }
 
-    /// Requests the progress of a stream and returns the response. Unless the server must respond, waits only
+    /// Requests the progress of a stream and returns the response. If `must_respond` is false, waits only
     /// for a short time.
     async fn request_progress(
         &self,
@@ -176,7 +177,8 @@ impl ServerPair {
     }
 
     async fn send_unary(&mut self, op: &Op) -> Result<Outcome, Difference> {
-        // Whether a compaction cancels a watcher that is still catching up depends on timing.
+        // If a watcher is still catching up, it depends on timing whether a compaction cancels it. So all
+        // watchers must catch up first.
         if matches!(op.request, Request::Compact(_)) {
             self.catch_up().await?;
         }
@@ -323,7 +325,7 @@ impl ServerPair {
     /// Waits until every watcher of both servers has received all events up to the current
     /// revision, and compares them. The expected events follow from the history of the witness.
     pub async fn settle(&mut self) -> Result<(), Difference> {
-        // Only `stop_comparing_events` removes the watcher of the witness.
+        // The list is empty only after `stop_comparing_events`. Before that, it has at least the witness.
         if self.state.watchers.is_empty() {
             return Ok(());
         }
@@ -361,7 +363,7 @@ impl ServerPair {
         self.state.watchers.clear();
     }
 
-    /// Settles twice with a short pause, so that unexpected events have time to arrive.
+    /// Calls `settle` twice with a short pause, so that unexpected events have time to arrive.
     pub async fn finish(&mut self) -> Result<(), Difference> {
         self.settle().await?;
         tokio::time::sleep(SILENCE).await;

@@ -121,17 +121,17 @@ async fn restore_and_compare(
     members: usize,
 ) -> Result<()> {
     let (first, file) = start_with_backup(tools, from).await?;
-    let before = Contents::read(&first).await?;
-    tools.compare_status(&file, &before).await?;
+    let expected = Contents::read(&first).await?;
+    tools.compare_status(&file, &expected).await?;
     let mut second = start_restored(tools, to, members, &file, &[]).await?;
-    before.compare_with(&second, "restored").await?;
+    expected.compare_with(&second, "restored").await?;
     // The restored cluster must accept the same writes.
     fill::write_more(&first).await?;
     fill::write_more(&second).await?;
-    let before = Contents::read(&first).await?;
-    before.compare_with(&second, "after further writes").await?;
+    let latest = Contents::read(&first).await?;
+    latest.compare_with(&second, "after further writes").await?;
     restart(&mut second).await?;
-    before.compare_with(&second, "after a crash").await
+    latest.compare_with(&second, "after a crash").await
 }
 
 /// Starts a cluster whose members are all restored from the backup.
@@ -171,8 +171,8 @@ async fn import(tools: &Tools) -> Result<()> {
     let mut first = Cluster::start(&lagging.flag("--backend-batch-limit=1000000")).await?;
     let old_dir = first.data_dir(0);
     let plan = Product::Mainstay.plan(tools, 1);
-    let running = tools.refused_import(&old_dir, first.dir()).await?;
-    ensure!(running.contains("stop etcd first"), "{running}");
+    let refusal = tools.refused_import(&old_dir, first.dir()).await?;
+    ensure!(refusal.contains("stop etcd first"), "{refusal}");
     fill::write_all_kinds(&first).await?;
     let before = Contents::read(&first).await?;
     fill::write_more(&first).await?;

@@ -4,9 +4,10 @@ use mainstay_proto::etcdserverpb::{
 use mainstay_proto::mvccpb::KeyValue;
 use pb::range_request::SortTarget;
 
-/// Sorts records with equal sort values by key. etcd's sort is not stable, so their order is not
-/// defined. If the limit removes some of these records, it is also not defined which ones remain.
-/// In that case, only their sort value is kept.
+/// If several records have the same sort value, sorts them by key. etcd's sort is not stable, so their
+/// order is not defined. If the limit removes some of these records, it is also not defined which ones
+/// remain. So if the limit has cut the result, this function clears all fields except the sort value in
+/// the last group of records.
 pub fn sort_range(request: &pb::RangeRequest, response: &mut pb::RangeResponse) {
     if request.sort_target == SortTarget::Key as i32 {
         return;

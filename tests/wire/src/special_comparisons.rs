@@ -13,8 +13,8 @@ use crate::server_pair::{ServerPair, Side, header_revision};
 type Comparison = Result<(), Difference>;
 
 impl ServerPair {
-    /// Compares whether a watcher has got a progress response that the client did not request, and whether
-    /// this response has the current revision. `expected` is the result that both servers must have.
+    /// Compares the revision of the last progress response that a watcher got without a request. `expected`
+    /// says whether both servers must have sent such a response with the current revision.
     pub async fn compare_idle_progress(
         &self,
         stream: usize,

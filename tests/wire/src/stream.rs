@@ -24,7 +24,7 @@ pub struct Log {
     /// The responses without events, in their order: created, cancelled and progress responses.
     pub controls: VecDeque<WatchResponse>,
     pub events: BTreeMap<i64, Vec<Event>>,
-    /// Descriptions of broken rules of the stream.
+    /// One description for each time that the server broke a rule of watch streams.
     pub violations: Vec<String>,
     /// The reason why the stream ended.
     pub end_reason: Option<String>,
@@ -47,7 +47,9 @@ impl Log {
         }
         let id = response.watch_id;
         if !self.open_watches.contains(&id) {
-            let text = format!("events of watch {id} before its created response");
+            let text = format!(
+                "events of watch {id} before its created response or after its cancellation"
+            );
             self.violations.push(text);
         }
         self.check_order(id, &response);
@@ -70,7 +72,7 @@ impl Log {
     }
 
     /// Checks the revisions of a watcher: they increase, they are not above the header's revision,
-    /// and the events of one revision are in one response, unless that is a fragment.
+    /// and the events of one revision are in one response, unless the server sends fragments.
     fn check_order(&mut self, id: i64, response: &WatchResponse) {
         let mut broken = Vec::new();
         let header = header_revision(response);
@@ -115,7 +117,8 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// Opens a stream. `ids` are the ids of the cluster, which also include lease ids added later.
+    /// Opens a stream. `ids` is used to normalise the events. It is shared, so the stream also sees lease
+    /// ids that are added later.
     pub fn open(connection: &Connection, ids: Arc<Mutex<Ids>>) -> Self {
         let (requests, queue) = mpsc::channel(QUEUE);
         let log = Arc::new(Mutex::new(Log::default()));

@@ -67,7 +67,7 @@ impl Connection {
     }
 }
 
-/// A cluster that is compared, with its connections and ids. Requests select a member by its position.
+/// One of the two compared clusters, with its connections and ids. Requests select a member by its position.
 /// Position 0 is the member that was the leader when [`Target::open`] was called.
 #[derive(Debug)]
 pub struct Target {
@@ -120,7 +120,7 @@ impl Target {
             key: "barrier".into(),
             ..Default::default()
         };
-        // If it fails, the next request fails too.
+        // An error can be ignored: if this read fails, the caller's next request fails too.
         let _ = self.at(member).kv.clone().range(request).await;
     }
 }

@@ -21,8 +21,8 @@ pub fn run(arguments: &[String]) -> Result<()> {
     tasks::run_command(command.env("MAINSTAY_BIN", program))
 }
 
-/// Only `client` measures code that runs inside `mainstay-bench`. The other benchmarks measure the
-/// servers, so they do not need a second release build of many crates.
+/// Only the benchmark `client` measures code that runs inside `mainstay-bench`. The other benchmarks
+/// measure the servers, so they do not need a second release build of many crates.
 fn bench_command(arguments: &[String]) -> Result<Command> {
     const NAME: &str = "mainstay-bench";
     let mut command = match arguments.iter().any(|argument| argument == "client") {

@@ -1,4 +1,5 @@
-//! Folders in the cache whose names contain a hash of their sources, and links to them.
+//! Helpers for built programs in the cache. The name of their folder contains a hash of their sources, and
+//! symbolic links point to this folder.
 
 use std::fs;
 use std::path::Path;

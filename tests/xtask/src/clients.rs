@@ -16,7 +16,8 @@ struct Client {
     name: &'static str,
     /// Tools that install and run the programs.
     tools: &'static [Tool],
-    /// Run in a copy of the folder, in this order. Words are separated by spaces.
+    /// The commands that install the programs. They run in this order, in a copy of the folder. Their words
+    /// are separated by spaces.
     commands: &'static [&'static str],
 }
 

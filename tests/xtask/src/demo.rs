@@ -64,7 +64,7 @@ pub fn run(workers: usize) -> Result<()> {
     result
 }
 
-/// Shows the table until the user stops the demo.
+/// Shows the table of workers (`mainstay-fleet table`) until the user stops the demo.
 fn show_table(fleet: &Path, endpoints: &str) -> Result<()> {
     let mut table = Command::new(fleet)
         .args(["table", "--endpoints", endpoints])

@@ -47,7 +47,7 @@ pub enum Task {
     },
     /// Make images, archives and checksums of everything that was built
     Pack {
-        /// Fails if this tag does not match the version in Cargo.toml
+        /// The Git tag of the release; the command fails if it does not match the version in Cargo.toml
         tag: Option<String>,
     },
     /// Upload the images and the chart
@@ -74,7 +74,7 @@ fn folder() -> Result<PathBuf> {
 }
 
 /// Compiles the named programs, or all, and copies them to `dist/<architecture>`.
-fn build(architecture: &str, names: &[String]) -> Result<()> {
+pub fn build(architecture: &str, names: &[String]) -> Result<()> {
     let known = ARCHITECTURES.iter().find(|row| row.0 == architecture);
     let (_, target, compiler) = known.context("unknown architecture")?;
     tasks::check_names("program", names, &PROGRAMS.map(|(name, _)| name))?;

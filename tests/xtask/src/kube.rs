@@ -11,7 +11,7 @@ use mainstay_harness::interrupt;
 use xtask::setup::{self, Tool, runs};
 use xtask::{peers, server, tasks};
 
-use crate::image;
+use crate::{dist, image};
 
 /// System tools that a node needs in addition to the peers. `cargo xtask setup` does not check them,
 /// because most tasks work without them.
@@ -26,9 +26,14 @@ const TOOLS: &[Tool] = &[
     Tool::new("busybox", "busybox-static", || runs("busybox --list")),
 ];
 
+/// An emulator. With it, pods can run the arm64 build of the server on a machine with another architecture.
+const QEMU: Tool = Tool::new("QEMU", "qemu-user-static", || {
+    runs("qemu-aarch64-static --version")
+});
+
 #[derive(Subcommand)]
 pub enum Task {
-    /// Start the node with our images; it keeps running
+    /// Start the node with our images; the node keeps running after this command ends
     Up {
         /// The flags of `mainstay-kubernetes up`
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -38,9 +43,9 @@ pub enum Task {
     Down,
     /// Load one of our images, or an archive, into the running node
     Load { image: String },
-    /// Test the node, or with `operator` the operator on it
+    /// Test the node; `test operator` tests the operator on the node
     Test {
-        /// The flags of `mainstay-kubernetes node`, or `operator` and its flags
+        /// The flags of `mainstay-kubernetes node`; or the word `operator` and the flags of `mainstay-kubernetes operator`
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },
@@ -80,14 +85,24 @@ fn test(flags: &[String]) -> Result<()> {
     }
 }
 
-/// Runs a command of `mainstay-kubernetes` that starts a node. Builds the peers, the server and the named images first;
-/// without names, all images.
+/// Runs a command of `mainstay-kubernetes` that starts a node. Builds the peers, the server and the named images first.
+/// If `images` is empty, builds all images.
 fn start_node(command: &str, flags: &[String], images: &[&str]) -> Result<()> {
     setup::install_missing(TOOLS.iter().collect())?;
     let archives = image::ensure(images)?;
-    let has = |wanted: &str| flags.iter().any(|flag| flag == wanted);
+    // `--flag value` and `--flag=value` are the same.
+    let words = || flags.iter().flat_map(|flag| flag.split('='));
+    let has = |wanted: &str| words().any(|word| word == wanted);
+    if has("--platform") && has("arm64") {
+        setup::install_missing(vec![&QEMU])?;
+        dist::build("arm64", &["mainstay".to_owned()])?;
+    }
     let mut names = peers::NODE.to_vec();
-    if command == "operator" && !has("--core") && !has("--cert-manager") {
+    if command == "operator"
+        && !["--core", "--cert-manager", "--platform"]
+            .into_iter()
+            .any(has)
+    {
         names.extend(peers::S3);
     }
     if has("--cert-manager") || has("--long") {

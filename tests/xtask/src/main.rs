@@ -36,7 +36,7 @@ struct CommandLine {
 enum Task {
     /// Run a cluster on loopback until Ctrl-C
     Up(up::Options),
-    /// Run a controller that starts worker processes according to keys
+    /// Run a controller that starts worker processes according to keys in the store
     Demo {
         #[arg(long, default_value_t = 3)]
         workers: usize,
@@ -47,7 +47,8 @@ enum Task {
         #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
         only: Vec<String>,
     },
-    /// Compare the performance of etcd and Mainstay; `bench goals` checks the goals, `bench --help` lists more
+    /// Compare the performance of etcd and Mainstay; `bench goals` checks the performance goals, `bench --help`
+    /// lists more commands
     #[command(disable_help_flag = true)]
     Bench(Arguments),
     /// Build etcd, Kubernetes and other tools in the versions of tests/peers
@@ -79,7 +80,7 @@ enum Task {
     Tidy,
     /// Generate the operator's CRDs in crds/
     Crds,
-    /// Check the tools that the build and the tests need; root installs missing ones
+    /// Check the tools that the build and the tests need; if run as root, install missing ones
     Setup,
 }
 
@@ -94,7 +95,7 @@ struct Arguments {
 struct Programs {
     /// Only these programs
     names: Vec<String>,
-    /// Print the folder of the programs
+    /// Print the path of the programs' folder on standard output
     #[arg(long)]
     path: bool,
 }

@@ -97,7 +97,7 @@ pub fn cargo(arguments: &[&str]) -> Result<Command> {
         .current_dir(checkout()?)
         .env("CARGO_TARGET_DIR", target()?);
     // Cargo describes the running package in these variables. A nested cargo would pass them to
-    // build scripts, and some build scripts run again when these variables change.
+    // build scripts, and some build scripts run again when these variables change. So remove them.
     for (name, _) in env::vars_os() {
         let text = name.to_string_lossy();
         if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {

@@ -63,7 +63,7 @@ const MODULES: &[Module] = &[
     },
     Module {
         name: "cert-manager",
-        // Our own main package, because cert-manager's cannot be downloaded.
+        // Our own main package, because Go cannot download the official one.
         programs: &[("cert-manager", ".")],
     },
     Module {
@@ -91,7 +91,7 @@ pub const NODE: &[&str] = &[
 /// The S3-compatible server for the backup tests of the operator.
 pub const S3: &[&str] = &["versitygw"];
 
-/// cert-manager's controllers, for the test of its sample.
+/// cert-manager's controllers, for the test of our sample that uses cert-manager.
 pub const CERT_MANAGER: &[&str] = &["cert-manager"];
 
 /// The programs that `tests/charts` needs.
@@ -134,7 +134,8 @@ pub fn ensure(names: &[&str]) -> Result<PathBuf> {
         let source = sources.join(module.name);
         let built = format!("{}-{}", module.name, hash_of(&sources, &[module.name])?);
         for (name, package) in module.programs {
-            // Programs that are built but not requested get a link too, so `current` loses none.
+            // A program that is already built gets a link even if `names` does not contain it. So `current` has
+            // all built programs.
             if !root.join(&built).join(name).exists() {
                 if !names.is_empty() && !names.contains(name) {
                     continue;
@@ -197,7 +198,7 @@ fn build(name: &str, package: &str, module: &Path, folder: &Path) -> Result<()> 
     Ok(())
 }
 
-/// Kubernetes programs report v0.0.0 unless the linker sets their version.
+/// The flags for Go's linker. They set the version of Kubernetes programs, which would otherwise report v0.0.0.
 fn linker_flags(package: &str) -> String {
     let mut flags = String::from("-s -w");
     if package.starts_with("k8s.io/kubernetes/") {

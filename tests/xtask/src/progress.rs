@@ -1,7 +1,7 @@
 //! Runs `cargo build` and shows the progress of the build.
 //!
 //! On a terminal, cargo shows a progress bar itself. Otherwise this module prints the state of that bar from time to time. In
-//! both cases it also prints how many parts of RocksDB are compiled, because for cargo all of them are one step.
+//! both cases it also prints how many parts of RocksDB are compiled, because cargo's bar counts all of RocksDB as one step.
 
 use std::fs;
 use std::io::{BufReader, IsTerminal, Read};
@@ -16,7 +16,7 @@ use mainstay_harness::{interrupt, process};
 
 use crate::paths;
 
-/// How often the state of cargo's progress bar is printed without a terminal.
+/// If the output is not a terminal: how often the state of cargo's progress bar is printed.
 const INTERVAL: Duration = Duration::from_secs(20);
 /// The beginning of the name of the folder in which `store/rocksdb/build.rs` compiles RocksDB.
 const ROCKSDB_WORK_FOLDER: &str = "compiling-";
@@ -129,7 +129,7 @@ fn rocksdb_parts(cache: &Path) -> Option<(usize, usize)> {
 }
 
 /// The message to print if more parts of RocksDB are compiled than `before`. At the end, `store/rocksdb/build.rs` deletes the
-/// parts, so there can also be fewer.
+/// parts, so `now` can also have fewer than `before`.
 fn rocksdb_message(before: Option<(usize, usize)>, now: Option<(usize, usize)>) -> Option<String> {
     let (compiled_before, _) = before.unwrap_or_default();
     let (compiled, all) = now?;

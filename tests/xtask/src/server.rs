@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::{paths, progress};
 
-/// `--workspace` is set although one program is built: dependencies then have the same features in
+/// `--workspace` is set although only one program is built: dependencies then have the same features in
 /// every build and are compiled only once.
 const DEV_BUILD: &[&str] = &["--workspace", "--bin", "mainstay"];
 

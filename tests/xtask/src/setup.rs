@@ -25,7 +25,7 @@ use crate::{paths, tasks};
 /// The version of cargo-deny that `.deny.toml` is written for.
 const CARGO_DENY: &str = "0.20.2";
 const CARGO_CYCLONEDX: &str = "0.5.10";
-/// The first Go version that downloads a newer toolchain if a module requires it.
+/// The oldest Go version that we accept. Since this version, Go downloads a newer toolchain if a module requires it.
 const OLDEST_GO: (u32, u32) = (1, 21);
 
 /// A tool that must be installed on this machine.
@@ -204,7 +204,7 @@ fn has_go() -> bool {
     output_of("go", &["env", "GOVERSION"]).is_some_and(|version| is_new_enough(&version))
 }
 
-/// Parses versions such as `go1.26.8`. A development version has no number and counts as new.
+/// Whether a version such as `go1.26.8` is at least `OLDEST_GO`. A development version has no number and is accepted.
 fn is_new_enough(version: &str) -> bool {
     let Some(numbers) = version.trim().strip_prefix("go") else {
         return true;

@@ -36,11 +36,11 @@ pub fn fetch(endpoints: &[String]) -> Vec<Status> {
     endpoints.iter().filter_map(fetch_one).collect()
 }
 
-/// Parses the JSON of a `StatusResponse`. `None` if it is an error.
+/// Parses the JSON of a `StatusResponse`. Returns `None` if the JSON is invalid or is an error response.
 fn parse(endpoint: &str, json: &[u8]) -> Option<Status> {
     let response: Value = serde_json::from_slice(json).ok()?;
     let header = response.get("header")?;
-    // The JSON of protobuf has 64-bit numbers as strings, and no fields with the value zero.
+    // Protobuf's JSON format writes 64-bit numbers as strings, and omits fields whose value is zero.
     let number = |value: Option<&Value>| {
         let text = value.and_then(Value::as_str);
         text.and_then(|text| text.parse().ok()).unwrap_or(0)

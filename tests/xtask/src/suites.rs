@@ -16,7 +16,7 @@ pub enum WithoutRoot {
 /// A group of commands that pass or fail together.
 pub struct Suite {
     pub name: &'static str,
-    /// The time limit on two cores.
+    /// The time limit, chosen for a machine with two cores.
     pub time_limit: Duration,
     /// Commands that run one after another. The first word of each is `cargo`, `cargo-deny`, or a test program of the
     /// workspace, which the suite [`PROGRAMS`] builds.
@@ -53,9 +53,10 @@ pub const SUITES: &[Suite] = &[
         "cargo test --locked --workspace --no-fail-fast && \
          cargo run --quiet --package mainstay-tidy",
     ),
-    // Runs after the suite `tests`, which replaces the server with one that is not optimised. The second step builds the
-    // examples for the suite `client`. It uses the profile `test`, so it reuses the work of the suite `build`. The two
-    // steps must be separate: with `--examples`, cargo would also build the server with the features that only tests need.
+    // This suite must run after the suite `tests`, because `tests` overwrites the server with a build that is not optimised.
+    // The second step builds the examples for the suite `client`. That step uses the profile `test`, so it reuses the work of
+    // the suite `build`. The two steps must be separate: with `--examples`, cargo would also build the server with the
+    // features that only tests need.
     local(
         PROGRAMS,
         30,
@@ -130,7 +131,7 @@ pub const SUITES: &[Suite] = &[
         ..exclusive("chaos", 6, "mainstay-chaos run --seconds 90")
     },
     Suite {
-        // It needs a second build of the server.
+        // Does not run by default, because it needs a second build of the server.
         by_name_only: true,
         ..exclusive(
             "planted",
@@ -162,6 +163,18 @@ pub const SUITES: &[Suite] = &[
         // Without `--core` it takes eight minutes more: see tests/kubernetes/README.md.
         ..exclusive("operator", 12, "cargo xtask kube test operator --core")
     },
+    Suite {
+        more_peers: peers::NODE,
+        without_root: WithoutRoot::Skipped,
+        // `--platform arm64` is left out, because it needs a second build of RocksDB and the server.
+        ..exclusive(
+            "platforms",
+            10,
+            "cargo xtask kube test operator --platform ipv6 && \
+             cargo xtask kube test operator --platform dual-stack && \
+             cargo xtask kube test operator --platform openshift",
+        )
+    },
     exclusive(
         "deny",
         2,
@@ -172,7 +185,7 @@ pub const SUITES: &[Suite] = &[
 /// The suite that builds the server and the test programs.
 pub const PROGRAMS: &str = "programs";
 
-/// If one of these suites fails, no further suite runs: it would fail too, or test old programs.
+/// If one of these suites fails, no further suite runs: the later suites would fail too, or would test old programs.
 pub const BUILDS: &[&str] = &["build", PROGRAMS];
 
 impl Suite {

@@ -12,7 +12,7 @@ use crate::steps::{self, ExternalPrograms};
 use crate::suites::{BUILDS, PROGRAMS, SUITES, Suite, WithoutRoot};
 
 /// How many suites run in parallel. They mostly wait for servers, so three of them use about half of
-/// two cores.
+/// the CPU time of a machine with two cores.
 const PARALLEL_SUITES: usize = 3;
 
 /// How a suite ended.

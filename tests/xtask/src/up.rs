@@ -209,7 +209,7 @@ fn watch_enter_key() -> Receiver<()> {
     receiver
 }
 
-/// Stops the followers first. If the leader stopped earlier, it would have to transfer leadership.
+/// Stops the followers first. If the leader stopped before them, it would have to transfer leadership.
 fn stop(cluster: &mut Cluster) -> Result<()> {
     let members = status::fetch(&cluster.endpoints());
     let leader = members.iter().find(|member| member.role() == "leader");

@@ -169,7 +169,7 @@ spec:
                         - name
                         type: object
                       endpoint:
-                        description: URL of the store, if it is not Amazon's. The name of the bucket is added to its path.
+                        description: URL of the store, if it is not Amazon's. The name of the bucket is added to the path of this URL.
                         maxLength: 512
                         minLength: 8
                         nullable: true
@@ -184,7 +184,7 @@ spec:
                       region:
                         description: |-
                           Region of the bucket; `us-east-1` if left out. Without a `credentialsSecret` the default is the region that
-                          AWS gives the pod, which is that of the Kubernetes cluster.
+                          AWS sets in the pod: the region of the Kubernetes cluster.
                         maxLength: 64
                         minLength: 1
                         nullable: true
@@ -244,6 +244,8 @@ spec:
             - message: 'a backup is taken once: its spec cannot be changed'
               rule: self == oldSelf
           status:
+            default:
+              observedGeneration: -1
             description: State of a backup.
             nullable: true
             properties:
@@ -313,7 +315,6 @@ spec:
                 enum:
                 - Pending
                 - Running
-                - Verifying
                 - Complete
                 - Failed
                 nullable: true

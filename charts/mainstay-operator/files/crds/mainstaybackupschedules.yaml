@@ -174,7 +174,7 @@ spec:
                         - name
                         type: object
                       endpoint:
-                        description: URL of the store, if it is not Amazon's. The name of the bucket is added to its path.
+                        description: URL of the store, if it is not Amazon's. The name of the bucket is added to the path of this URL.
                         maxLength: 512
                         minLength: 8
                         nullable: true
@@ -189,7 +189,7 @@ spec:
                       region:
                         description: |-
                           Region of the bucket; `us-east-1` if left out. Without a `credentialsSecret` the default is the region that
-                          AWS gives the pod, which is that of the Kubernetes cluster.
+                          AWS sets in the pod: the region of the Kubernetes cluster.
                         maxLength: 64
                         minLength: 1
                         nullable: true
@@ -267,8 +267,8 @@ spec:
               suspend:
                 default: false
                 description: |-
-                  Start no further backups and no restore drills. If backups were due in the meantime, one backup starts when you
-                  set this field to `false` again. Default: `false`.
+                  Start no further backups and no restore drills. If backups become due while this field is `true`, one backup
+                  starts when you set it to `false` again. Default: `false`.
                 type: boolean
             required:
             - cluster
@@ -276,6 +276,8 @@ spec:
             - schedule
             type: object
           status:
+            default:
+              observedGeneration: -1
             description: State of a schedule.
             nullable: true
             properties:

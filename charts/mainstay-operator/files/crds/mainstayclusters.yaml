@@ -98,8 +98,8 @@ spec:
                     default: false
                     description: |-
                       Continue with the volumes of a deleted cluster that had the same name and namespace. All keys, users and
-                      revisions are kept. If there are no such volumes, this has no effect, so it may stay set. It has precedence over
-                      `restoreFrom`. Default: `false`.
+                      revisions are kept. If there are no such volumes, this field has no effect, so you can leave it set. If there are
+                      such volumes, the cluster uses them instead of `restoreFrom`. Default: `false`.
                     type: boolean
                   restoreFrom:
                     description: Start with the content of a backup. This field cannot be changed later.
@@ -240,7 +240,7 @@ spec:
                                     - name
                                     type: object
                                   endpoint:
-                                    description: URL of the store, if it is not Amazon's. The name of the bucket is added to its path.
+                                    description: URL of the store, if it is not Amazon's. The name of the bucket is added to the path of this URL.
                                     maxLength: 512
                                     minLength: 8
                                     nullable: true
@@ -255,7 +255,7 @@ spec:
                                   region:
                                     description: |-
                                       Region of the bucket; `us-east-1` if left out. Without a `credentialsSecret` the default is the region that
-                                      AWS gives the pod, which is that of the Kubernetes cluster.
+                                      AWS sets in the pod: the region of the Kubernetes cluster.
                                     maxLength: 64
                                     minLength: 1
                                     nullable: true
@@ -341,8 +341,8 @@ spec:
               deletionProtection:
                 default: false
                 description: |-
-                  Prevent the deletion of the cluster while this is `true`. Without the admission policy of the chart, a foreground
-                  deletion still stops its pods for a short time. Default: `false`.
+                  Prevent the deletion of the cluster while this is `true`. If the admission policy of the Helm chart is not
+                  installed, a foreground deletion still stops the cluster's pods for a short time. Default: `false`.
                 type: boolean
               disruptionBudget:
                 default:
@@ -830,8 +830,8 @@ spec:
               quota:
                 description: |-
                   Maximum size of the database, such as `4Gi`. Beyond it the cluster rejects writes. Default: 2Gi, but at most half
-                  of `storage.maxSize` or `storage.size`. The volumes must be larger: they also contain the log, and a full volume
-                  stops its member.
+                  of `storage.maxSize`, or half of `storage.size` if `maxSize` is not set. The volumes must be larger than the quota:
+                  they also contain the log, and a full volume stops its member.
                 maxLength: 20
                 nullable: true
                 pattern: ^[1-9][0-9]*(Ki|Mi|Gi|Ti|k|M|G|T)?$
@@ -847,8 +847,8 @@ spec:
                   failedMember:
                     default: Automatic
                     description: |-
-                      Replace a member and its volume after it has failed for `replaceAfterSeconds`, if the others have a quorum. If
-                      its volume is lost, replace it immediately. Default: `Automatic`.
+                      Replace a member and its volume after it has failed for `replaceAfterSeconds`, if the others have a quorum. A
+                      member whose volume is lost is replaced immediately. Default: `Automatic`.
                     enum:
                     - Automatic
                     - Manual
@@ -1642,6 +1642,13 @@ spec:
                         description: Annotations of the Service, for example for a load balancer.
                         maxProperties: 32
                         type: object
+                      ipFamilyPolicy:
+                        description: The IP families of a Service.
+                        enum:
+                        - SingleStack
+                        - PreferDualStack
+                        nullable: true
+                        type: string
                       loadBalancerClass:
                         description: 'Class of the load balancer, such as `service.k8s.aws/nlb`. Default: the class of the cloud provider.'
                         maxLength: 253
@@ -1684,6 +1691,13 @@ spec:
                         description: Annotations of the Service, for example for a load balancer.
                         maxProperties: 32
                         type: object
+                      ipFamilyPolicy:
+                        description: The IP families of a Service.
+                        enum:
+                        - SingleStack
+                        - PreferDualStack
+                        nullable: true
+                        type: string
                       loadBalancerClass:
                         description: 'Class of the load balancer, such as `service.k8s.aws/nlb`. Default: the class of the cloud provider.'
                         maxLength: 253
@@ -1743,8 +1757,8 @@ spec:
                     type: string
                   scratchStorageClassName:
                     description: |-
-                      Storage class of the temporary volumes on which backups are verified. By default, a backup that needs at most 8Gi uses
-                      the disk of its node, and a larger one uses a volume of `storageClassName`.
+                      Storage class of the temporary volumes on which backups are verified. By default, a backup job that needs at most 8Gi of
+                      temporary space uses the disk of its node, and a job that needs more uses a volume of `storageClassName`.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -1894,7 +1908,7 @@ spec:
                     default: 30
                     description: |-
                       Certificates are renewed this many days before they expire: 1 to 365, and at most half of `certificateDays`.
-                      CAs are renewed three times as many days before they expire, but at most a third of `caDays`. Default: 30.
+                      Default: 30. For CAs the number of days is three times this value, but at most a third of `caDays`.
                     format: int32
                     maximum: 365.0
                     minimum: 1.0
@@ -1913,8 +1927,8 @@ spec:
                           rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                       peer:
                         description: |-
-                          Secret with the certificate for connections between members. It must have the DNS name
-                          `*.<cluster>-peer.<namespace>.svc`; members accept no other certificate on the peer port.
+                          Secret with the certificate for connections between members. The certificate must have the DNS name
+                          `*.<cluster>-peer.<namespace>.svc`; on the peer port, members accept no certificate without this name.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1923,9 +1937,9 @@ spec:
                           rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                       server:
                         description: |-
-                          Secret with the certificate for the client port and with the CA that signs client certificates. It must have the
-                          DNS names `*.<cluster>-peer.<namespace>.svc` and `<cluster>-client.<namespace>.svc`, with which the operator
-                          connects, and those that your clients use.
+                          Secret with the certificate for the client port and with the CA that signs client certificates. The certificate
+                          must have the DNS names that your clients use, and those that the operator uses: `*.<cluster>-peer.<namespace>.svc`
+                          and `<cluster>-client.<namespace>.svc`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1972,11 +1986,13 @@ spec:
             - message: 'quota must be below the size of the volumes: a full volume stops its member, a full quota only rejects writes'
               rule: '!has(self.quota) || quantity(self.quota).compareTo(quantity(has(self.storage.maxSize) ? self.storage.maxSize : self.storage.size)) < 0'
           status:
+            default:
+              observedGeneration: -1
             description: State of a cluster.
             nullable: true
             properties:
               certificatesUntil:
-                description: Date on which the first certificate expires.
+                description: The earliest date on which a certificate of the cluster expires.
                 nullable: true
                 type: string
               clusterID:
@@ -2036,7 +2052,7 @@ spec:
                   description: State of a member.
                   properties:
                     certificatesUntil:
-                      description: When the first certificate of the cluster expires. All members have the same value.
+                      description: The earliest time at which a certificate of the cluster expires. All members have the same value.
                       format: date-time
                       nullable: true
                       type: string
@@ -2076,7 +2092,7 @@ spec:
                       description: Whether the member serves clients.
                       type: boolean
                     role:
-                      description: '`leader`, `follower`, `learner`, or `none` if it has no leader or does not take part in the cluster.'
+                      description: '`leader`, `follower`, `learner`, or `none` if the member has no leader or does not take part in the cluster.'
                       nullable: true
                       type: string
                     updated:
@@ -2100,8 +2116,8 @@ spec:
               operatorUpgrade:
                 default: false
                 description: |-
-                  Whether pods are being replaced because of a new version of the operator. Other clusters wait until this one is
-                  ready.
+                  Whether pods are being replaced because of a new version of the operator. Other clusters wait with this
+                  replacement of their pods until this cluster is ready.
                 type: boolean
               phase:
                 description: Summary of the state of a cluster.
@@ -2128,7 +2144,7 @@ spec:
                 nullable: true
                 type: string
               ready:
-                description: Number of voting members that serve clients, and `spec.replicas`, such as `2/3`.
+                description: 'Two numbers, such as `2/3`: the voting members that serve clients, and `spec.replicas`.'
                 nullable: true
                 type: string
               readyReplicas:

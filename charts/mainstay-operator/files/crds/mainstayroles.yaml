@@ -122,6 +122,8 @@ spec:
             - message: 'cluster and roleName cannot be changed: create another MainstayRole'
               rule: self.cluster == oldSelf.cluster && has(self.roleName) == has(oldSelf.roleName) && (!has(self.roleName) || self.roleName == oldSelf.roleName)
           status:
+            default:
+              observedGeneration: -1
             description: State of a role.
             nullable: true
             properties:

@@ -139,6 +139,8 @@ spec:
             - message: 'password and certificate need different Secrets: otherwise the operator would overwrite the password'
               rule: '!has(self.password) || !has(self.certificate) || self.password.secret.name != self.certificate.secretName'
           status:
+            default:
+              observedGeneration: -1
             description: State of a user.
             nullable: true
             properties:

@@ -36,10 +36,11 @@ pub fn of(info: &ClusterInfo<'_>) -> Vec<String> {
     // certificate with this name. They all use the same certificate, which covers the names of all members, so it is
     // enough to check the name of the first member.
     args.push(format!("--peer-cert-allowed-hostname={}", info.host(0)));
-    // Do not compare the address of a connection with DNS, because DNS is updated late for new pods.
+    // Do not check that a name in the peer's certificate resolves to the address of its connection, because DNS is updated
+    // late for new pods.
     args.push("--peer-skip-client-san-verification=true".to_owned());
     args.extend(options(info));
-    // The CRD rejects extra arguments that would replace one of these.
+    // The CRD rejects extra arguments that would replace one of the flags above.
     args.extend(info.spec.server.extra_args.iter().cloned());
     args
 }

@@ -7,8 +7,8 @@ use k8s_openapi::api::core::v1::{
 };
 use mainstay_operator_api::backup::{Credentials, Destination};
 
-/// The agent is the container that reads or writes backups. It runs the operator's image and expects its volume at one of
-/// these paths.
+/// The mount paths in the agent: `BACKUP` for the claim with the backups, `CREDENTIALS` for the Secret of a bucket. The
+/// agent is the container that reads or writes backups. It runs the operator's image.
 const BACKUP: &str = "/backup";
 const CREDENTIALS: &str = "/credentials";
 
@@ -37,7 +37,7 @@ pub fn volume(destination: &Destination, read_only: bool) -> Option<Volume> {
     })
 }
 
-/// The mount of this volume for the agent. Secrets are always read-only.
+/// The agent's mount for the result of [`volume`]. Secrets are always read-only.
 pub fn mount(destination: &Destination, read_only: bool) -> Option<VolumeMount> {
     let (path, read_only) = match destination.credentials() {
         Some(Credentials::Secret { .. }) => (CREDENTIALS, true),

@@ -16,7 +16,7 @@ use super::meta::merge_labels;
 use super::{ClusterInfo, args, destination, security, workload};
 use crate::labels::{self, CLIENT_PORT, METRICS_PORT, PEER_PORT};
 
-/// At shutdown a member transfers its leadership and closes its log.
+/// The time that a member gets at shutdown to transfer its leadership and close its log.
 const GRACE_SECONDS: i64 = 60;
 /// A member may have to replay a long log or receive a large snapshot before it responds to probes.
 const STARTUP_SECONDS: i32 = 3600;
@@ -152,7 +152,8 @@ fn container(info: &ClusterInfo<'_>) -> Container {
         ]),
         resources: info.spec.resources.clone(),
         volume_mounts: Some(mounts()),
-        // A member is ready about a second after its start. With longer periods, each step of a rolling update takes longer.
+        // A member is ready about a second after its start. With a probe period of more than a second, each step of a
+        // rolling update takes longer.
         startup_probe: Some(probe("/livez", 1, STARTUP_SECONDS)),
         // The liveness probe does not check the quorum, because a restart would not help.
         liveness_probe: Some(probe("/livez", 10, 6)),

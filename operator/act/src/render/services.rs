@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec as CoreSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use mainstay_operator_api::service::{ServiceSpec, ServiceType};
+use mainstay_operator_api::service::{IpFamilyPolicy, ServiceSpec, ServiceType};
 
 use super::ClusterInfo;
 use crate::labels::{self, CLIENT_PORT, METRICS_PORT, PEER_PORT, ROLE};
@@ -58,12 +58,17 @@ fn service(
         ServiceType::NodePort => "NodePort",
         ServiceType::LoadBalancer => "LoadBalancer",
     };
+    let ip_family_policy = options.ip_family_policy.map(|policy| match policy {
+        IpFamilyPolicy::SingleStack => "SingleStack",
+        IpFamilyPolicy::PreferDualStack => "PreferDualStack",
+    });
     Service {
         metadata,
         spec: Some(CoreSpec {
             type_: Some(kind.to_owned()),
             selector: Some(selector),
             ports: Some(vec![port("client", CLIENT_PORT)]),
+            ip_family_policy: ip_family_policy.map(str::to_owned),
             load_balancer_class: options.load_balancer_class.clone(),
             load_balancer_source_ranges: (!ranges.is_empty()).then(|| ranges.clone()),
             ..CoreSpec::default()

@@ -85,8 +85,8 @@ fn argo_cd_does_not_delete_volumes() {
     );
 }
 
-/// Only a small volume needs the flag `--quota-backend-bytes`. Members with the default spec must not get it: an upgrade of
-/// the operator would then restart all of them.
+/// Only a small volume needs the flag `--quota-backend-bytes`. Members with the default spec must not get the flag:
+/// otherwise an upgrade of the operator would restart all of them.
 #[test]
 fn the_default_quota_fits_on_the_volume() {
     let quota = |storage: serde_json::Value| {
@@ -240,6 +240,7 @@ fn every_field_of_the_spec_is_rendered() {
         "services": {"client": {
             "type": "LoadBalancer", "annotations": {"lb": "internal"},
             "loadBalancerClass": "example.com/lb", "loadBalancerSourceRanges": ["192.0.2.0/24"],
+            "ipFamilyPolicy": "PreferDualStack",
         }},
         "podTemplate": {
             "labels": {"team": "a"}, "annotations": {"note": "b"},

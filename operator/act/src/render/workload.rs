@@ -31,7 +31,7 @@ pub struct WorkloadState {
     pub claim_labels: Option<BTreeMap<String, String>>,
     pub claim_annotations: Option<BTreeMap<String, String>>,
     /// The snapshot to restore. Only set while the first member starts: later pods must start without the backup,
-    /// because it may be deleted.
+    /// because somebody may have deleted the backup by then.
     pub restore: Option<SnapshotRef>,
 }
 
@@ -61,8 +61,8 @@ pub fn render(info: &ClusterInfo<'_>, state: &WorkloadState) -> StatefulSet {
     }
 }
 
-/// Kubernetes never deletes volumes, even if the spec of the cluster says `Delete`: only the planner knows which volumes are
-/// no longer needed.
+/// With this policy, Kubernetes never deletes the volumes, even if the spec of the cluster says `Delete`: only the planner
+/// knows which volumes are no longer needed.
 pub fn retention_policy() -> StatefulSetPersistentVolumeClaimRetentionPolicy {
     StatefulSetPersistentVolumeClaimRetentionPolicy {
         when_deleted: Some("Retain".to_owned()),

@@ -118,8 +118,8 @@ impl Executor<'_> {
         }
     }
 
-    /// Changes the number of pods. Applies the whole StatefulSet, so that the operator keeps the ownership of `replicas`. If the
-    /// API server refuses the pod template, changes only the number: the pods must still be able to stop and to start.
+    /// Changes the number of pods. Applies the whole StatefulSet, so that the operator stays the field manager of `replicas`. If
+    /// the API server refuses the pod template, changes only the number: the pods must still be able to stop and to start.
     pub(super) async fn scale(&self, replicas: u32) -> Result<(), Error> {
         let applied = self.apply_workload(Some(replicas)).await;
         let Some(workload) = &self.observed.workload else {
@@ -151,7 +151,7 @@ impl Executor<'_> {
     }
 
     /// Deletes the StatefulSet but neither its pods nor its volumes. `Orphan` removes the owner references to the
-    /// StatefulSet from the volumes. Older versions of the operator let Kubernetes add them, and without `Orphan`
+    /// StatefulSet from the volumes. Older versions of the operator let Kubernetes add these references, and without `Orphan`
     /// Kubernetes would delete these volumes.
     pub(super) async fn delete_workload(&self, uid: &str) -> Result<(), Error> {
         let params = DeleteParams {

@@ -80,7 +80,7 @@ impl Executor<'_> {
         let patch = json!({"metadata": {
             "uid": uid,
             "labels": merge_labels(labels, crate::labels::of(self.info.name)),
-            // Because of the labels, Argo CD could delete the claim. These annotations prevent that.
+            // With these labels, Argo CD could treat the claim as its own and delete it. These annotations prevent that.
             "annotations": claim_annotations(),
         }});
         let api = self.api::<PersistentVolumeClaim>();

@@ -147,7 +147,7 @@ impl Executor<'_> {
             .await
     }
 
-    /// The CAs in the Secrets of the certificates in use.
+    /// The CAs in `ca.crt` of the Secrets with the certificates in use.
     async fn cas_in_use(&self, plane: Plane) -> Result<String, Error> {
         let leaves = Leaf::ALL.into_iter().filter(|leaf| leaf.plane() == plane);
         let names: Vec<String> = leaves.map(|leaf| self.leaf_name(leaf)).collect();
@@ -193,16 +193,16 @@ impl Executor<'_> {
         let issued_data = issued_secret.data.unwrap_or_default();
         let name = self.leaf_name(leaf);
         let found = self.secret(&name).await?;
-        let before = found.as_ref().and_then(|found| found.data.as_ref());
-        let before = before.and_then(|data| text(&name, data, BUNDLE).ok());
+        let used_data = found.as_ref().and_then(|found| found.data.as_ref());
+        let used_cas = used_data.and_then(|data| text(&name, data, BUNDLE).ok());
         let mut trusted = self.issued_cas(leaf.plane()).await?;
-        if let Some(before) = before {
+        if let Some(used_cas) = used_cas {
             // The issuer may have got a new CA since the step was planned. Members must trust that CA before they use its
             // certificate.
-            if !fingerprints(&trusted).is_subset(&fingerprints(&before)) {
+            if !fingerprints(&trusted).is_subset(&fingerprints(&used_cas)) {
                 return Err(Error::Changed(issued_name.clone()));
             }
-            trusted = tls::bundle(&[&before]);
+            trusted = tls::bundle(&[&used_cas]);
         }
         let data = BTreeMap::from([
             (
@@ -219,9 +219,9 @@ impl Executor<'_> {
             .await
     }
 
-    /// Copies the CAs of the issued certificates into the Secret of a certificate in use. With `keep_old_cas`, the CAs that are
-    /// already in this Secret stay. Otherwise they are removed, and the step fails if a new certificate has been issued since it
-    /// was planned.
+    /// Copies the CAs from the Secrets that cert-manager or the user fills into the Secret of a certificate in use. With
+    /// `keep_old_cas`, the CAs that are already in this Secret stay. Otherwise they are removed, and the step fails if a new
+    /// certificate has been issued since the step was planned.
     async fn change_trust(&self, leaf: Leaf, keep_old_cas: bool) -> Result<(), Error> {
         let mut trusted = self.issued_cas(leaf.plane()).await?;
         if trusted.is_empty() {
@@ -329,7 +329,7 @@ impl Executor<'_> {
         let stored = match found {
             None => api.create(&params, &secret).await,
             Some(found) => {
-                secret.metadata.resource_version = found.metadata.resource_version.clone();
+                secret.metadata = crate::replace::metadata(secret.metadata, &found.metadata);
                 // The type of a Secret cannot be changed.
                 secret.type_ = found.type_.clone();
                 api.replace(name, &params, &secret).await

@@ -58,8 +58,8 @@ pub fn request(info: &ClusterInfo<'_>, leaf: Leaf) -> CertificateRequest {
     }
 }
 
-/// The names that a certificate of the cluster must have. If the operator does not issue it, these are only the names that
-/// members and the operator use to connect.
+/// The names that a certificate of the cluster must have. If cert-manager or the user issues the certificate, it needs only
+/// the names that members and the operator use to connect.
 pub fn required_names(info: &ClusterInfo<'_>, leaf: Leaf) -> Vec<String> {
     if info.spec.tls.source == TlsSource::Operator {
         return request(info, leaf).names;

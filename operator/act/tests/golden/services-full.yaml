@@ -17,6 +17,7 @@ metadata:
     name: db
     uid: 5f1c
 spec:
+  ipFamilyPolicy: PreferDualStack
   loadBalancerClass: example.com/lb
   loadBalancerSourceRanges:
   - 192.0.2.0/24

@@ -56,12 +56,12 @@ pub struct S3Destination {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub prefix: Option<String>,
-    /// URL of the store, if it is not Amazon's. The name of the bucket is added to its path.
+    /// URL of the store, if it is not Amazon's. The name of the bucket is added to the path of this URL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 8, max = 512), regex(pattern = "^https?://"))]
     pub endpoint: Option<String>,
     /// Region of the bucket; `us-east-1` if left out. Without a `credentialsSecret` the default is the region that
-    /// AWS gives the pod, which is that of the Kubernetes cluster.
+    /// AWS sets in the pod: the region of the Kubernetes cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub region: Option<String>,
@@ -142,7 +142,7 @@ impl AzureDestination {
 /// The credentials for a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Credentials<'a> {
-    /// A Secret. It must contain all keys of one of these lists.
+    /// A Secret. `keys` has one list for each kind of credentials. The Secret must contain all keys of one list.
     Secret {
         name: &'a str,
         keys: &'static [&'static [&'static str]],

@@ -35,7 +35,7 @@ use crate::name_schema::{LABEL_MAX, NameSchema, name_length};
         type_ = "date",
         json_path = ".metadata.creationTimestamp"
     ),
-    // The name is a label of each backup.
+    // The name of the schedule is the value of a label on each of its backups.
     validation = name_length(LABEL_MAX)
 )]
 #[serde(rename_all = "camelCase")]
@@ -57,8 +57,8 @@ pub struct MainstayBackupScheduleSpec {
     #[serde(default = "default_keep")]
     #[schemars(range(min = 1, max = 1000))]
     pub keep: u32,
-    /// Start no further backups and no restore drills. If backups were due in the meantime, one backup starts when you
-    /// set this field to `false` again. Default: `false`.
+    /// Start no further backups and no restore drills. If backups become due while this field is `true`, one backup
+    /// starts when you set it to `false` again. Default: `false`.
     #[serde(default)]
     pub suspend: bool,
     /// Test regularly that the newest backup can still be restored. By default each backup is tested only once, right

@@ -148,7 +148,7 @@ fn members_and_clients_need_different_cas() {
 }
 
 #[test]
-fn tls_secrets_cannot_use_names_of_the_operator() {
+fn tls_secrets_cannot_name_secrets_that_the_operator_writes() {
     let with_secrets = |server: &str| {
         let secrets = json!({ "server": server, "peer": "b", "operator": "c" });
         on_create(json!({ "tls": { "source": "Secrets", "secrets": secrets } }))
@@ -305,7 +305,7 @@ fn restore_from_cannot_change() {
     assert_rejected(on_update(json!({}), restored("a")), "bootstrap");
     assert_rejected(on_update(restored("a"), restored("b")), "bootstrap");
     assert_rejected(on_update(restored("a"), json!({})), "bootstrap");
-    // `adoptVolumes` may change later, when somebody finds the volumes.
+    // `adoptVolumes` may be changed after the creation: somebody may notice only then that old volumes exist.
     let adopting = json!({ "bootstrap": { "adoptVolumes": true } });
     assert_eq!(on_update(json!({}), adopting.clone()), Vec::<String>::new());
     assert_eq!(on_update(adopting.clone(), json!({})), Vec::<String>::new());

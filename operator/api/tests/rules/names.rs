@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{assert_rejected, resource, violations};
 
-/// Specs that contain the name, each in another field.
+/// Pairs of kind and spec. Each spec has `name` in a different field that refers to a Kubernetes object.
 fn specs_with(name: &str) -> Vec<(&'static str, Value)> {
     let secret = json!({ "name": name });
     let entry = json!({ "name": name, "key": "a" });
@@ -51,7 +51,7 @@ fn specs_with(name: &str) -> Vec<(&'static str, Value)> {
 }
 
 #[test]
-fn references_contain_only_names_of_kubernetes() {
+fn references_must_be_valid_kubernetes_names() {
     let messages = |kind: &str, spec: Value| violations(kind, &resource(kind, "a", spec), None);
     for valid in ["a", "0", "db-ca", "my.registry--1.example"] {
         for (kind, spec) in specs_with(valid) {

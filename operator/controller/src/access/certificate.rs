@@ -1,4 +1,5 @@
-//! The certificate of a user. The client CA of the cluster signs it. It is renewed before it expires and when the CA changes.
+//! The certificate of a user. The client CA of the cluster signs it. The certificate is renewed before it expires and when
+//! the CA changes.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -40,7 +41,7 @@ struct Authority {
     bundle: String,
 }
 
-/// Returns when the certificate expires, or why there is none.
+/// Returns the expiry time of the certificate, or the reason why there is no certificate.
 pub async fn issue_if_needed(
     reconciler: &Reconciler<'_, MainstayUser>,
     cluster: &MainstayCluster,
@@ -118,8 +119,8 @@ fn no_authority(user: &MainstayUser) -> ReadyState {
     ReadyState::new(reason::NO_AUTHORITY, message)
 }
 
-/// Updates only the trusted CAs in a Secret that the operator wrote before `tls.source` was changed. So the client trusts
-/// members whose certificates come from the new issuer.
+/// Updates only the trusted CAs in a Secret that the operator wrote before `tls.source` was changed. After this update, the
+/// client trusts members whose certificates come from the new issuer.
 async fn update_trust(reconciler: &Reconciler<'_, MainstayUser>, name: &str) -> Result<(), Error> {
     let found = reconciler.secret(name).await?;
     let Some(found) = found.filter(|found| reconciler.is_own(found)) else {

@@ -64,8 +64,8 @@ pub async fn read_or_generate(
     })
 }
 
-/// Checks the length before any change. Some changes delete the user and create it again, and the creation would fail with a
-/// password that is too long.
+/// Checks the length of the password before the user is changed in the store. Some changes delete the user and create it
+/// again, and the creation would fail with a password that is too long.
 fn too_long(secret: &str, password: &str, cluster: &MainstayCluster) -> Option<ReadyState> {
     let (argument, argon2_max) = ARGON2;
     let arguments = &cluster.spec.server.extra_args;
@@ -143,7 +143,7 @@ mod tests {
         assert_eq!(second, Some((first.clone(), false)));
         let (both, has_changed) = complete(Some(first.clone()), "b", true).unwrap();
         assert!(has_changed && both["a"] == first["a"] && both.contains_key("b"));
-        // Without `generate`, the user fills the Secret.
+        // Without `generate`, the operator adds no password: a person must put it into the Secret.
         assert_eq!(
             complete(Some(first.clone()), "b", false),
             Some((first, false))

@@ -1,6 +1,6 @@
-//! The common part of the reconciles of users and roles. Both declare a name in the store of a cluster. If several resources
-//! declare the same name, the oldest owns it. If the user or role must be deleted with its resource, a finalizer keeps the
-//! resource until that is done.
+//! The common part of the reconciles of users and roles. Each `MainstayUser` and `MainstayRole` declares a name in the store
+//! of a cluster. If several resources declare the same name, the oldest owns it. If the user or role must be deleted with its
+//! resource, a finalizer keeps the resource until that is done.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt::Debug;
@@ -57,11 +57,11 @@ pub trait AuthResource:
     fn conditions(status: &Self::Status) -> &[Condition];
     /// Fills in the fields that both kinds of status have.
     fn fill_status(&self, status: &mut Self::Status, condition: Condition);
-    /// Counts a corrected change by somebody else.
+    /// Counts a drift: a change that somebody else made and the operator corrected.
     fn count_drift(status: &mut Self::Status);
     /// Deletes the user or role in the store. Succeeds if it does not exist.
     fn delete_from_store(&self, access: &Access) -> impl Future<Output = Result<(), Error>> + Send;
-    /// Removes the owner of the resource's Secrets, so that Kubernetes does not delete them with the resource.
+    /// Removes the owner reference from the resource's Secrets, so that Kubernetes does not delete them with the resource.
     fn retain_secrets(
         reconciler: &Reconciler<'_, Self>,
     ) -> impl Future<Output = Result<(), Error>> + Send;
@@ -78,7 +78,7 @@ pub struct ControllerContext<K: AuthResource> {
     pub with_metrics: Mutex<HashSet<ObjectName>>,
 }
 
-/// A check that found no difference.
+/// A comparison of a resource with its user or role in the store that found no difference.
 #[derive(Clone, Copy, Debug)]
 pub struct InSyncCheck {
     /// The generation of the session.
@@ -97,13 +97,14 @@ impl InSyncCheck {
         }
     }
 
-    /// Whether no user or role has changed since this check.
+    /// Whether the result of this check can still be trusted: the session is the same, no user or role has changed, and the
+    /// check is younger than `IN_SYNC_VALID`.
     fn is_valid(&self, session: &Session, now: Instant) -> bool {
         self.is_same_state(session.generation, session.auth.revision)
             && now.saturating_duration_since(self.at) < IN_SYNC_VALID
     }
 
-    /// Whether the check used this session and this auth revision.
+    /// Whether the check used the given session generation and auth revision.
     fn is_same_state(&self, generation: u64, revision: u64) -> bool {
         (self.generation, self.revision) == (generation, revision)
     }
@@ -237,7 +238,7 @@ impl<K: AuthResource> Reconciler<'_, K> {
             .insert(self.object_name.clone(), check);
     }
 
-    /// Reports a corrected change by somebody else in the log, an event, the metrics and the status.
+    /// Reports a drift that the operator has corrected. The report goes to the log, an event, the metrics and the status.
     pub async fn report_drift(&self, status: &mut K::Status, what: &str) {
         K::count_drift(status);
         let context = &self.controller.context;
@@ -366,7 +367,7 @@ impl<K: AuthResource> Reconciler<'_, K> {
     }
 }
 
-/// Compares the creation times, which are in seconds, then the names.
+/// Compares the creation times, which have only whole seconds. If they are equal, compares the names.
 fn is_older<K: Resource<DynamicType = ()>>(one: &K, other: &K) -> bool {
     let age = |object: &K| {
         let meta = object.meta();

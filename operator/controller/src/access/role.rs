@@ -151,7 +151,7 @@ async fn correct(access: &Access, role: &MainstayRole) -> Result<Vec<RoleStep>, 
     Ok(steps)
 }
 
-/// `None` if the spec names no keys. The rules of the resource refuse this.
+/// `None` if the spec names no keys. The validation rules of the CRD refuse such a spec.
 fn permission(spec: &PermissionSpec) -> Option<Permission> {
     let all = Permission::new(match spec.access {
         RequestedAccess::Read => Rights::Read,

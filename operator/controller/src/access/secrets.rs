@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::PostParams;
 use kube::{Resource, ResourceExt};
+use mainstay_operator_act::replace;
 use mainstay_operator_api::MainstayUser;
 use mainstay_operator_api::storage::Retention;
 
@@ -32,7 +33,7 @@ impl Reconciler<'_, MainstayUser> {
         found.map_err(Error::api("a Secret cannot be read"))
     }
 
-    /// Whether the operator has created the Secret for this user, or for an earlier one of the same name.
+    /// Whether the operator has created the Secret for this user, or for an earlier `MainstayUser` of the same name.
     pub fn is_own(&self, secret: &Secret) -> bool {
         let labels = secret.labels();
         labels.get(USER) == Some(&self.object_name.name)
@@ -44,8 +45,8 @@ impl Reconciler<'_, MainstayUser> {
         secret.metadata.owner_references.clone().unwrap_or_default() == self.owners()
     }
 
-    /// The owner references of the Secrets. Empty if the user is kept in the store: then Kubernetes must not delete its Secrets
-    /// with the resource.
+    /// The owner references of the Secrets. Empty with `whenDeleted: Retain`: the user then stays in the store when the
+    /// resource is deleted, so Kubernetes must not delete its Secrets.
     fn owners(&self) -> Vec<k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference> {
         match self.object.spec.when_deleted {
             Retention::Delete => self.object.controller_owner_ref(&()).into_iter().collect(),
@@ -53,7 +54,7 @@ impl Reconciler<'_, MainstayUser> {
         }
     }
 
-    /// Removes the owner of a Secret that the operator has created. Only for users that are retained.
+    /// Removes the owner reference from a Secret that the operator has created. Call it only for `whenDeleted: Retain`.
     pub async fn remove_owner(&self, name: &str) -> Result<(), Error> {
         let Some(found) = self.secret(name).await? else {
             return Ok(());
@@ -89,7 +90,7 @@ impl Reconciler<'_, MainstayUser> {
         let stored = match found {
             None => api.create(&params, &secret).await,
             Some(found) => {
-                secret.metadata.resource_version = found.metadata.resource_version.clone();
+                secret.metadata = replace::metadata(secret.metadata, &found.metadata);
                 // The type of a Secret cannot be changed.
                 secret.type_ = found.type_.clone();
                 api.replace(name, &params, &secret).await

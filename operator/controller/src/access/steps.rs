@@ -15,7 +15,7 @@ pub enum RoleStep {
     Revoke(Permission),
 }
 
-/// `found` contains the current permissions. `None` if the role does not exist.
+/// The steps for a role. `found` contains its current permissions, and is `None` if the role does not exist.
 pub fn role(requested: &[Permission], found: Option<&[Permission]>) -> Vec<RoleStep> {
     let mut steps = Vec::new();
     if found.is_none() {
@@ -27,7 +27,7 @@ pub fn role(requested: &[Permission], found: Option<&[Permission]>) -> Vec<RoleS
     steps.extend(missing.cloned().map(RoleStep::Grant));
     let same_range =
         |one: &Permission, other: &Permission| one.key == other.key && one.end == other.end;
-    // Granting other rights on a range replaces the old ones, so these need no revocation.
+    // Granting other rights on a range replaces the old rights, so the old rights need no revocation.
     let surplus = found
         .iter()
         .filter(|found| !desired.iter().any(|desired| same_range(desired, found)));
@@ -56,7 +56,7 @@ fn merged(requested: &[Permission]) -> Vec<Permission> {
 pub enum Login {
     /// With a password that is known.
     Password,
-    /// With a password that is not available yet. Until then, the login of the user is not changed, and no user is created.
+    /// With a password that is not available yet. Until it is, the login of the user is not changed, and no user is created.
     PasswordMissing,
     /// Only with a certificate.
     NoPassword,

@@ -222,7 +222,8 @@ impl UserReconcile<'_> {
         let mut steps = steps::user(login, &roles, found.as_ref());
         self.execute(&steps, password).await?;
         if steps.contains(&UserStep::SetPassword) && !self.password_works(auth, password).await? {
-            // For a user that was created without a password, the store ignores the new password without an error.
+            // The new password does not work. If a user was created without a password, the store ignores a new password and
+            // returns no error. So the user must be created again.
             let found = found.map(|found| ExistingUser {
                 login: LoginState::WrongKind,
                 ..found
@@ -242,7 +243,7 @@ impl UserReconcile<'_> {
         }
         if !auth.enabled {
             let message = format!(
-                "MainstayCluster {} has authentication disabled: set its spec.auth",
+                "MainstayCluster {} has authentication disabled: enable it in spec.auth",
                 user.spec.cluster
             );
             self.problems
@@ -340,7 +341,7 @@ impl UserReconcile<'_> {
 
 fn role_missing(role: &str) -> ReadyState {
     let message =
-        format!("there is no role {role}: create a MainstayRole, or remove it from spec.roles");
+        format!("there is no role {role}: create a MainstayRole, or remove {role} from spec.roles");
     ReadyState::new(reason::ROLE_MISSING, message)
 }
 

@@ -26,7 +26,7 @@ const CHECKSUM_BYTES: u64 = 32;
 pub struct Arguments {
     #[command(flatten)]
     location: SnapshotLocation,
-    /// Host of the client Service. The certificates of the members contain it.
+    /// Host of the client Service. The certificates of the members contain this host name.
     #[arg(long)]
     host: String,
     #[arg(long, default_value_t = 2379)]
@@ -55,7 +55,7 @@ pub async fn run(arguments: &Arguments) -> Result<()> {
 }
 
 async fn back_up(arguments: &Arguments) -> Result<StoredSnapshot> {
-    // Also remembers a signal that arrives before the file is stored.
+    // Listen for SIGTERM from the start, so that `put` also sees a signal that has arrived before it begins.
     let mut stopped = signal(SignalKind::terminate()).context("cannot receive signals")?;
     let member = connect(arguments).await?;
     let received = receive(&member, &arguments.file).await?;

@@ -1,8 +1,9 @@
 //! Access to buckets in clouds.
 //!
-//! If the destination has a Secret, only that is used. Otherwise the identity of the pod is used: clouds describe it in
-//! environment variables and token files, or in a metadata server. No other environment variables are read, so they cannot
-//! change where a snapshot is stored.
+//! If the destination has a Secret, only its credentials are used. Otherwise the identity of the pod is used: clouds describe
+//! it in environment variables and token files, or in a metadata server. Apart from the variables of this identity and
+//! `AWS_REGION`, no environment variables are read. So a variable such as `AWS_ENDPOINT_URL` cannot change where a snapshot is
+//! stored.
 
 mod azure;
 mod connector;

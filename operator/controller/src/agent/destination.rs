@@ -46,9 +46,10 @@ impl Destination {
         Ok(Destination::Folder(path_within(volume, &path)?))
     }
 
-    /// Stores a file under a name. In a volume the file is never incomplete, even after a crash. Fails when `stop` resolves.
+    /// Stores a file under a name. In a volume the file is never incomplete, even after a crash. Fails if `stop` resolves
+    /// while the data is being copied.
     ///
-    /// After an error, deletes what was stored. No later backup would overwrite it, so it would take space forever.
+    /// After an error, deletes the incomplete data. No later backup would overwrite it, so it would take space forever.
     pub async fn put(&self, name: &str, from: &Path, stop: impl Future) -> Result<()> {
         match self {
             Destination::Folder(folder) => {
@@ -286,7 +287,7 @@ mod tests {
         fs::write(&from, "content").unwrap();
         let destination = Destination::Folder(folder.clone());
         let count = || fs::read_dir(&folder).unwrap().count();
-        // A folder can be opened, but not read.
+        // The source is a folder instead of a file. It can be opened, but reading it fails.
         let failed = destination.put("a.db", dir.path(), pending::<()>()).await;
         assert!(failed.is_err() && count() == 0, "{failed:?}");
         // The pod of an earlier attempt was killed.
@@ -298,7 +299,7 @@ mod tests {
         assert_eq!(count(), 0);
     }
 
-    /// Without this error, the operator would report a damaged snapshot, and not enlarge the volume.
+    /// If the error of the full disk were lost, the operator would report a damaged snapshot and would not enlarge the volume.
     #[tokio::test]
     async fn a_full_disk_is_reported_although_only_the_last_write_fails() {
         let pieces = futures::stream::iter([Ok(Bytes::from_static(b"a"))]);

@@ -1,8 +1,8 @@
 //! `agent fetch`: copies a stored snapshot to the volume of a member that must restore it.
 //!
-//! It runs before each start of the first member. It copies the snapshot if the intent of the member is to restore and its
-//! data directory is empty. Otherwise it deletes the copy from an earlier start. The file is created atomically, after its
-//! checksum was verified.
+//! It runs before each start of the first member. It always deletes the copy from an earlier start. Then it copies the
+//! snapshot if the intent of the member is to restore and the member has no data yet. The copy gets its final name atomically,
+//! after its checksum was verified.
 
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ pub struct Arguments {
     /// File with the intent of the member.
     #[arg(long)]
     intent: PathBuf,
-    /// Copy nothing if this path exists: the data of the member.
+    /// Path of the member's data. If it exists, nothing is copied.
     #[arg(long)]
     unless: PathBuf,
     /// File for the reason of a failure: the termination message of the container.

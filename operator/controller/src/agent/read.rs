@@ -1,4 +1,4 @@
-//! `agent read`: copies a stored snapshot into a file for a restore drill. The next container restores it.
+//! `agent read`: copies a stored snapshot into a file for a restore drill. The next container of the pod restores it.
 
 use std::path::{Path, PathBuf};
 

@@ -23,7 +23,7 @@ use crate::metrics::ObjectName;
 use crate::reconcile_common::condition;
 use crate::status;
 
-/// The finalizer of backups whose file must be deleted with them.
+/// The finalizer of backups whose file must be deleted when the resource is deleted.
 const FINALIZER: &str = "mainstay.dev/backup-file";
 /// The time between two attempts while something is missing.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
@@ -214,7 +214,7 @@ fn complete_condition(backup: &MainstayBackup, status: &MainstayBackupStatus) ->
     let (condition_status, reason) = match status.phase {
         Some(BackupPhase::Complete) => ("True", "Verified"),
         Some(BackupPhase::Failed) => ("False", "Failed"),
-        Some(BackupPhase::Running | BackupPhase::Verifying) => ("False", "Running"),
+        Some(BackupPhase::Running) => ("False", "Running"),
         Some(BackupPhase::Pending) | None => ("False", "Pending"),
     };
     let message = status.message.clone().unwrap_or_default();

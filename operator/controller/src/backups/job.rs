@@ -1,5 +1,5 @@
-//! The jobs for backups. The agent in the operator's image accesses the destination; the server's image restores the snapshot
-//! to verify it.
+//! The jobs for backups. The agent, a container with the operator's image, accesses the destination of the backup. A second
+//! container, with the server's image, restores the snapshot to verify it.
 
 use std::collections::BTreeMap;
 
@@ -23,11 +23,12 @@ const PRODUCT: &str = "mainstay-backup";
 const RESTORE_SECONDS: i64 = 6 * 3600;
 /// The time limit of jobs that delete a file.
 const ERASE_SECONDS: i64 = 600;
-/// How long a finished job keeps its temporary volume, so that the operator can read the result. If the operator does not run
-/// in this time, it starts the job again.
+/// How long Kubernetes keeps a finished job that has a temporary volume, so that the operator can read the result of the job. If
+/// the operator is down for this whole time, it later finds no job and creates the job again.
 const KEEP_SECONDS: i32 = 3600;
-/// The name of a job contains at most this many bytes of the name of its resource. A label has at most 63 characters, and the
-/// name of the job also contains a part of the uid (9 characters) and the task (6). The name of a pod adds a suffix.
+/// The name of a job contains at most this many bytes of the name of its resource. The name of the job must fit into a label,
+/// which has at most 63 characters. It also contains a part of the uid (9 characters) and the task (6 characters), and the name
+/// of a pod adds a suffix to it.
 const NAME_BYTES: usize = 40;
 /// The container that restores the snapshot. Its log contains the result.
 pub const VERIFY: &str = "verify";
@@ -40,7 +41,7 @@ const SNAPSHOT: &str = "/scratch/snapshot.db";
 pub struct JobContext<'a> {
     pub backup: &'a MainstayBackup,
     /// The job uses the pull secrets, scheduling and resource limits of the cluster. `None` if the cluster was deleted: then
-    /// the operator's settings replace them.
+    /// the job uses the pull secrets and tolerations of the operator (see `cluster_spec`).
     pub cluster: Option<&'a MainstayClusterSpec>,
     pub settings: &'a Settings,
     pub operator_image: &'a str,
@@ -205,8 +206,8 @@ fn restore_pod(
     }
 }
 
-/// Gives all containers the resources of the members. If the scratch directory is on the disk of the node, its size replaces
-/// the members' limit for this disk.
+/// Gives all containers the resources of the members. If the scratch directory is on the disk of the node, the size of the
+/// directory replaces the request and the limit that the members have for `ephemeral-storage`.
 fn set_resources(pod: &mut PodSpec, cluster: &MainstayClusterSpec) {
     let Some(mut resources) = cluster.resources.clone() else {
         return;
@@ -227,8 +228,8 @@ fn set_resources(pod: &mut PodSpec, cluster: &MainstayClusterSpec) {
     }
 }
 
-/// Enough to delete a file. A resource quota may require limits for every container, but the cluster may set none, or may be
-/// deleted.
+/// Enough CPU and memory to delete a file. The job uses these amounts if the `MainstayCluster` has no `spec.resources` or was
+/// deleted, because a resource quota may require limits for every container.
 fn erase_resources() -> ResourceRequirements {
     let amounts = |cpu: &str, memory: &str| {
         let amounts = [("cpu", cpu), ("memory", memory)];
@@ -258,7 +259,7 @@ fn cluster_spec(job_context: &JobContext<'_>) -> MainstayClusterSpec {
     spec
 }
 
-/// Renders a job. `pod` contains its containers and volumes.
+/// Renders a job with a time limit of `seconds`. `pod` contains its containers and volumes.
 fn job<K>(
     owner: &K,
     task: &str,
@@ -302,7 +303,8 @@ where
                 spec: Some(PodSpec {
                     restart_policy: Some("Never".to_owned()),
                     service_account_name: destination.service_account_name.clone(),
-                    // The job does not access the API server. For a cloud identity, the cloud mounts its own token.
+                    // The job does not access the API server. A workload identity does not need this token either: the cloud
+                    // provider mounts a token of its own.
                     automount_service_account_token: Some(false),
                     enable_service_links: Some(false),
                     security_context: Some(security::pod(job_context.settings)),

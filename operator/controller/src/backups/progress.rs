@@ -12,7 +12,7 @@ use super::{Error, job};
 use crate::agent::StoredSnapshot;
 use crate::context::Context;
 
-/// The label of pods with the uid of their Job.
+/// The label that contains the uid of a pod's Job.
 const JOB_UID: &str = "batch.kubernetes.io/controller-uid";
 
 pub enum Progress {
@@ -31,7 +31,7 @@ pub struct RestoredSnapshot {
     pub restored: Option<RestoreResult>,
 }
 
-/// Finds the job. Returns an error if it does not belong to the resource with this uid.
+/// Finds the job. Returns an error if it does not belong to the resource whose uid is `owner`.
 pub async fn find(api: &Api<Job>, name: &str, owner: Option<&str>) -> Result<Option<Job>, Error> {
     let found = api.get_opt(name).await;
     match found.map_err(Error::api("the job cannot be read"))? {
@@ -73,13 +73,13 @@ pub fn has_condition(job: &Job, kind: &str) -> bool {
     condition(job, kind).is_some()
 }
 
-/// The condition, if it is true.
+/// The condition of type `kind`, if its status is `True`.
 fn condition<'a>(job: &'a Job, kind: &str) -> Option<&'a JobCondition> {
     let mut conditions = job.status.as_ref()?.conditions.iter().flatten();
     conditions.find(|known| known.type_ == kind && known.status == "True")
 }
 
-/// The progress of a job that restores a snapshot in its scratch directory.
+/// The progress of a job. If the job is complete, it must be one that restores a snapshot, because its result is read.
 pub async fn follow(context: &Context, namespace: &str, job: &Job) -> Result<Progress, Error> {
     let api = context.api::<Pod>(Some(namespace));
     let uid = job.uid().unwrap_or_default();
@@ -88,7 +88,7 @@ pub async fn follow(context: &Context, namespace: &str, job: &Job) -> Result<Pro
     let mut pods = pods
         .map_err(Error::api("the job's pods cannot be read"))?
         .items;
-    // The API server orders them by name.
+    // The API server orders the pods by name, but the newest pod must be the last one.
     pods.sort_by_key(|pod| pod.creation_timestamp().map(|time| time.0));
     if let Some(failed) = condition(job, "Failed") {
         let last = pods.iter().filter_map(outcome::failure_reason).next_back();
@@ -104,7 +104,8 @@ pub async fn follow(context: &Context, namespace: &str, job: &Job) -> Result<Pro
         };
         return Ok(Progress::Running(reason));
     }
-    // Each pod of the job stores its own snapshot under the same name. Only the last one has succeeded.
+    // If the job was retried, each of its pods may have stored another snapshot under the same name. Only the last pod has
+    // succeeded, and the file is the one of that pod.
     let succeeded = pods.iter().find(|pod| outcome::has_succeeded(pod));
     let stored = |pod| Some((pod, outcome::stored_snapshot(pod, job::AGENT)?));
     let Some((pod, stored)) = succeeded.and_then(stored) else {

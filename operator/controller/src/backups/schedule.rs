@@ -1,4 +1,4 @@
-//! Reconciles a schedule: starts the next backup when it is due, and deletes old ones.
+//! Reconciles a schedule: starts the next backup when it is due, and deletes old backups.
 
 mod drill;
 mod health;
@@ -93,7 +93,7 @@ pub async fn reconcile(
     status
         .conditions
         .extend(drills.condition(drill.result.as_ref()));
-    // A problem of the drill is in the message, but does not change the condition `Ready`, which is only about backups.
+    // A problem of the drill goes into `status.message`, but does not change the condition `Ready`, which is only about backups.
     let problem = drill.result.and_then(Result::err).or(drill.waits_for);
     status.message = status.message.or(problem);
     let is_hibernated = suspension == Some(Suspension::Hibernated);
@@ -178,7 +178,7 @@ fn blocked_message(backup: &MainstayBackup, due: Timestamp) -> String {
     format!("a backup has been due since {due}, but waits for {name}: {reason}")
 }
 
-/// Creates a backup. Its name contains the time when it was due, so it is created only once.
+/// Creates a backup. Its name contains the time when it was due, so a repeated call creates no second backup.
 async fn begin(
     api: &Api<MainstayBackup>,
     schedule: &MainstayBackupSchedule,

@@ -19,7 +19,7 @@ use mainstay_operator_api::storage::RESTORE_FACTOR;
 const MIN_BYTES: u64 = 1 << 30;
 /// The largest volume on the disk of a node, in bytes.
 const ON_NODE_BYTES_MAX: u64 = 8 << 30;
-/// The provisioner of storage classes whose volumes an administrator creates.
+/// A storage class with this provisioner creates no volumes: an administrator must create them.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
 /// Where the volume is.
@@ -46,14 +46,14 @@ pub async fn volume(
     render(bytes, place)
 }
 
-/// Uses the storage class of the members, unless its volumes cannot be temporary.
+/// Uses the storage class of the members. If this class cannot provide temporary volumes, uses the disk of the node.
 async fn place_of_large_volume(
     client: &Client,
     namespace: &str,
     cluster: &str,
     spec: &MainstayClusterSpec,
 ) -> Place {
-    // Kubernetes writes the name of the default class into the claim.
+    // Prefer the claim of a member to the spec: if the spec names no class, Kubernetes writes the default class into the claim.
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
     let claim = claims.get_opt(&format!("data-{cluster}-0")).await;
     let used = claim.ok().flatten().and_then(|claim| claim.spec);
@@ -68,7 +68,7 @@ async fn place_of_large_volume(
     let class = Api::<StorageClass>::all(client.clone())
         .get_opt(&name)
         .await;
-    // The operator may lack the permission to read storage classes. Most of them are suitable.
+    // The operator may lack the permission to read storage classes. Then use the class anyway: most classes are suitable.
     match class.ok().flatten() {
         Some(class) if !has_temporary_volumes(&class) => Place::Node,
         _ => Place::StorageClass(Some(name)),
@@ -124,11 +124,11 @@ mod tests {
 
     /// The volume for a backup of a cluster with this spec. `class` is the storage class of its members.
     async fn volume_for(spec: Value, class: Value) -> Volume {
-        volume_like(spec, "disks", class).await
+        volume_for_claims(spec, "disks", class).await
     }
 
     /// Like `volume_for`. `used` is the name of the storage class in the claims of the members.
-    async fn volume_like(spec: Value, used: &'static str, class: Value) -> Volume {
+    async fn volume_for_claims(spec: Value, used: &'static str, class: Value) -> Volume {
         let (client, _) = fake_api::client(move |_, uri| {
             let claim = json!({"metadata": {}, "spec": {"storageClassName": used}});
             let is_class = uri.path().ends_with("/storageclasses/disks");
@@ -170,11 +170,11 @@ mod tests {
         assert_eq!(quantity::bytes(&requests["storage"].0), Some(96 << 30));
     }
 
-    /// A volume of such a class would stay after the backup, or would never be created.
+    /// With a class that has no temporary volumes, the volume would stay after the backup, or would never be created.
     #[tokio::test]
     async fn a_class_without_temporary_volumes_is_not_used() {
-        // In the claims of moved volumes, the name of the storage class is empty.
-        let moved = volume_like(json!({"quota": "32Gi"}), "", class("csi", "Delete")).await;
+        // If the volumes were moved from another Kubernetes cluster, the name of the storage class in their claims is empty.
+        let moved = volume_for_claims(json!({"quota": "32Gi"}), "", class("csi", "Delete")).await;
         assert!(moved.ephemeral.is_none());
         for class in [class("csi", "Retain"), class(NO_PROVISIONER, "Delete")] {
             let spec = json!({"quota": "32Gi"});

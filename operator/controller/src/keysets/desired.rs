@@ -52,7 +52,7 @@ pub struct DesiredKeys {
 }
 
 impl DesiredKeys {
-    /// Whether `values` contains every declared key. If not, a key that is missing there may still be declared.
+    /// Whether `values` contains every declared key. If this is false, a key that is not in `values` may still be declared.
     pub fn is_complete(&self) -> bool {
         self.missing.is_empty() && self.failed.is_empty() && self.refused.is_empty()
     }
@@ -64,7 +64,7 @@ impl std::fmt::Display for Source {
     }
 }
 
-/// The source and the name of its entry. `None` is not possible for a valid resource.
+/// The source and the name of its entry. Never returns `None` for a valid key set.
 fn entry(from: &EntrySource) -> Option<(Source, &str)> {
     let (kind, entry) = match (&from.config_map, &from.secret) {
         (Some(entry), _) => (Kind::ConfigMap, entry),
@@ -99,7 +99,7 @@ pub fn referenced_sources(spec: &MainstayKeySetSpec) -> BTreeSet<Source> {
         .collect()
 }
 
-/// Renders the desired keys. Counts their memory in `reservation` before it is allocated.
+/// Renders the desired keys. Counts their bytes in `reservation` before it allocates them.
 pub fn render(
     spec: &MainstayKeySetSpec,
     sources: &Sources,
@@ -182,7 +182,8 @@ impl Builder<'_> {
         Ok(Some(Value::from(text)))
     }
 
-    /// Renders the value of a key and counts its bytes. `None` if there is no value now.
+    /// Renders the value of a key and counts its bytes. `None` if the value cannot be rendered, for example because its
+    /// source is missing.
     fn value(
         &mut self,
         key: &DeclaredKey,

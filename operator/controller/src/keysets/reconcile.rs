@@ -44,7 +44,7 @@ pub struct Reconciler<'a> {
     pub object_name: &'a ObjectName,
 }
 
-/// Returns the delay until the next reconcile. `None` waits for a trigger.
+/// Returns the delay until the next reconcile. With `None`, only a trigger starts the next one.
 pub async fn run(
     states: &SetStates,
     set: &MainstayKeySet,
@@ -124,7 +124,7 @@ impl Reconciler<'_> {
             return self.apply_keys(memory, &session, &desired, triggers).await;
         }
         memory.refreshed_at = None;
-        // Retry refused keys after their interval, or when the set or a source has changed.
+        // Retry refused keys when their retry interval has passed, or when the set or a source has changed.
         let is_due =
             |tried: Instant| tried.elapsed() >= refused_retry_interval(memory.refused.len());
         memory.retry_refused =
@@ -156,7 +156,7 @@ impl Reconciler<'_> {
             ..memory.status.clone()
         };
         let ready_state = ReadyState {
-            // The user has requested this state, so no tool needs to wait for the set.
+            // Report the set as ready: the user has requested this state, so tools that wait for `Ready` need not wait.
             ready: true,
             reason: KeySetReason::Suspended.text(),
             message: "spec.suspend is set: the operator does not watch the keys".to_owned(),
@@ -215,7 +215,7 @@ impl Reconciler<'_> {
         };
         memory.session = Some(session.clone());
         memory.auth_checked_at = Some(Instant::now());
-        // The cached set has no values (see `CachedResource::drop_unused`).
+        // Read the set from the API server, because the cached set has no values (see `CachedResource::drop_unused`).
         let found = self.api().get_opt(&self.object_name.name).await;
         let found = found.map_err(Error::api("the set cannot be read"))?;
         let is_same_set = |found: &MainstayKeySet| found.metadata.uid == self.set.metadata.uid;
@@ -258,7 +258,7 @@ impl Reconciler<'_> {
         Ok(session)
     }
 
-    /// Writes the status with this condition, if it has changed.
+    /// Sets the condition `Ready` in `status` from `ready_state`, and writes the status if it has changed.
     pub async fn report(
         &self,
         memory: &mut Memory,
@@ -311,7 +311,7 @@ impl Reconciler<'_> {
     ) -> Result<(), Error> {
         let written = status::apply(&self.api(), self.set, &status).await;
         written.map_err(Error::api("the status cannot be written"))?;
-        // Other sets must know the claims before a key is written; their watch would be too late.
+        // Other sets must know the claims before a key is written. The watch of the API server would report them too late.
         self.states.record_written(self.set, &status);
         memory.status = status;
         Ok(())
@@ -323,7 +323,7 @@ impl Reconciler<'_> {
     }
 }
 
-/// Whether a user has requested this state. Then it is no reason for a warning or an alert.
+/// Whether a person has requested this state, by suspending or deleting the set. Such a state causes no warning or alert.
 fn is_requested(ready_state: &ReadyState) -> bool {
     let requested = [KeySetReason::Suspended, KeySetReason::Deleting];
     requested

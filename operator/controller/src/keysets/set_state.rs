@@ -1,5 +1,5 @@
-//! The state of each key set between two reconciles: what has triggered the next one, and cached data, so that a drift is
-//! corrected without a request to the API server. [`SetStates`] also knows which sets refer to which object.
+//! The state of each key set between two reconciles: the triggers of the next reconcile, and cached data. With this data, a
+//! drift is corrected without a request to the API server. [`SetStates`] also knows which sets refer to which object.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -67,14 +67,15 @@ pub struct Memory {
     pub rendered: Option<Arc<RenderedValues>>,
     /// A digest of the spec and the sources from which `rendered` was rendered.
     pub version: String,
-    /// The last `version` that was written to the cluster, except for refused keys.
+    /// The last `version` whose keys were all written to the cluster, apart from keys that the cluster has refused.
     pub applied_version: Option<String>,
     pub session: Option<Session>,
     /// When the operator last checked that authentication is disabled.
     pub auth_checked_at: Option<Instant>,
     pub key_watch: Option<KeyWatch>,
     pub contested: ContestedKeys,
-    /// Keys that were added to `status.managed` but not written yet. They stay here if a reconcile is aborted in between.
+    /// Keys that were added to `status.managed` but not written yet. They stay here if a reconcile is aborted
+    /// before it writes them.
     pub unwritten: BTreeSet<String>,
     /// Keys whose change the cluster has refused.
     pub refused: BTreeMap<Bytes, StoreError>,
@@ -83,7 +84,7 @@ pub struct Memory {
     pub refused_tried_at: Option<Instant>,
     /// When the desired keys were last refreshed.
     pub refreshed_at: Option<Instant>,
-    /// When the next reconcile is due without a trigger.
+    /// When the next reconcile is due, if no trigger starts it earlier.
     pub next_at: Option<Instant>,
 }
 
@@ -113,7 +114,7 @@ impl SetState {
         }
     }
 
-    /// Takes the triggers at the start of a reconcile. Later ones are for the next reconcile.
+    /// Takes the triggers at the start of a reconcile. Later triggers are for the next reconcile.
     pub fn take_triggers(&self) -> Triggers {
         self.pending.store(false, Ordering::Release);
         Triggers {
@@ -136,7 +137,7 @@ pub fn key_set_ref(object_name: &ObjectName) -> ObjectRef<GuardedKeySet> {
 #[derive(Debug, Default)]
 struct ReferencedObject {
     sets: BTreeSet<(String, String)>,
-    /// A hash of the relevant part of the object. Other changes trigger nothing.
+    /// A hash of the relevant part of the object. Changes of other parts trigger nothing.
     state: Option<u64>,
 }
 
@@ -227,7 +228,7 @@ impl SetStates {
         self.registry.lock().begin_list();
     }
 
-    /// Removes the sets that are not in the list. Returns the sets that need a reconcile because of this.
+    /// Removes the sets that the watch has not listed. Returns the sets that need a reconcile because of these removals.
     pub fn finish_list(&self, listed: &HashSet<ObjectName>) -> Vec<ObjectRef<GuardedKeySet>> {
         let missing = self.registry.lock().missing(listed);
         self.synced.send_replace(true);
@@ -241,7 +242,8 @@ impl SetStates {
         let _ = self.synced.subscribe().wait_for(|synced| *synced).await;
     }
 
-    /// Marks the sets that can declare the same keys as this one, and returns them. They need a reconcile.
+    /// Sets `claims_changed` for the other sets that can declare the same keys as `set`, and returns them. They need a
+    /// reconcile.
     fn mark_overlapping(&self, set: &MainstayKeySet) -> Vec<ObjectRef<GuardedKeySet>> {
         let others = self.sets_in_namespace(set);
         let affected = others
@@ -307,7 +309,7 @@ impl SetStates {
         sets.collect()
     }
 
-    /// The objects of a kind that sets refer to.
+    /// The objects that some set refers to, but only those for which `of_kind` is true.
     pub fn referenced(&self, of_kind: impl Fn(&Reference) -> bool) -> Vec<Reference> {
         let known = self.references.lock();
         known

@@ -11,17 +11,19 @@ use mainstay_operator_api::keyset::KEYS_MAX;
 use super::desired::budget::ENTRY_OVERHEAD;
 use super::reconcile::compare::{Change, StoredKey, StoredKeys};
 
-/// Operations in one transaction. A member allows 128 by default. If `server.maxTxnOps` is lower, the transactions are split.
+/// The most operations in one transaction. A member allows 128 by default. If `server.maxTxnOps` is lower than this constant,
+/// the member refuses a full transaction, and it is then split.
 const TXN_OPS_MAX: usize = 100;
-/// Bytes in one transaction. A member allows 1.5 MiB.
+/// The most bytes in one transaction. A member allows 1.5 MiB.
 const TXN_BYTES_MAX: usize = 512 * 1024;
 /// A reconcile stops writing after this many refused changes. A set declares at most this many keys, and their writes come
 /// before deletions. So this limit never stops the write of a declared key.
 pub const REFUSED_MAX: usize = KEYS_MAX;
-/// Transactions in one reconcile. Each waits for the disks of the members, and a reconcile has a timeout.
+/// The most write transactions in one reconcile. They are limited because each waits for the disks of the members, and a
+/// reconcile has a timeout.
 const TXNS_MAX: usize = 200;
 
-/// Bytes of undeclared keys that one reconcile lists.
+/// A reconcile stops listing undeclared keys after this many bytes.
 const LISTED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The keys to read, without the prefix, and the length of each desired value.
@@ -31,14 +33,14 @@ pub type Lengths = BTreeMap<Bytes, usize>;
 #[derive(Debug)]
 pub struct ReadResult {
     pub store: StoredKeys,
-    /// A watch must start after this revision.
+    /// A watch that must miss no change after this read starts at this revision plus one.
     pub revision: i64,
     /// Whether there are more undeclared keys than were listed.
     pub partial: bool,
 }
 
-/// Reads these keys. With `list_others`, also lists the other keys. Clients can write many keys and large values, so this keeps
-/// only as much of each value as the comparison needs.
+/// Reads `keys`. With `list_others`, also lists the other keys under the prefix. Clients can write many keys and large values,
+/// so this function keeps only as much of each value as the comparison needs.
 pub async fn read(client: &Client, keys: &Lengths, list_others: bool) -> Result<ReadResult, Error> {
     let (mut store, listed_at, partial) = match list_others {
         true => list(client, keys).await?,
@@ -59,7 +61,7 @@ pub async fn read(client: &Client, keys: &Lengths, list_others: bool) -> Result<
     })
 }
 
-/// Lists the keys that are not in `keys`, without their values.
+/// Lists the keys that are not in `keys`, without their values. Also returns the revision, and whether the list was cut off.
 async fn list(client: &Client, keys: &Lengths) -> Result<(StoredKeys, Option<i64>, bool), Error> {
     let mut pages = client.get("").prefix().keys_only().pages();
     let (mut store, mut bytes) = (StoredKeys::new(), 0);
@@ -107,7 +109,7 @@ where
     Ok(revision.map(|revision| (store, revision)))
 }
 
-/// Whether the cluster may accept a request with fewer keys. False if it has refused the login or a permission.
+/// Whether the same request with fewer keys could succeed. False if the cluster has refused the login or a permission.
 fn may_be_too_large(error: &Error) -> bool {
     matches!(error, Error::Refused { .. }) && error.refusal().is_none()
 }
@@ -189,7 +191,7 @@ where
                 written.done.extend(keys);
             }
             (Ok(false), [_]) => written.outdated += 1,
-            // This error does not depend on the keys.
+            // A failed login does not depend on the keys, so do not split the batch.
             (Err(error), _) if error.refusal() == Some(Refusal::WrongPassword) => {
                 written.failed = Some(error);
                 break;
@@ -326,7 +328,7 @@ mod tests {
         assert_eq!(store.len(), 250);
     }
 
-    /// Each further login would take CPU time of the cluster, and would count as failed.
+    /// Each further login would use CPU time in the cluster, and would count as one more failed attempt.
     #[tokio::test]
     async fn a_refused_login_is_not_repeated() {
         let keys: Lengths = [("a", 0), ("b", 0)]

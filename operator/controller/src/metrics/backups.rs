@@ -9,7 +9,7 @@ use super::{Metrics, ObjectName, set};
 pub struct BackupHealth {
     /// When the last verified backup finished.
     pub last_success: Option<Timestamp>,
-    /// When the next verified backup is due. It is late if this time has passed.
+    /// When the next verified backup is due. The backup is late if this time has passed.
     pub due: Option<Timestamp>,
     /// Whether the last backup failed.
     pub failed: Option<bool>,

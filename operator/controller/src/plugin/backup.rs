@@ -34,7 +34,7 @@ const NO_BUCKET: [&str; 2] = ["claim", "schedule"];
 #[command(group = clap::ArgGroup::new("destination").required(true).args(["claim", "bucket", "schedule"]))]
 pub struct Backup {
     cluster: String,
-    /// Name of the MainstayBackup. Default: the name of the cluster and the time.
+    /// Name of the MainstayBackup. Default: the name of the cluster, followed by the current time.
     #[arg(long)]
     name: Option<String>,
     /// PersistentVolumeClaim for the snapshot.
@@ -49,7 +49,7 @@ pub struct Backup {
     /// Provider of the bucket.
     #[arg(long, conflicts_with_all = NO_BUCKET, value_enum)]
     provider: Option<Provider>,
-    /// Storage account of the container.
+    /// Azure storage account of the container.
     #[arg(long, conflicts_with_all = NO_BUCKET, required_if_eq("provider", "azure"))]
     account: Option<String>,
     /// Secret with the credentials for the bucket. Default: the identity of the pod.
@@ -58,7 +58,7 @@ pub struct Backup {
     /// Service account for the pods that read and write the snapshot.
     #[arg(long, conflicts_with = "schedule")]
     service_account: Option<String>,
-    /// URL of the store, if it is not the default of the provider.
+    /// URL of the object storage service. Default: the standard URL of the provider.
     #[arg(long, conflicts_with_all = NO_BUCKET)]
     endpoint: Option<String>,
     /// Region of an S3 bucket.
@@ -67,7 +67,7 @@ pub struct Backup {
     /// Use the destination of this MainstayBackupSchedule.
     #[arg(long)]
     schedule: Option<String>,
-    /// Delete the file when the MainstayBackup is deleted.
+    /// Delete the snapshot file when the MainstayBackup is deleted.
     #[arg(long)]
     delete_file: bool,
     /// Wait until the backup is verified. Fails if the backup fails.
@@ -100,8 +100,8 @@ pub struct Restore {
     /// The MainstayBackup to restore.
     #[arg(long)]
     backup: String,
-    /// Copy the spec of this cluster. Default: the cluster from which the backup was taken, or the defaults if it no longer
-    /// exists.
+    /// Existing cluster whose spec is copied. Default: the cluster from which the backup was taken. If that cluster no longer
+    /// exists, the new cluster gets the default spec.
     #[arg(long)]
     like: Option<String>,
     /// Prints the resource instead of creating it.
@@ -259,7 +259,7 @@ pub async fn restore(target: &Target, arguments: &Restore) -> Result<()> {
             separate::check_certificates(spec.tls.source)?;
         }
         if copied != arguments.cluster {
-            // Both clusters can run at the same time, so the new one must not use the DNS names of the copied one.
+            // Both clusters can run at the same time, so the new one must not use the DNS names of the original.
             notes = separate::separate(&mut spec, &copied, &arguments.cluster);
         }
     }
@@ -287,7 +287,7 @@ pub async fn restore(target: &Target, arguments: &Restore) -> Result<()> {
     Ok(())
 }
 
-/// The spec of the restored cluster. It starts immediately, even if the copied cluster is paused or hibernated.
+/// The spec of the restored cluster. This cluster starts immediately, even if the original is paused or hibernated.
 fn restored_spec(spec: MainstayClusterSpec, backup: &str) -> MainstayClusterSpec {
     MainstayClusterSpec {
         paused: false,
@@ -311,7 +311,7 @@ fn enlarge_volumes(storage: &mut StorageSpec, backup: i64) -> Option<String> {
         return None;
     }
     let former = std::mem::replace(&mut storage.size, quantity::gibibytes(needed));
-    // The API server refuses a limit below the size.
+    // The API server refuses a `max_size` that is smaller than `size`.
     let limit = storage.max_size.as_deref().and_then(quantity::bytes);
     if limit.is_some_and(|limit| limit < storage.bytes()) {
         storage.max_size = Some(storage.size.clone());

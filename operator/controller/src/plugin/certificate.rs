@@ -1,4 +1,4 @@
-//! `kubectl mainstay certificate`: writes the client certificate of root into files, for `etcdctl` and other clients.
+//! `kubectl mainstay certificate`: writes the client certificate of the user `root` into files, for `etcdctl` and other clients.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;

@@ -1,7 +1,7 @@
 //! `kubectl mainstay doctor`: explains what is wrong with a cluster, what the operator does next, and what the user can do.
 //!
 //! If the user has the necessary rights, the planner of the operator runs here (`planner.rs`). Otherwise the diagnosis comes
-//! from the status and the events that the operator wrote. The last line says which of the two was used.
+//! from the status and the events that the operator wrote. The last line of the output says which source was used.
 
 mod advice;
 mod forward;
@@ -28,7 +28,7 @@ pub async fn run(target: &Target, name: &str) -> Result<()> {
         Ok((observed, plan)) => diagnose_from_plan(observed, plan),
         Err(why) => diagnose_from_status(&cluster, &format!("{why:#}")),
     };
-    // If the user may not read events, show the rest.
+    // If the user is not allowed to read events, show the error in their place, and still show the diagnosis.
     let events = events::warnings(target, name).await;
     diagnosis.events = events.unwrap_or_else(|error| vec![format!("{error:#}")]);
     print!("{}", text(&cluster, &diagnosis));
@@ -98,8 +98,8 @@ fn diagnose_from_status(cluster: &MainstayCluster, why: &str) -> Diagnosis {
     }
 }
 
-/// Reason and message of each bad condition, without duplicates. Ignores what the operator is working on and what ends by
-/// itself.
+/// Reason and message of each bad condition, without duplicates. Skips a condition if the operator is already working
+/// on its reason, or if the reason needs no action by the user.
 fn problems_in(status: &MainstayClusterStatus) -> Vec<(String, String)> {
     const MOST_SERIOUS_FIRST: [ConditionType; 5] = [
         ConditionType::QuorumLost,

@@ -1,4 +1,4 @@
-//! Decides which objects belong to a cluster. A common beginning of the names is not enough: `db-test` can be another cluster.
+//! Decides which objects belong to a cluster. A name prefix is not enough: `db` and `db-test` can be two clusters.
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::api::ListParams;
@@ -16,7 +16,7 @@ pub fn ordinal(start: &str, name: &str) -> Option<u32> {
     mainstay_operator_observe::objects::ordinal(name, &format!("{start}-"))
 }
 
-/// Whether an event is about an object of the cluster. The object may be deleted, so only its kind and name are known.
+/// Whether an event is about an object of the cluster. The object may no longer exist, so only its kind and name are known.
 pub fn is_about(cluster: &str, object: &ObjectReference) -> bool {
     let name = object.name.as_deref().unwrap_or_default();
     match object.kind.as_deref().unwrap_or_default() {
@@ -30,7 +30,7 @@ pub fn is_about(cluster: &str, object: &ObjectReference) -> bool {
             let suffix = name.strip_prefix(cluster).unwrap_or_default();
             ["-peer", "-client", "-leader"].contains(&suffix)
         }
-        // For each certificate, cert-manager creates requests with numbers.
+        // cert-manager names a CertificateRequest `<certificate>-<number>`.
         "Certificate" | "CertificateRequest" => {
             let mut certificates = certificates(cluster).into_iter();
             certificates.any(|known| name == known || ordinal(&known, name).is_some())

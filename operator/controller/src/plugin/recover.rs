@@ -85,7 +85,7 @@ fn warning(name: &str, status: &MainstayClusterStatus, lost: &str, comes_back: b
          data.\n\
          LOST FOREVER: all writes that the survivor does not have, even if clients were told that they are \
          stored. Clients may see known revisions with different content.\n\
-         If you restore a backup instead, you only lose newer writes: kubectl get mainstaybackups\n",
+         You can restore a backup instead; then you lose all writes after that backup: kubectl get mainstaybackups\n",
         members.join("\n")
     )
 }

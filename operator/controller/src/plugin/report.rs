@@ -1,5 +1,5 @@
-//! `kubectl mainstay report`: collects the objects, events and logs of a cluster. It contains no Secrets, and members write
-//! neither values nor passwords into their logs.
+//! `kubectl mainstay report`: collects the objects, events and logs of a cluster. The report contains no Secrets, and members
+//! write neither the values of keys nor passwords into their logs.
 
 use std::path::Path;
 
@@ -68,7 +68,7 @@ where
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Log {
-    /// `Log`. Kubernetes objects have the same field.
+    /// Always `Log`. The other documents of the report are Kubernetes objects, which also have a field `kind`.
     kind: &'static str,
     pod: String,
     container: String,
@@ -107,7 +107,7 @@ async fn logs(target: &Target, of_cluster: &ListParams, lines: u32) -> Result<Ve
     Ok(documents)
 }
 
-/// The containers that have started. The flag is true for the log before the last restart.
+/// One entry for each available log: the name of the container, and whether it is the log from before the last restart.
 fn started_containers(pod: &Pod) -> Vec<(String, bool)> {
     let status = pod.status.as_ref();
     let states = |status: &k8s_openapi::api::core::v1::PodStatus| {

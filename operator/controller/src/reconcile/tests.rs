@@ -110,7 +110,7 @@ async fn a_problem_has_a_metric_until_it_is_solved() {
     }
 }
 
-/// Kubernetes may have replaced the pod since it was observed.
+/// The deletion must name the uid, because Kubernetes may have replaced the pod since it was observed.
 #[tokio::test]
 async fn only_the_observed_pod_is_deleted() {
     let cluster = cluster(json!({}));
@@ -132,7 +132,7 @@ async fn only_the_observed_pod_is_deleted() {
         force: false,
     };
     let error = executor.execute(&deletion).await.unwrap_err();
-    assert!(error.is_change(), "{error}");
+    assert!(error.is_concurrent_change(), "{error}");
     let request = requests.changes().concat();
     assert!(
         request.contains("/pods/db-1") && request.contains(r#""uid":"old""#),

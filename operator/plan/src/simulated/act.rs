@@ -1,4 +1,4 @@
-//! Carries out steps like `operator/act`, with the same preconditions.
+//! Carries out steps in the simulation, in the same way as `operator/act` and with the same preconditions.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::simulated::world::{Raft, SimVolume, World};
 const DAY: i64 = 24 * 3600;
 
 impl World {
-    /// Carries out a step. If a precondition fails, nothing changes. Returns an error if the API server refuses it.
+    /// Carries out a step. If a precondition fails, nothing changes. Returns an error if the API server refuses the step.
     pub fn act(&mut self, step: &Step, observed: &Observed) -> Result<(), Problem> {
         self.check_step(step, observed);
         self.growth_refused = false;
@@ -92,7 +92,7 @@ impl World {
             }
             Step::ChangeTls(_) => {}
             Step::Compact { revision } => {
-                // Members refuse this while an alarm CORRUPT is active.
+                // Members refuse a compaction while an alarm CORRUPT is active.
                 if let Some(raft) = self.with_leader().filter(|raft| !raft.is_corrupt()) {
                     raft.compacted = raft.compacted.max(revision);
                     raft.bytes_in_use /= 2;
@@ -281,7 +281,7 @@ impl World {
         }
     }
 
-    fn trusted_by_issued(&self, plane: Plane) -> BTreeSet<String> {
+    fn cas_in_issued_bundles(&self, plane: Plane) -> BTreeSet<String> {
         let issued = self.tls.issued.iter();
         let issued = issued.filter(|(leaf, _)| leaf.plane() == plane);
         issued.flat_map(|(_, leaf)| leaf.bundle.clone()).collect()
@@ -376,7 +376,7 @@ impl World {
                 authority.bundle.extend(used);
             }
             TlsStep::CopyLeaf(leaf) => {
-                let mut trusted = self.trusted_by_issued(leaf.plane());
+                let mut trusted = self.cas_in_issued_bundles(leaf.plane());
                 let Some(mut copy) = self.tls.issued.get(&leaf).cloned() else {
                     return;
                 };
@@ -390,13 +390,13 @@ impl World {
                 self.tls.leaves.insert(leaf, copy);
             }
             TlsStep::AddTrust(leaf) => {
-                let trusted = self.trusted_by_issued(leaf.plane());
+                let trusted = self.cas_in_issued_bundles(leaf.plane());
                 if let Some(used) = self.tls.leaves.get_mut(&leaf) {
                     used.bundle.extend(trusted);
                 }
             }
             TlsStep::DropTrust(leaf) => {
-                let trusted = self.trusted_by_issued(leaf.plane());
+                let trusted = self.cas_in_issued_bundles(leaf.plane());
                 let issued = self.tls.issued.get(&leaf).map(|issued| &issued.fingerprint);
                 let used = self
                     .tls

@@ -1,4 +1,4 @@
-//! Runs the health scripts of `deploy/argocd` like Argo CD: with the resource in `obj`.
+//! Runs the health scripts of `deploy/argocd` as Argo CD does: with the resource in the Lua variable `obj`.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -150,7 +150,7 @@ fn temporary_problems_are_not_degraded() {
 fn backups_are_healthy_once_they_are_verified() {
     let rows = [
         (BackupPhase::Pending, "False", "Progressing"),
-        (BackupPhase::Verifying, "False", "Progressing"),
+        (BackupPhase::Running, "False", "Progressing"),
         (BackupPhase::Complete, "True", "Healthy"),
         (BackupPhase::Failed, "False", "Degraded"),
     ];

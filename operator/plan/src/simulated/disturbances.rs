@@ -46,7 +46,7 @@ impl World {
     pub fn disturb(&mut self, disturbance: Disturbance) {
         match disturbance {
             Disturbance::SilenceNode(ordinal) => {
-                // A pod that has not started may not have a node yet.
+                // Only running pods are affected: a pod that has not started might have no node yet.
                 let pod = self.pods.get_mut(&ordinal).filter(|pod| pod.running);
                 if let Some(pod) = pod {
                     (pod.silent, pod.running, pod.ready) = (true, false, false);
@@ -95,7 +95,7 @@ impl World {
         let has_foreign_workload = workload.is_some_and(|workload| workload.foreign);
         let is_foreign = match step {
             Step::Apply(parts) => {
-                // Except for the StatefulSet, `drift` contains no foreign objects.
+                // A foreign part is never in `drift`. The StatefulSet is the exception, so it has its own check.
                 let is_foreign_part = |part: &Part| !observed.drift.contains(part);
                 parts.iter().any(is_foreign_part)
                     || has_foreign_workload && parts.contains(&Part::Workload)

@@ -8,7 +8,7 @@ use mainstay_operator_api::bootstrap::BootstrapSpec;
 
 use crate::simulated::world::World;
 
-/// The limit of ticks in a scenario.
+/// The maximum number of reconciles in one call of `settle`. Each of them is followed by at most one tick.
 const MAX_TICKS: usize = 3000;
 
 impl World {
@@ -18,7 +18,8 @@ impl World {
         self.reconcile_with_cache(&cached, true)
     }
 
-    /// Reconciles once, with old caches. If `acts` is false, the operator crashes before it carries out the step.
+    /// Reconciles once, with caches that show the state `cached`, which may be old. If `acts` is false, the operator crashes
+    /// before it carries out the step.
     pub fn reconcile_with_cache(&mut self, cached: &World, acts: bool) -> Plan {
         let mut observed = self.observe(cached);
         self.results.add_to(&mut observed);
@@ -69,7 +70,7 @@ impl World {
         panic!("the cluster does not settle:\n{}", lines.join("\n"));
     }
 
-    /// Reconciles for this time. Returns a line for each step.
+    /// Reconciles repeatedly, for `seconds` of simulated time. Returns a line for each step.
     pub fn run_for(&mut self, seconds: i64) -> Vec<String> {
         let end = self.later(seconds);
         let mut lines = Vec::new();
@@ -89,7 +90,7 @@ impl World {
         self.elect();
     }
 
-    /// Deletes the resource and creates it again. Only the volumes remain, and the new cluster must adopt them.
+    /// Deletes the `MainstayCluster` and creates it again. Only the volumes remain, and the new cluster must adopt them.
     pub fn create_again(&mut self) {
         let number = self.next_number();
         self.cluster.uid = format!("cluster-{number}");
@@ -244,7 +245,7 @@ pub fn running_cluster(replicas: u32) -> World {
     world
 }
 
-/// Fills the store to this multiple of its quota, and raises the NOSPACE alarm.
+/// Fills the store to `quotas` times its quota, and raises the NOSPACE alarm.
 pub fn fill_store(world: &mut World, quotas: u64) {
     let member = world.active_member(0).unwrap();
     let raft = world.raft.as_mut().unwrap();

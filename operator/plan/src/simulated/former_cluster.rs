@@ -27,7 +27,7 @@ impl World {
         record.filter(|stored| !self.spec.adopts_volumes() || stored.record.uid == self.cluster.uid)
     }
 
-    /// The uids of claims without the labels of the operator that a new pod would use, by ordinal.
+    /// The uids of the claims that a new pod would use and that lack the operator's labels, by ordinal.
     pub fn unlabelled_claims(&self) -> BTreeMap<u32, String> {
         let record = self.readable_record().map(|stored| &stored.record);
         let is_new =

@@ -30,7 +30,7 @@ impl History {
         }
     }
 
-    /// The cluster restores a backup, which may need larger volumes than the spec has.
+    /// Makes the cluster restore a backup. If `is_large` is true, the backup needs larger volumes than the spec requests.
     pub fn with_backup(mut self, is_large: bool) -> History {
         self.world.restore = RestoreView::Ready("nightly".to_owned());
         self.world.restore_bytes = if is_large { 10 << 30 } else { 0 };
@@ -183,7 +183,7 @@ impl History {
                 data.is_none_or(|data| Some(data.cluster) == own_cluster)
             });
         }
-        // The status says which size the restore needs.
+        // A person raises the volume size in the spec, because the status says which size the restore needs.
         if world.spec.storage.bytes() < world.restore_bytes {
             world.spec.storage.size = world.restore_bytes.to_string();
         }
@@ -241,8 +241,8 @@ impl History {
         }
     }
 
-    /// The operator cannot replace the only member after somebody has deleted its claim. A person adds members, but only if
-    /// the status says so.
+    /// Acts as a person who sets `replicas` to 3, but only if the status advises it. The status does so when somebody has
+    /// deleted the claim of the only member, because the operator cannot replace that member.
     fn follow_advice(&mut self) {
         let world = &mut self.world;
         let is_advised = world.message("Degraded").contains("set replicas to 3");
@@ -254,7 +254,7 @@ impl History {
     /// Whether the cluster matches its spec, or has lost too much data and the status says so.
     pub fn is_healthy(&self) -> bool {
         let reports_lost_volumes = self.world.condition("QuorumLost") == "True VolumesLost";
-        // The volumes were lost before the operator has seen the cluster, or during a recovery.
+        // These reasons report volumes that were lost before the operator first saw the cluster, or during a recovery.
         let reasons = [
             "False MemberStalled",
             "False RecoveryRefused",

@@ -209,7 +209,7 @@ impl World {
         }
     }
 
-    /// Removes deleted claims when no pod uses them any more.
+    /// Removes claims that are marked for deletion, when no pod uses them any more.
     fn delete_unused_claims(&mut self) {
         let used: Vec<u32> = self
             .pods

@@ -51,7 +51,7 @@ impl World {
                     .filter(|(_, pod)| pod.running && self.reachable)
                     .map(|(ordinal, pod)| (*ordinal, pod.loaded.clone()))
                     .collect(),
-                // The operator ignores its own CAs while it does not issue the certificates.
+                // The operator ignores its own CAs if cert-manager or a user issues the certificates.
                 cas: match cached.spec.tls.source {
                     TlsSource::Operator => cached.tls.cas.clone(),
                     TlsSource::CertManager | TlsSource::Secrets => BTreeMap::new(),
@@ -66,7 +66,8 @@ impl World {
         }
     }
 
-    /// The result of a login as `root`. The operator logs in until the record has the version of the Secret.
+    /// The result of a login as `root`. The operator tries this login in each reconcile, until the record has the
+    /// current version of the password Secret.
     fn password(&self) -> Option<PasswordView> {
         let version = self.secret_password.to_string();
         let record = self.stored_record.as_ref().map(|stored| &stored.record)?;

@@ -77,7 +77,7 @@ proptest! {
     }
 }
 
-/// Reconciles with caches that are up to date. Each bit of `acts` says whether a step is carried out.
+/// Reconciles with caches that are up to date. Bit n of `acts` says whether reconcile n carries out its step.
 fn reconcile(times: u8, acts: u8) -> SimEvent {
     let age = 0;
     SimEvent::Reconcile { times, age, acts }

@@ -8,8 +8,8 @@ use crate::simulated::disturbances::{Disturbance, disturbance};
 /// Something that happens in a random history.
 #[derive(Clone, Debug)]
 pub enum SimEvent {
-    /// The operator reconciles `times` times, with caches that are `age` ticks old. Each bit of `acts` says whether the step
-    /// is carried out or the operator crashes before it.
+    /// The operator reconciles `times` times, with caches that are `age` ticks old. If bit n of `acts` is 1, reconcile n
+    /// carries out its step. If it is 0, the operator crashes before the step.
     Reconcile {
         times: u8,
         age: u8,
@@ -28,12 +28,12 @@ pub enum SimEvent {
     LoseNode(u32),
     /// A node is lost, together with the disk that has the volume.
     LoseDisk(u32),
-    /// Whether the operator cannot reach any member.
+    /// If true, the operator can reach no member. If false, it can reach the members again.
     Blind(bool),
     /// A member does not answer the operator in time.
     Silence(u32),
     Version(u8),
-    /// The image of a version cannot be pulled, or its pods crash.
+    /// Breaks a version: its pods crash if the flag is true, otherwise its image cannot be pulled.
     BreakVersion(u8, bool),
     /// The spec requests volumes of this size, in GiB.
     Size(u8),
@@ -47,7 +47,7 @@ pub enum SimEvent {
     Corrupt(u32),
     /// The store reaches its quota.
     Fill,
-    /// Whether learners cannot catch up with the leader.
+    /// If true, learners cannot catch up with the leader. If false, they can again.
     Slow(bool),
     /// An annotation requests the replacement of a member.
     Replace(u32),

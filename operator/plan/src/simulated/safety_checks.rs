@@ -61,7 +61,7 @@ impl World {
         }
     }
 
-    /// Records a violation if a running member has not loaded the CA that signed the certificate of another one.
+    /// Records a violation if a running member has not loaded the CA that signed the certificate of another member.
     pub fn check_trust(&mut self) {
         let running = self.pods.iter().filter(|(_, pod)| pod.running);
         let running =
@@ -150,7 +150,8 @@ impl World {
         self.stopped_by_operator.insert(ordinal);
     }
 
-    /// Records a violation if a pod is stopped whose claim somebody has deleted, because the data is lost then.
+    /// Records a violation if the step stops the pod of a voter whose claim is marked for deletion: Kubernetes would then
+    /// delete the data.
     fn check_claims(&mut self, stopped: Range<u32>, observed: &Observed) {
         let Some(raft) = self.raft.as_ref().filter(|_| !self.cluster.deleting) else {
             return;
@@ -242,7 +243,7 @@ impl World {
         if ordinals != without_gaps {
             self.record_violation(format!("ordinals have gaps: {ordinals:?}"));
         }
-        // A restored record of a former cluster is replaced.
+        // `readable_record` omits the restored record of a former cluster, which the operator is allowed to replace.
         let former = self.readable_record().map(|stored| &stored.record);
         let bootstrap_changed = former.is_some_and(|former| former.bootstrap != record.bootstrap);
         if bootstrap_changed {
@@ -277,7 +278,7 @@ impl World {
         }
     }
 
-    /// The planner must not change members that it cannot see.
+    /// Records a violation if the planner changes members while the member list is unknown to it.
     fn check_without_members(&mut self, step: &Step, observed: &Observed) {
         let record = observed.record.as_ref().map(|stored| &stored.record);
         let formed = record.is_some_and(|record| {

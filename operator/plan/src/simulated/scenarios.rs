@@ -25,8 +25,9 @@ mod volumes;
 
 use crate::simulated::world::World;
 
-/// Expects exactly these steps until there is nothing left to do. `record 0 1 2` means that the operator writes its record, in
-/// which the members 0, 1 and 2 are voters. Something else in the record may have changed.
+/// Reconciles until there is nothing left to do, and expects exactly these steps. `record 0 1 2` means that the operator writes
+/// its record, in which the members 0, 1 and 2 are voters. Such a line does not show all fields, so two equal lines can stand
+/// for different records.
 fn assert_steps(world: &mut World, expected: &[&str]) {
     let steps = world.settle();
     assert_eq!(

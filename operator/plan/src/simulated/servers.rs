@@ -99,7 +99,7 @@ impl World {
             .collect()
     }
 
-    /// Forms the cluster once a majority of the initial members is ready to form it. If the cluster exists already, the
+    /// Forms the cluster as soon as a majority of the initial members is ready to form it. If the cluster exists already, the
     /// member joins it, but only if it has never started there before.
     fn form(&mut self, ordinal: u32, intent: &Intent) -> Result<(), String> {
         let initial_members = Self::initial_members(intent);
@@ -136,7 +136,7 @@ impl World {
             return Err("it waits for the others to form a cluster".to_owned());
         }
         self.clusters_formed += 1;
-        // Before the operator has recorded a cluster, no client knows it, so another one may be formed.
+        // A second cluster is a violation only if the record has the id of the first. Until then, no client knows the first.
         let recorded = self
             .stored_record
             .as_ref()

@@ -32,7 +32,7 @@ pub struct SimPod {
     /// Whether its node does not report to Kubernetes.
     pub silent: bool,
     pub crashing: bool,
-    /// When it ended because its disk was full.
+    /// The time at which its server exited because its disk was full.
     pub out_of_disk: Option<Timestamp>,
     pub waiting: Option<String>,
     pub ready: bool,
@@ -66,7 +66,7 @@ pub struct SimVolume {
     pub created: Timestamp,
     /// Whether it is on a node that no longer exists.
     pub node_gone: bool,
-    /// Used bytes. The server ends when the volume is full.
+    /// Used bytes. The server exits when the volume is full.
     pub used_bytes: u64,
     pub data: Option<Data>,
 }
@@ -130,18 +130,18 @@ pub struct World {
     /// The CA that signed each certificate, by fingerprint.
     pub signers: BTreeMap<String, String>,
     pub auth: AuthView,
-    /// The password in the Secret. Each number is another password.
+    /// The password in the Secret. Different numbers stand for different passwords.
     pub secret_password: u32,
     /// The password that `root` has in the cluster.
     pub root_password: u32,
-    /// Whether the storage class does not allow larger volumes.
+    /// True if the storage class does not allow volume expansion.
     pub no_expansion: bool,
     /// Whether the last step failed because of `no_expansion`.
     pub growth_refused: bool,
     /// Whether volumes grow only while no pod uses them.
     pub grows_offline: bool,
     pub restore: RestoreView,
-    /// The size that a volume needs to restore the backup.
+    /// The size that a volume must have, so that the backup can be restored on it.
     pub restore_bytes: u64,
     /// The alarms in the backup.
     pub restore_alarms: BTreeSet<Alarm>,
@@ -169,7 +169,7 @@ pub struct World {
     pub hides_logs: bool,
     /// Whether learners cannot catch up with the leader.
     pub slow_learners: bool,
-    /// The version of the operator. Each version renders another template.
+    /// The version of the operator. Each version renders a different pod template.
     pub operator_version: u32,
     pub other_rollout: Option<String>,
 }
@@ -238,7 +238,7 @@ impl World {
             .unwrap()
     }
 
-    /// The values from which the template is rendered now.
+    /// The values from which the operator would render the template now. `template` has those that it last applied.
     pub fn current_template(&self) -> String {
         let record = self.stored_record.as_ref().map(|stored| &stored.record);
         let spec = crate::effective_spec(&self.spec, record);

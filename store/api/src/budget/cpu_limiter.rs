@@ -67,7 +67,8 @@ impl CpuLimiter {
     }
 }
 
-/// Polls a connection. While it is unauthenticated, it waits when the time is used up.
+/// Polls a connection. An unauthenticated connection must first wait if the unauthenticated
+/// connections have used up their share of the time.
 pub struct CpuLimited<'a, F> {
     inner: Pin<&'a mut F>,
     executor: ConnectionExecutor,

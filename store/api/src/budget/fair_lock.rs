@@ -1,5 +1,5 @@
-//! A lock for which networks take turns. The number of connections of a network does not matter, so a
-//! client with thousands of connections cannot block others.
+//! A lock whose waiting connections are grouped by the network that they come from. The networks take
+//! turns, however many connections each has. So a client with thousands of connections cannot block others.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -78,7 +78,7 @@ impl Drop for FairLockGuard {
                 return;
             };
             drop(waiters);
-            // If the next connection stopped waiting, the guard comes back.
+            // If the next connection stopped waiting, `send` returns the guard, and the loop tries another.
             match next.send(FairLockGuard(Some(lock.clone()))) {
                 Ok(()) => return,
                 Err(mut guard) => drop(guard.0.take()),

@@ -13,7 +13,7 @@ pub struct RequestMemory {
 }
 
 impl RequestMemory {
-    /// Reserves nothing yet. `call_bytes` count together with the first message.
+    /// Reserves nothing yet. `call_bytes` is reserved later, together with the first message.
     pub fn new(
         connection: Arc<ConnectionState>,
         class: ClientClass,
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn unauthenticated_clients_can_keep_few_short_messages_incomplete() {
+    fn the_number_of_incomplete_short_messages_is_limited_for_unauthenticated_clients() {
         let connection = ConnectionState::new(Budget::new(RefusalCounters::default()));
         let unfinished = || {
             let class = ClientClass::Unauthenticated;

@@ -2,7 +2,7 @@
 //! that uses most.
 //!
 //! A new client with a small request is therefore always served, and a client that fills the pool
-//! only closes its own connections.
+//! loses only its own connections.
 
 use std::collections::HashMap;
 use std::io;
@@ -73,7 +73,7 @@ impl ConnectionHandle {
     }
 }
 
-/// The connections with reserved memory, by the address of their handle.
+/// The connections that have reserved memory. The key is the memory address of their handle.
 #[derive(Default)]
 pub struct UnauthenticatedConnections(Mutex<HashMap<usize, Arc<ConnectionHandle>>>);
 
@@ -128,12 +128,12 @@ impl ConnectionState {
         (!self.is_authenticated()).then(|| self.handle.readable_bytes.load(Relaxed))
     }
 
-    /// Call this after reading `bytes` within that limit.
+    /// Call this after reading `bytes`, which must not exceed [`ConnectionState::readable_bytes`].
     pub fn count_read(&self, bytes: usize) {
         self.handle.readable_bytes.fetch_sub(bytes, Relaxed);
     }
 
-    /// Call this when other work had the chance to run.
+    /// Resets [`ConnectionState::readable_bytes`]. Call this after other work had the chance to run.
     pub fn allow_reading(&self) {
         self.handle
             .readable_bytes
@@ -142,7 +142,7 @@ impl ConnectionState {
 
     /// Counts a response to an unauthenticated client. Its headers count until something is written
     /// to the connection. Its body, if there is one, counts until the returned reservation is
-    /// dropped: do this when the client has read the body. Closes the connection if a limit is
+    /// dropped: drop it when the client has read the body. Closes the connection if a limit is
     /// exceeded.
     pub fn count_response(
         self: &Arc<Self>,

@@ -22,7 +22,7 @@ use crate::limits::{
 
 /// How often the task checks whether a client reads.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// How often a large response checks whether it can continue.
+/// How often a delayed large response checks whether it must still wait.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The unread responses of one connection.
@@ -89,9 +89,9 @@ impl UnreadBytes {
 }
 
 impl ConnectionState {
-    /// Fails if the connection must close. The socket calls this each time it is polled. Its task
-    /// is woken when the result changes. An authenticated connection with little unread data is
-    /// never closed.
+    /// Fails if the connection must close. The socket calls this each time it is polled. The task
+    /// of the socket is woken when the result changes. An authenticated connection with little unread
+    /// data is never closed.
     pub fn check(&self, cx: &Context<'_>) -> io::Result<()> {
         match self.is_authenticated() && !self.responses.monitored.load(Relaxed) {
             true => Ok(()),
@@ -179,8 +179,8 @@ impl Budget {
         self.unread.load(Relaxed) > self.unread_limit
     }
 
-    /// Whether large responses must wait. A single large response does not count, so one slow
-    /// client that reads a long list delays nobody else.
+    /// Whether large responses must wait. They do not wait if only one large response is unread,
+    /// so one slow client that reads a long list delays nobody else.
     pub fn must_delay_large_responses(&self) -> bool {
         self.has_too_much_unread() && self.large_responses.load(Relaxed) > 1
     }
@@ -232,7 +232,7 @@ mod tests {
             response.record_written(UNREAD_PROGRESS_BYTES);
         }
         assert!(!must_close(&connection));
-        // After it is read, monitoring stops, and starts again with the next large response.
+        // After the response is read, monitoring stops, and starts again with the next large response.
         drop(response);
         tokio::time::sleep(2 * CHECK_INTERVAL).await;
         assert!(!connection.responses.monitored.load(Relaxed));

@@ -5,10 +5,11 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 
 use crate::error::Error;
 
-/// Shorter messages are not counted, because they stay small.
+/// The elements of shorter messages are not counted: such a message is small even after decoding.
 const COUNTED_FROM_BYTES: usize = 1024;
 
-/// The maximum depth of nested txns. prost decodes at most 100 nested messages.
+/// Counting fails for txns that are nested more deeply. They could not be decoded anyway: prost
+/// decodes at most 100 nested messages.
 const DEPTH_MAX: usize = 100;
 
 /// Field numbers of `TxnRequest`, and of the nested txn in `RequestOp`.
@@ -22,7 +23,7 @@ const REQUEST_TXN: u32 = 4;
 pub enum CountMode {
     /// All fields. A repeated field counts once per element.
     Fields,
-    /// The compares and operations of a txn. Each list can have at most this many.
+    /// The compares and operations of a txn. The number is the maximum length of each list of a txn.
     TxnOperations(usize),
 }
 
@@ -70,7 +71,8 @@ fn txn(message: &[u8], ops_max: usize, depth: usize, count: &mut usize) -> Resul
     })
 }
 
-/// Calls `found` for each field with its number, and with its bytes if it has a length.
+/// Calls `found` for each field, with the field number and the content. The content is empty unless
+/// the field is length-delimited.
 fn each_field(
     mut message: &[u8],
     mut found: impl FnMut(u32, &[u8]) -> Result<(), Error>,

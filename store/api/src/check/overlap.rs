@@ -1,9 +1,9 @@
 //! Finds a key that one branch of a txn writes twice: two puts, or a put and a delete.
 //!
-//! Only one branch of a nested txn is executed, so both branches can put the same key. Other nested
-//! txns and operations of the parent must not put it. As in etcd, a nested txn can delete a key that
-//! an earlier nested txn has put, but it cannot put a key that an earlier one has deleted. Each
-//! level takes O(n log n).
+//! Only one branch of a nested txn is executed, so both branches can put the same key. The other
+//! operations of the parent txn, including its other nested txns, must not put that key. As in etcd, a
+//! nested txn can delete a key that an earlier nested txn has put, but it cannot put a key that an
+//! earlier one has deleted. The check takes O(n log n) for each level of nesting.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,7 +66,7 @@ impl<'a> WrittenKeys<'a> {
     }
 }
 
-/// A union of half-open key ranges. They are stored as disjoint ranges, from start to end.
+/// A union of half-open key ranges. They are stored as disjoint ranges, in a map from start to end.
 #[derive(Default)]
 struct Ranges<'a>(BTreeMap<&'a [u8], End<'a>>);
 

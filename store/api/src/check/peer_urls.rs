@@ -4,8 +4,8 @@ use mainstay_transport::{HostUrl, unix_path};
 
 use crate::error::Error;
 
-/// Returns the URLs without surrounding blanks. There must be at least one. Each must be http or
-/// https with a host and a port only, or name the file of a unix socket.
+/// Returns the URLs without surrounding blanks. There must be at least one. Each must either be an
+/// http or https URL with only a host and a port, or contain the path of a unix socket.
 pub fn peer_urls(urls: &[String]) -> Result<Vec<String>, Error> {
     let mut trimmed_urls = Vec::with_capacity(urls.len());
     for url in urls.iter().map(|url| url.trim()) {

@@ -21,9 +21,9 @@ pub fn range(request: &RangeRequest) -> Result<(), Error> {
     }
 }
 
-/// A stream cannot filter keys. It cannot sort them either, because this needs all keys at once.
-/// Ascending by key is the natural order. As in etcd, a sort target without an order is allowed;
-/// see `range_stream/sorted.rs`.
+/// RangeStream cannot filter keys by revision. It also refuses a sort order, because sorting needs all
+/// keys at once. The exception is ascending by key, which is the natural order. As in etcd, a sort
+/// target without an order is allowed; see `range_stream/sorted.rs`.
 pub fn range_stream(request: &RangeRequest) -> Result<(), Error> {
     range(request)?;
     let by_key = request.sort_target == SortTarget::Key as i32;

@@ -14,8 +14,8 @@ pub fn txn(request: &TxnRequest, ops_max: usize) -> Result<(), Error> {
     Ok(())
 }
 
-/// The length of the longest of the three lists is subtracted from `ops_max`. The rest is the limit
-/// for each nested txn, which also limits the depth.
+/// The length of the longest list (`compare`, `success` or `failure`) is subtracted from `ops_max`. The
+/// rest is the limit for each nested txn. So `ops_max` also limits the depth of nesting.
 fn check_operations(request: &TxnRequest, ops_max: usize) -> Result<(), Error> {
     let longest = request
         .compare

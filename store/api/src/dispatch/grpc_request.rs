@@ -54,16 +54,17 @@ async fn admit_and_authorize(
 }
 
 /// While authentication is off, a connection counts as authenticated from its first RPC that would need
-/// credentials. The RPC does not have to succeed. Otherwise, without a quorum, a connection that only writes
-/// would stay unauthenticated. The server reads such connections slowly, so the client would get its errors
-/// too late.
+/// credentials. The RPC does not have to succeed. If it had to, a connection that only writes would stay
+/// unauthenticated while the cluster has no quorum. The server reads unauthenticated connections slowly, so the
+/// client would get its errors too late.
 fn mark_if_auth_is_off(context: &Context, rpc: &Rpc, connection: &ConnectionState) {
     if !connection.is_authenticated() && !context.logins.registry().is_enabled() {
         mark_unless_public(rpc, connection);
     }
 }
 
-/// Marks the connection as authenticated. Anybody may call a public RPC, so such a call proves nothing.
+/// Marks the connection as authenticated, unless the RPC is public. Anybody may call a public RPC, so such a
+/// call proves nothing.
 fn mark_unless_public(rpc: &Rpc, connection: &ConnectionState) {
     if rpc.right != Right::Public {
         connection.mark_authenticated();
@@ -221,7 +222,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
             },
         };
         let response = match message {
-            // The request has too many operations. As in etcd, an error in the headers is reported first.
+            // The request has too many operations. As in etcd, an error of `admit_and_authorize` comes first.
             Err(status) if status.code() == Code::InvalidArgument => {
                 admit_and_authorize(&context, rpc, &parts)
                     .await

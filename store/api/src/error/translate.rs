@@ -72,8 +72,8 @@ impl From<ProposeError> for Error {
     fn from(error: ProposeError) -> Error {
         match error {
             ProposeError::Apply(error) => error.into(),
-            // The request waited for a leader until its deadline. In etcd, this error comes from
-            // Go's package `context`.
+            // The request waited for a leader until its deadline. In this case etcd returns the
+            // error of Go's package `context`.
             ProposeError::NoLeader => Error::DeadlineExceeded,
             ProposeError::Timeout => Error::Timeout,
             ProposeError::TimeoutLeaderFail => Error::TimeoutLeaderFail,

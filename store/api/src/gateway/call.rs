@@ -92,7 +92,7 @@ impl GatewayCall {
         self.headers = credentials.0.clone();
         let client_can_pause = self.rpc.kind == RpcKind::Bidi;
         let call_bytes = match client_can_pause {
-            // The RPC starts before the first object has arrived, and `dispatch` counts it.
+            // The RPC starts before the first object has arrived, so `dispatch` counts the memory of the call.
             true => 0,
             false => dispatch::waiting_call_bytes(headers),
         };
@@ -144,15 +144,15 @@ impl GatewayCall {
     }
 
     /// Reads the first JSON object and converts it to a message. As in etcd, an empty body means an
-    /// empty message, and the rest of the body is ignored.
+    /// empty message, and everything after the first object is ignored.
     async fn read_message(&self, input: &mut JsonInput) -> Result<Bytes, Status> {
         let object = input.next().await?;
         let object = object.unwrap_or_else(|| Bytes::from_static(b"{}"));
         to_message(&self.context, object, self.types.request.clone()).await
     }
 
-    /// Converts each JSON object to a message. An invalid object ends the call and is stored in
-    /// `input_error`, because the RPC only sees that its client has disconnected.
+    /// Converts each JSON object to a message. An invalid object ends the call. The error is stored
+    /// in `input_error`, because the RPC only sees that its client has disconnected.
     fn messages(
         &self,
         mut input: JsonInput,
@@ -234,7 +234,7 @@ impl GatewayCall {
         if let Some(address) = self.address {
             request.extensions_mut().insert(address);
         }
-        // This cannot fail: the names in the table are valid in a path.
+        // This cannot fail: the names in the table of RPCs are valid in a path.
         *request.uri_mut() = path.parse().unwrap_or_default();
         dispatch::grpc(self.context.clone(), self.connection.clone(), request).await
     }

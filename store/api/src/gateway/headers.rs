@@ -13,7 +13,7 @@ const METADATA_PREFIX: &str = "grpc-metadata-";
 const TIMEOUT: &str = "grpc-timeout";
 
 /// The metadata of the call: `Authorization`, and each `Grpc-Metadata-*` header without its prefix.
-/// Headers of the transport itself are left out.
+/// Names that gRPC itself uses (`grpc-*`, `content-type`, `te`) are not taken from the request.
 pub fn metadata(headers: &HeaderMap) -> HeaderMap {
     let mut metadata = HeaderMap::new();
     let content = HeaderValue::from_static("application/grpc");

@@ -27,7 +27,7 @@ pub struct JsonInput {
     text: TextStream,
     splitter: ObjectSplitter,
     memory: RequestMemory,
-    /// `None` after they were verified, or if authentication is off.
+    /// `None` after the credentials were checked, or if authentication is off.
     unverified_credentials: Option<(HeaderMap, Extensions)>,
     /// Whether the time between two objects has no limit.
     client_can_pause: bool,
@@ -146,7 +146,8 @@ impl JsonInput {
             let Err(exceeded) = self.memory.count_incomplete(bytes) else {
                 return Ok(());
             };
-            // A client that logs in has no credentials yet. Its error must name the limit.
+            // If authentication fails, report the exceeded limit and not the missing credentials: a
+            // client that is logging in has none yet.
             if self.unverified_credentials.is_none() || self.authenticate().await.is_err() {
                 return Err(exceeded.into());
             }

@@ -1,9 +1,9 @@
 //! Converts messages to JSON and back with the descriptors of the API, by the rules of protobuf.
 //!
 //! To JSON: field names as in the .proto files, no fields with the value zero, 64-bit numbers as
-//! strings, enums by name, bytes as padded base64. From JSON: both forms of field names, numbers or
-//! strings, both base64 alphabets with or without padding, enums by name or number. Unknown fields
-//! are ignored.
+//! strings, enums by name, bytes as padded base64. From JSON: field names as in the .proto files or
+//! in camelCase, numbers with or without quotes, standard or URL-safe base64 with or without padding,
+//! enums by name or number. Unknown fields are ignored.
 
 use std::sync::LazyLock;
 
@@ -19,7 +19,8 @@ use crate::grpc::PREFIX_BYTES;
 use crate::rights::Rpc;
 use crate::shorten::shorten;
 
-/// The descriptors of the API. If they were invalid, no path would exist, and a test would fail.
+/// The descriptors of the API. If they were invalid, the gateway would answer every path with
+/// "Not Found", and a test would fail.
 static POOL: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTORS).unwrap_or_default());
 

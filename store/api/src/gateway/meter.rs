@@ -7,8 +7,12 @@ use std::task::{Context, Poll, ready};
 
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_tungstenite::tungstenite::Message;
 
 use crate::budget::{ClientClass, ConnectionState, LimitExceeded, Reservation};
+
+/// The size of the header of a ping or pong from a client, including its mask (RFC 6455, section 5.2).
+const CONTROL_HEADER_BYTES: usize = 6;
 
 /// The bytes that a websocket has read since its last complete message.
 #[derive(Clone)]
@@ -26,11 +30,19 @@ impl Meter {
         self.0.lock().mark_authenticated()
     }
 
-    /// Call this with each complete message. Resets the count, and returns the message unchanged.
-    pub fn reset<T>(&self, message: T) -> T {
+    /// Stops counting a message that was read completely.
+    pub fn release(&self, message: &Message) {
+        let mut reservation = self.0.lock();
+        let remaining = match message {
+            // These can arrive between the fragments of another message. The fragments stay in memory.
+            Message::Ping(payload) | Message::Pong(payload) => {
+                let frame = CONTROL_HEADER_BYTES + payload.len();
+                reservation.bytes().saturating_sub(frame)
+            }
+            _ => 0,
+        };
         // Reducing a reservation cannot fail.
-        let _ = self.0.lock().set(0);
-        message
+        let _ = reservation.set(remaining);
     }
 }
 
@@ -97,7 +109,17 @@ mod tests {
         client.write_all(&[1; 32]).await.unwrap();
         socket.read_exact(&mut read).await.unwrap();
         assert!(socket.read_exact(&mut read).await.is_err());
-        meter.reset(());
+        meter.release(&Message::text(""));
         assert!(socket.read_exact(&mut read).await.is_ok());
+    }
+
+    #[test]
+    fn fragments_still_count_after_a_ping() {
+        let connection = ConnectionState::new(Budget::new(RefusalCounters::default()));
+        let meter = Meter::new(&connection);
+        let (fragments, ping) = (1000, CONTROL_HEADER_BYTES + 2);
+        meter.0.lock().grow(fragments + ping).unwrap();
+        meter.release(&Message::Ping("hi".into()));
+        assert_eq!(meter.0.lock().bytes(), fragments);
     }
 }

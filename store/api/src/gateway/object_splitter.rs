@@ -46,7 +46,7 @@ impl ObjectSplitter {
         self.text.len()
     }
 
-    /// The number of elements in the last object.
+    /// The number of elements in the object that `next` has just returned.
     pub fn elements(&self) -> usize {
         self.elements
     }

@@ -2,7 +2,7 @@
 
 use crate::rights::{Method, RPCS, Rpc};
 
-/// Finds the RPC of a path without `/v3/`.
+/// Finds the RPC of a path. `path` is the part after `/v3/`.
 pub fn find(path: &str) -> Option<&'static Rpc> {
     let (_, method) = ROUTES.iter().find(|(route, _)| *route == path)?;
     RPCS.get(*method as usize)
@@ -15,7 +15,7 @@ const ROUTES: &[(&str, Method)] = &[
     ("kv/deleterange", Method::DeleteRange),
     ("kv/txn", Method::Txn),
     ("kv/compaction", Method::Compact),
-    // Older clients use these three below `kv`.
+    // Older clients call these three lease RPCs with the prefix `kv/`.
     ("kv/lease/revoke", Method::LeaseRevoke),
     ("kv/lease/timetolive", Method::LeaseTimeToLive),
     ("kv/lease/leases", Method::LeaseLeases),

@@ -1,6 +1,6 @@
 //! Calls over a websocket. Each message is a text frame.
 //!
-//! Watch and keep-alive need this in a browser, which cannot send and receive at the same time over
+//! A browser needs websockets for watch and keep-alive: it cannot send and receive at the same time over
 //! plain HTTP. After the response to the handshake, the connection no longer uses HTTP, and a task
 //! serves the websocket. This file stores that task in an [`UpgradeTask`], and `serve.rs` runs it.
 
@@ -160,7 +160,7 @@ where
 {
     let (sender, receiver) = mpsc::channel::<Bytes>(1);
     let mut frames = Box::pin(frames(call, headers, receiver));
-    // A frame that the call has not read yet. No other frame is read until then.
+    // A frame that is not passed to the call yet. While it waits, no other frame is read from the socket.
     let mut pending: Option<Bytes> = None;
     loop {
         tokio::select! {
@@ -175,14 +175,17 @@ where
                     permit.send(text);
                 }
             }
-            message = socket.next(), if pending.is_none() => match meter.reset(message) {
-                None | Some(Ok(Message::Close(_))) => return Ok(()),
-                Some(Err(error)) => return Err(error),
-                Some(Ok(Message::Text(text))) => pending = Some(text.into()),
-                Some(Ok(Message::Binary(bytes))) => pending = Some(bytes),
-                // The socket itself answers pings.
-                Some(Ok(_)) => {}
-            },
+            message = socket.next(), if pending.is_none() => {
+                let Some(message) = message.transpose()? else { return Ok(()) };
+                meter.release(&message);
+                match message {
+                    Message::Close(_) => return Ok(()),
+                    Message::Text(text) => pending = Some(text.into()),
+                    Message::Binary(bytes) => pending = Some(bytes),
+                    // The socket itself answers pings.
+                    _ => {}
+                }
+            }
         }
     }
 }

@@ -36,7 +36,7 @@ pub struct Body {
 /// Counts the bytes of a body that its client has not read.
 struct ReadTracker {
     connection: Arc<ConnectionState>,
-    /// The complete body, if it is known from the start.
+    /// Counts the whole body at once, if its content is known from the start.
     complete: Option<UnreadBytes>,
     /// Bytes of small chunks that are not counted yet.
     uncounted_bytes: usize,

@@ -85,7 +85,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// Ends this span together with the call.
+    /// Sets the span of the call. The span ends when the call ends.
     pub fn with_span(mut self, span: Option<ActiveSpan>) -> Call {
         self.span = span;
         self

@@ -35,7 +35,7 @@ impl Encoding {
         }
     }
 
-    /// The encoding of the response: that of the request if the client accepts it, otherwise none.
+    /// The encoding of the response: that of the request if the client accepts it, otherwise `Identity`.
     pub fn for_response(self, headers: &HeaderMap) -> Encoding {
         if self == Encoding::Identity {
             return self;

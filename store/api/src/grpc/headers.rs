@@ -17,7 +17,8 @@ pub fn resembles_grpc(headers: &HeaderMap) -> bool {
     content.is_some_and(|value| value.as_bytes().starts_with(GRPC))
 }
 
-/// Whether the content type is that of gRPC, alone or followed by a format or parameters (grpc-go).
+/// Whether the content type is that of gRPC, alone or followed by a format or parameters. grpc-go has
+/// the same rule.
 pub fn is_valid_content_type(headers: &HeaderMap) -> bool {
     let content = headers.get(CONTENT_TYPE);
     let rest = content.and_then(|value| value.as_bytes().strip_prefix(GRPC));

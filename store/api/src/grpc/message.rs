@@ -21,7 +21,7 @@ use crate::limits::UNAUTHENTICATED_MESSAGE_BYTES;
 /// data.
 pub struct MessageReader<B> {
     body: B,
-    /// The last frame, without the messages that were read. It usually holds one complete message.
+    /// The unread part of the most recent frame. A frame usually holds one complete message.
     frame: Bytes,
     /// All received bytes that were not read yet, if a message arrives in several frames. Then
     /// `frame` is empty.
@@ -131,7 +131,7 @@ where
         self.limits.count_waiting_call(class, bytes)
     }
 
-    /// Counts a refusal by this limit for the metrics.
+    /// Records in the metrics that the limit with the name `limit` has refused a request.
     pub fn count_refusal(&self, limit: &'static str) {
         self.limits.count_refusal(limit);
     }
@@ -256,7 +256,7 @@ where
         }
     }
 
-    /// Counts a message before it is decoded.
+    /// Counts a message in the metrics and against the memory limits, before it is decoded.
     fn count_message(&mut self, message: Bytes) -> Result<Bytes, Status> {
         self.received.count(message.len());
         self.limits.count_complete(&message)?;
@@ -288,7 +288,7 @@ where
         Poll::Ready(Ok(()))
     }
 
-    /// Stores a frame, after the incomplete message if there is one.
+    /// Stores a frame. If there are unread bytes of earlier frames, the frame is appended to them.
     fn push(&mut self, data: Bytes) -> Result<(), Status> {
         if self.frame.is_empty() && self.buffer.is_empty() {
             self.frame = data;
@@ -320,7 +320,7 @@ where
         self.limits.check_length(length)?;
         let missing = (PREFIX_BYTES + length).saturating_sub(self.available().len());
         if missing > 0 {
-            // Reserve memory for what has arrived, not for the length in the prefix.
+            // Reserve memory in proportion to the bytes that have arrived, not for the whole length in the prefix.
             let additional = missing.min(GROWTH * self.buffer.len());
             self.buffer.reserve(additional);
             return Ok(None);
@@ -352,13 +352,14 @@ where
     }
 }
 
-/// Memory is reserved for at most this many times the bytes received.
+/// The memory that is reserved for the rest of a message is at most `GROWTH` times the bytes in the buffer.
 const GROWTH: usize = 3;
 
 fn decode<T: Message + Default>(bytes: Bytes) -> Result<T, Status> {
     T::decode(bytes).map_err(|error| {
         let text = error.to_string();
-        // Only txns can be nested this deep. Return the same error as for any txn deeper than `TXN_DEPTH_MAX`.
+        // Only nested txns can reach the recursion limit of prost. Return the same error as for any txn
+        // deeper than `TXN_DEPTH_MAX`.
         if text.ends_with(NESTED_TOO_DEEP) {
             return Error::TooManyOps.into();
         }

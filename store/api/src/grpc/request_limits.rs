@@ -55,7 +55,7 @@ impl RequestLimits {
         Ok(self.memory.mark_authenticated()?)
     }
 
-    /// Counts a refusal by this limit for the metrics.
+    /// Records in the metrics that the limit with the name `limit` has refused a request.
     pub fn count_refusal(&self, limit: &'static str) {
         self.memory.connection().count_refusal(limit);
     }
@@ -101,7 +101,7 @@ impl RequestLimits {
         {
             return Ok(Some(message));
         }
-        // The message is too long for an unauthenticated client: fail if the client is one.
+        // The message is longer than unauthenticated clients may send. So fail unless the client is authenticated.
         self.check_length(UNAUTHENTICATED_MESSAGE_BYTES + 1)?;
         let (connection, limit) = (self.memory.connection().clone(), self.limit);
         self.decompression = Some(Box::pin(async move {

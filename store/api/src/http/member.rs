@@ -1,8 +1,9 @@
-//! `/member`: the identity and role of this member, once, or with `?watch=true` after each change.
+//! `/member`: the identity and role of this member, as one line of JSON. With `?watch=true` the response
+//! is a stream that gets a new line after each change.
 //!
 //! etcd has no such page. The operator uses it to label pods when the leader changes, without
-//! polling each member. It shows no data and changes nothing, so it is available at the metrics
-//! URLs too.
+//! polling each member. The page shows no keys or values and changes nothing, so it is available at
+//! the metrics URLs too.
 
 pub mod feed;
 mod stream;
@@ -27,7 +28,7 @@ pub struct InactiveMember {
     /// Term and index of the last log entry, which show how recent its log is. `None` if the log is
     /// empty or cannot be read.
     pub log_end: Option<(u64, u64)>,
-    /// The `incarnation` in the intent file that the data belongs to. 0 without an intent file.
+    /// The incarnation that the data belongs to, as numbered by the intent file. 0 without an intent file.
     pub incarnation: u64,
 }
 

@@ -62,7 +62,8 @@ pub async fn respond(
     text(StatusCode::OK, head + "ok\n")
 }
 
-/// Reads a key that does not exist, from the local store or linearizably.
+/// Tests whether a read succeeds. It reads the key `\0`, which need not exist. The read is linearizable
+/// unless `serializable` is true.
 pub async fn read(context: &Context, serializable: bool) -> Result<(), Error> {
     if !serializable {
         context

@@ -10,7 +10,7 @@ use crate::grpc::Body;
 /// Flags with secret values. `--discovery-user` can contain a password after a colon.
 const SECRET_FLAGS: [&str; 2] = ["discovery-password", "discovery-user"];
 
-/// Replaces a secret.
+/// The text that is shown in place of a secret.
 const HIDDEN: &str = "***";
 
 pub fn respond(context: &Context, method: &Method) -> Response<Body> {

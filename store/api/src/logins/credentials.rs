@@ -23,8 +23,8 @@ pub struct ClientAddress(pub IpAddr);
 #[derive(Clone, Debug)]
 pub struct CertificateName(pub Arc<str>);
 
-/// `None` if the request has no token, and its connection has no address and no certificate, as
-/// with a unix socket.
+/// The credentials of one request. Contains `None` if the request has no token, and its connection has
+/// no address and no certificate, as with a unix socket.
 #[derive(Clone, Default)]
 pub struct Credentials(Option<Arc<RawCredentials>>);
 
@@ -60,7 +60,7 @@ impl Credentials {
         })))
     }
 
-    /// `Some(None)` means that there is a token, but it is invalid.
+    /// `Some(None)` means that the request has a token header, but its value is not valid UTF-8.
     pub fn token(&self) -> Option<Option<&str>> {
         let token = self.0.as_ref()?.token.as_ref()?;
         Some(token.as_ref().map(|token| token.as_str()))

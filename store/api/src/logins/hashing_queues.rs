@@ -17,7 +17,7 @@ use crate::limits::{HASHING_QUEUE_LENGTH, HASHING_QUEUES};
 pub struct HashingQueues {
     /// The number of queues that are not empty.
     active_queues: Mutex<usize>,
-    /// Limits how many of them can hash at the same time.
+    /// Limits how many queues can hash a password at the same time.
     slots: Semaphore,
 }
 
@@ -137,7 +137,7 @@ mod tests {
         assert!(second.as_mut().now_or_never().is_none());
         assert!(other.as_mut().now_or_never().is_none());
         drop(served);
-        // The second request of `flood` was earlier, but it is not the first of its queue.
+        // `second` arrived before `other`, but `other` became the first request of its queue earlier.
         let other = other.now_or_never().expect("the other queue is next");
         assert!(second.as_mut().now_or_never().is_none());
         drop(other);

@@ -52,7 +52,8 @@ struct NewClaims<'a> {
     exp: u64,
 }
 
-/// Tokens can come from other libraries, whose numbers can have a fraction.
+/// The claims of a received token. The numbers are `f64`, because a token can come from another library
+/// that writes numbers with a fraction.
 #[derive(Deserialize)]
 struct Claims {
     username: String,
@@ -132,7 +133,7 @@ impl Jwt {
         if claims.exp.is_some_and(|end| now >= end) || claims.nbf.is_some_and(|start| now < start) {
             return None;
         }
-        // Real revisions are in the range of `u64`. Other numbers become the nearest `u64`.
+        // A valid revision is in the range of `u64`. A number outside this range becomes 0 or `u64::MAX`.
         Some((claims.username, claims.revision as u64))
     }
 }

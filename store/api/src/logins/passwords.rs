@@ -16,7 +16,7 @@ use super::hashing_queues::{HashingQueue, HashingQueues};
 use crate::error::Error;
 use crate::limits::{HASHING_NICENESS, HASHING_THREADS, PASSWORD_BYTES};
 
-/// The maximum length that bcrypt uses.
+/// bcrypt uses at most this many bytes of a password.
 const BCRYPT_BYTES: usize = 72;
 const SALT_BYTES: usize = 16;
 /// The salt for unknown users. Their passwords are hashed too, so that the response takes as long
@@ -29,8 +29,8 @@ const ARGON2_KIB: u32 = 19 * 1024;
 const ARGON2_PASSES: u32 = 2;
 const ARGON2_LANES: u32 = 1;
 
-/// The algorithm for new passwords. A stored hash contains its algorithm, so both can always be
-/// verified.
+/// The algorithm for new passwords. A stored hash names its algorithm, so hashes of both algorithms can
+/// always be verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PasswordHash {
     Bcrypt { cost: u32 },
@@ -42,7 +42,7 @@ pub struct Passwords {
     /// `None` if the threads could not be started.
     pool: Option<Pool>,
     slots: Arc<Semaphore>,
-    /// The queue for new passwords, which root sets.
+    /// The queue for hashing the new passwords that root sets.
     new_passwords: Arc<HashingQueue>,
 }
 
@@ -93,7 +93,7 @@ impl Passwords {
         hash: Option<Bytes>,
         queue: &HashingQueue,
     ) -> Result<bool, Error> {
-        // Refuse it before it uses CPU time. No password of this length can be set.
+        // Refuse a password that is too long before hashing uses CPU time. No user can have such a password.
         if password.len() > PASSWORD_BYTES {
             return Ok(false);
         }
@@ -153,7 +153,7 @@ fn hash_with_salt(
         PasswordHash::Bcrypt { cost } => {
             let hash = bcrypt::hash_with_salt(password, cost, salt);
             let hash = hash.map_err(|error| failed(error.to_string()))?;
-            // Go writes `2a`. The algorithm is the same.
+            // Label the hash with the version `2a`, as Go does. The label does not change the algorithm.
             Ok(hash.format_for_version(bcrypt::Version::TwoA).into())
         }
         PasswordHash::Argon2id => {

@@ -14,7 +14,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub enum Reason {
     /// The user name is too long.
     LongName,
-    /// The limit `--auth-attempts-per-minute`.
+    /// Failed logins have reached the limit `--auth-attempts-per-minute`.
     ManyFailures,
     /// Too many logins wait for the hasher.
     ManyWaiting,

@@ -18,7 +18,8 @@ use super::leaky_buckets::{LeakyBuckets, WINDOW};
 use super::passwords;
 use crate::limits::{HASHING_QUEUES, THROTTLED_NETWORKS, THROTTLED_USERS, TRUSTED_USERS};
 
-/// All untrusted users of an address together can fail this many times as often as one user.
+/// The limit for the failures of all untrusted users of an address is the limit for one user, multiplied
+/// by this factor.
 const UNTRUSTED_FACTOR: u32 = 4;
 /// Longer user names are cut to this many characters before they are compared.
 const NAME_CHARACTERS: usize = 64;
@@ -42,7 +43,7 @@ struct State {
     trusted_users: HashMap<UserAtAddress, Arc<HashingQueue>>,
     /// The trusted users by age. The oldest is removed first.
     trusted_order: VecDeque<UserAtAddress>,
-    /// The queues of untrusted users that are in use.
+    /// For each address, the queue that its untrusted users share. A queue exists only while it is in use.
     queues_by_address: HashMap<IpAddr, Weak<HashingQueue>>,
 }
 
@@ -54,8 +55,8 @@ pub struct Attempt<'a> {
     queue: Arc<HashingQueue>,
 }
 
-/// The address that failures count for. An IPv4 address can have a second form: a listener for IPv4
-/// and IPv6 reports it as `::ffff:a.b.c.d`.
+/// The address under which failures are counted: the IPv4 address, or the /64 network of an IPv6 address.
+/// A listener for IPv4 and IPv6 reports an IPv4 address as `::ffff:a.b.c.d`, so that form is converted first.
 fn network(address: Option<IpAddr>) -> IpAddr {
     let address = address.unwrap_or(IpAddr::V6(Ipv6Addr::UNSPECIFIED));
     host_network(address.to_canonical())
@@ -67,8 +68,8 @@ impl Throttle {
         Throttle {
             attempts_per_minute,
             trusted_queues: HashingQueues::new(HASHING_QUEUES),
-            // Untrusted users can use all threads. While they do, their other requests wait in their
-            // queues. Only trusted users then wait for a thread, so they get the next free one.
+            // Untrusted users can use all threads. While they do, further untrusted logins wait in these
+            // queues, not for a thread. So a login of a trusted user gets the next free thread.
             untrusted_queues: HashingQueues::new(passwords::threads()),
             state: Mutex::new(State {
                 failures_by_user: LeakyBuckets::new(THROTTLED_USERS),
@@ -114,8 +115,8 @@ impl Throttle {
 }
 
 impl State {
-    /// Counts the login as a failure in advance; a successful login subtracts it again. A refused
-    /// login is not stored in any table.
+    /// Counts the login as a failure in advance; a successful login subtracts it again. Returns false
+    /// if a limit refuses the login. Such a login is not stored in any table.
     fn count_failure(
         &mut self,
         user_at_address: &UserAtAddress,

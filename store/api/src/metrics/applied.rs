@@ -16,8 +16,8 @@ const SLOW_APPLY: Duration = Duration::from_millis(100);
 /// duration of the batch.
 pub struct ApplyMetrics {
     seconds: HistogramVec,
-    /// By operation, in the order of [`Operation`], then failed and succeeded. A series is on the
-    /// page after its first request.
+    /// Two series for each [`Operation`]: index 0 for failed requests, index 1 for successful ones.
+    /// A series appears on the metrics page when it has counted its first request.
     series: [[OnceLock<Histogram>; 2]; Operation::ALL.len()],
     slow_requests: IntCounter,
 }
@@ -60,7 +60,7 @@ impl ApplyMetrics {
 /// Snapshots that this member receives from its leader.
 pub struct InstallMetrics {
     pub in_progress: IntGauge,
-    /// From the first file to the opened store.
+    /// The time from receiving the first file until the new store is open.
     pub receive_durations: Histogram,
     /// Checking, syncing and opening the files. This is a part of `receive_durations`.
     pub sync_durations: Histogram,

@@ -9,11 +9,11 @@ use crate::limits::{CLIENT_VERSION_BYTES, CLIENT_VERSIONS};
 /// The number of versions is limited, because clients can send any text.
 pub struct ClientVersions {
     requests: IntCounterVec,
-    /// Each version with its counters: unary, then stream.
+    /// Each version with its two counters: index 0 for unary calls, index 1 for streams.
     known: RwLock<Vec<(String, [IntCounter; 2])>>,
 }
 
-/// All versions above the limit are counted under this name.
+/// A version is counted under this name if its text is too long, or if there are too many versions already.
 const OTHER: &str = "other";
 
 impl ClientVersions {

@@ -1,5 +1,5 @@
-//! Counts what limits have refused: connections, requests and streams. The name of the limit is a
-//! label.
+//! Counts the connections, requests and streams that were refused because of a limit. The name of the
+//! limit is a label of the metric.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ impl RefusalCounters {
         self.counter(limit).fetch_add(1, Relaxed);
     }
 
-    /// The counter of one limit, for code that cannot hold [`RefusalCounters`]. From now on it is
-    /// on the metrics page, even with 0, so that alerts can compute a rate.
+    /// The counter of one limit, for code that cannot hold [`RefusalCounters`]. After this call the
+    /// counter is on the metrics page, even while it is 0, so that alerts can compute a rate.
     pub fn counter(&self, limit: &'static str) -> Counter {
         self.0.lock().entry(limit).or_default().clone()
     }

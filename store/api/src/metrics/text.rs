@@ -91,8 +91,8 @@ impl Family<'_> {
     }
 
     /// Adds the samples of a histogram that another crate counts. `buckets` has each upper bound with
-    /// the number of observations up to it. `count` can be behind the buckets, because it is read
-    /// at another moment.
+    /// the number of observations up to it. `count` can be lower than the number in the last bucket,
+    /// because it is read at another moment. Then the higher number is used.
     pub fn snapshot(&mut self, labels: Labels<'_>, buckets: &[(f64, u64)], count: u64, sum: f64) {
         let bucket = |&(bound, count): &(f64, u64)| {
             let mut bucket = proto::Bucket::default();

@@ -1,5 +1,5 @@
-//! The Auth service: enabling authentication and logins. Users are in `auth/users.rs`, roles in
-//! `auth/roles.rs`.
+//! The Auth service: logins, and enabling or disabling authentication. The RPCs for users are in
+//! `auth/users.rs`, those for roles in `auth/roles.rs`.
 //!
 //! Every change is a log entry, and apply decides whether it is allowed. Passwords are hashed before
 //! the entry is proposed.
@@ -93,7 +93,7 @@ pub async fn disable(
     Ok(AuthDisableResponse { header })
 }
 
-/// Needs no credentials. As in etcd, an invalid token is refused.
+/// Needs no credentials. But a request with an invalid token is refused, as in etcd.
 pub async fn status(
     context: Arc<Context>,
     metadata: RequestMetadata,

@@ -1,9 +1,9 @@
 //! Checks the permission for a long-running call again when users or roles change.
 //!
 //! etcd checks only at the start, so a stream continues after its user has lost the permission.
-//! Here the call ends with the error that would refuse it now. The user of the call is determined
-//! at its start: the call continues when its token expires, but ends when the password of its user
-//! changes.
+//! Here the call ends with the error that a new call would get. The user of the call is determined
+//! at its start: the call continues after its token has expired. But a call with a token ends when
+//! the password of its user changes.
 
 use std::sync::Arc;
 
@@ -59,7 +59,7 @@ impl AuthMonitor {
     /// Waits until users or roles change, and returns them.
     pub async fn changed(&mut self) -> Arc<Registry> {
         if self.changes.changed().await.is_err() {
-            // The sender exists as long as the member.
+            // The sender is dropped only when the member stops, so no further change will come.
             std::future::pending::<()>().await;
         }
         self.changes.borrow_and_update().clone()
@@ -85,8 +85,8 @@ impl AuthMonitor {
         })
     }
 
-    /// Waits until the user has lost the permission, and returns the error that refuses the call
-    /// now.
+    /// Waits until the user has lost the permission, and returns the error that a new call would
+    /// get.
     pub async fn wait_until_denied<J>(&mut self, require: J) -> Error
     where
         J: Fn(&PermissionCheck<'_>) -> Result<(), AuthError>,

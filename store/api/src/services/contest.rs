@@ -41,7 +41,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Uses the given lease, or creates a new one for 0. A new lease is not kept alive.
+    /// Uses the given lease, or creates a new one if `lease` is 0. A new lease is not kept alive.
     pub async fn open(
         context: &Arc<Context>,
         metadata: &RequestMetadata,
@@ -79,7 +79,7 @@ pub struct JoinResult {
     pub header: Option<ResponseHeader>,
     /// The key of the contender, if it existed already.
     pub existing_key: Option<KeyValue>,
-    /// Whether the contender was the first one.
+    /// Whether the key of the contender was the oldest with the prefix, so that the contender has won.
     pub is_first: bool,
 }
 
@@ -174,12 +174,12 @@ impl Contender {
         };
         loop {
             let (header, found) = read(&self.context, &self.metadata, request.clone()).await?;
-            let Some(before) = found.into_iter().next() else {
+            let Some(previous) = found.into_iter().next() else {
                 return Ok(());
             };
             // The key existed at the revision of the read, so its deletion has a later revision.
             let from = header.map_or(0, |header| header.revision).saturating_add(1);
-            KeyWatch::open(&self.context, before.key, Bytes::new(), from)
+            KeyWatch::open(&self.context, previous.key, Bytes::new(), from)
                 .await?
                 .wait_until_deleted()
                 .await?;
@@ -241,7 +241,7 @@ fn log_failure(failure: Option<Status>) {
     }
 }
 
-/// Deletes the key of a contender if its create revision is the same.
+/// Deletes the key of a contender if its create revision is `revision`.
 pub async fn resign(
     context: Arc<Context>,
     metadata: RequestMetadata,
@@ -260,7 +260,7 @@ pub async fn resign(
     kv::txn(context, metadata, request).await
 }
 
-/// Changes the value of the key of a contender if its create revision is the same.
+/// Changes the value of the key of a contender if its create revision is `revision`.
 pub async fn replace(
     context: Arc<Context>,
     metadata: RequestMetadata,

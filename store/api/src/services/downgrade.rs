@@ -1,9 +1,9 @@
 //! The Downgrade RPC: lowers the cluster version by one minor version.
 //!
-//! A downgrade job lowers the cluster version and the version in backups, so that etcd of the lower
-//! version accepts the backups. Members need no other preparation. etcd ends a job when all members
-//! run the lower version. Here the members keep their version, so a job is active until it is
-//! cancelled.
+//! A downgrade job lowers the cluster version and the version in backups, so that an etcd with the
+//! lower version accepts the backups. Members need no other preparation. etcd ends a job when all
+//! members run the lower version. Mainstay's members keep their version, so a job is active until it
+//! is cancelled.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::metadata::RequestMetadata;
 
 /// Validates, starts or cancels a downgrade job. The response has the current cluster version
-/// without the patch.
+/// as `major.minor`.
 pub async fn downgrade(
     context: Arc<Context>,
     metadata: RequestMetadata,

@@ -18,7 +18,8 @@ use crate::context::Context;
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
 
-/// Waits until this contender is the leader. If the client disconnects first, its key is deleted.
+/// Waits until this contender is the leader. If the client disconnects while it waits, its key is
+/// deleted.
 pub async fn campaign(
     context: Arc<Context>,
     metadata: RequestMetadata,

@@ -1,6 +1,6 @@
-//! A watch that services of this server use themselves. It returns decoded events.
+//! A watch for internal use by the services of this server. It returns decoded events.
 //!
-//! It uses a stream of the hub like the watch of a client, with the same limits. Dropping it ends
+//! Like the watch of a client, it uses a stream of the hub and has the same limits. Dropping it ends
 //! the watch.
 
 use std::collections::VecDeque;

@@ -54,7 +54,7 @@ async fn put_key(
     }
 }
 
-/// Reads keys. By default the result includes every write that was confirmed before.
+/// Reads keys. By default the result includes every write that was confirmed before the read began.
 pub async fn range(
     context: Arc<Context>,
     metadata: RequestMetadata,

@@ -1,4 +1,4 @@
-//! Encodes responses of any size: short ones on the client thread, long ones outside.
+//! Encodes responses of any size: short ones on the client thread, long ones on a scan thread.
 
 use bytes::Bytes;
 use mainstay_proto::etcdserverpb::{
@@ -18,8 +18,8 @@ const RECORD_BYTES: usize = 32;
 
 /// A response that can be large.
 pub trait LargeResponse: Message + 'static {
-    /// Subtracts the approximate size of the response from `budget`. Returns `None` as soon as
-    /// nothing is left, because measuring a large response completely would take as long as
+    /// Subtracts the approximate size of the response from `budget`. Returns `None` as soon as the
+    /// budget is exceeded, because measuring a large response completely would take as long as
     /// encoding it.
     fn subtract_size(&self, budget: usize) -> Option<usize>;
 }
@@ -33,8 +33,8 @@ pub async fn encode<A: LargeResponse>(
     if is_short(&response, encoding) {
         return grpc::encode(&response, encoding);
     }
-    // Another thread encodes the response and drops it. The box keeps the futures of short
-    // responses small.
+    // Another thread encodes the response and drops it. Without the box, the future of this
+    // function would be large for short responses too.
     Box::pin(context.scan(move |_| grpc::encode(&response, encoding))).await
 }
 

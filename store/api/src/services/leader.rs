@@ -28,7 +28,7 @@ pub async fn wait_until_lost(context: &Context) {
     }
 }
 
-/// Ends the stream when the leader is lost, if its client has asked for that.
+/// Ends the stream when the leader is lost, if the client has sent `hasleader`.
 pub fn guard(
     context: Arc<Context>,
     metadata: RequestMetadata,

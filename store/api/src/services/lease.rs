@@ -46,7 +46,7 @@ pub async fn grant(
     }
 }
 
-/// Returns a random positive id. It is part of the log entry, so all members use the same.
+/// Returns a random positive id. It is part of the log entry, so all members use the same id.
 fn random_id() -> i64 {
     loop {
         let id = rand::random::<i64>() & i64::MAX;
@@ -79,7 +79,8 @@ pub async fn revoke(
     }
 }
 
-/// Renews leases. Each message of the client gets one response, until the client ends its request.
+/// Renews leases. Each message of the client gets one response, until the client closes its side
+/// of the stream.
 pub async fn keep_alive<B: IncomingBody>(
     context: Arc<Context>,
     mut messages: MessageReader<B>,
@@ -147,7 +148,8 @@ pub async fn time_to_live(
         let leases = context.leases.clone();
         let keys = context.scan(move |_| Ok(leases.keys(request.id)));
         let keys = keys.await?.unwrap_or_default();
-        // Check the keys in the list too: some can be newer than the first check.
+        // Check the permission for the listed keys too: some may have been attached to the lease
+        // after the check above.
         permit_listed_keys(&context, &metadata, &keys).await?;
         context.ensure_auth_unchanged(permit)?;
         response.keys = keys;

@@ -12,7 +12,7 @@ use super::kv;
 use crate::context::Context;
 use crate::metadata::RequestMetadata;
 
-/// Waits for the lock. If the client disconnects first, its key is deleted.
+/// Waits for the lock. If the client disconnects while it waits, its key is deleted.
 pub async fn lock(
     context: Arc<Context>,
     metadata: RequestMetadata,

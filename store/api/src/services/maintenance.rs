@@ -62,7 +62,7 @@ pub async fn status(context: Arc<Context>, _: StatusRequest) -> Result<StatusRes
         raft_term: node.term,
         raft_applied_index: node.applied_index,
         errors,
-        // Never 0, because tools divide by this.
+        // Never 0, because tools divide by this value.
         db_size_in_use: size.logical_bytes.max(1),
         is_learner: node.learner,
         storage_version: context.storage_version(),

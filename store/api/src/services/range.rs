@@ -1,5 +1,5 @@
 //! Reads keys of the local store and encodes the response: short reads on the client thread, long
-//! ones outside. A short read can still return large values; `large_response.rs` handles these.
+//! ones on a scan thread. A short read can still return large values; `large_response.rs` handles these.
 
 use bytes::Bytes;
 use mainstay_mvcc::Store;
@@ -25,8 +25,8 @@ pub async fn read_and_encode(
         if context.budget.must_delay_large_responses()
             && response.subtract_size(LARGE_RESPONSE_BYTES).is_none()
         {
-            // Unread responses use too much memory. Drop this large response while it waits, and
-            // read it again later.
+            // Unread responses use too much memory. Drop this large response while the request waits,
+            // and read the keys again afterwards.
             drop(response);
             context.budget.wait_for_unread_responses().await;
             response = read(&context.store(), &request, ids)?;
@@ -39,6 +39,7 @@ pub async fn read_and_encode(
         .await
 }
 
+/// `ids` is the header for the response, without the revision.
 fn read(
     store: &Store,
     request: &RangeRequest,
@@ -59,7 +60,7 @@ fn read(
 }
 
 /// Whether a read needs only a few lookups: one key, a count at the current revision, or the first
-/// keys of a range in their order.
+/// few keys of a range, without sorting or filters.
 pub fn is_short(request: &RangeRequest) -> bool {
     if request.range_end.is_empty() {
         return true;

@@ -1,4 +1,4 @@
-//! The RangeStream RPC: sends a long list in chunks. All chunks have the same revision.
+//! The RangeStream RPC: sends a long list in chunks. All chunks are read at the same revision.
 //!
 //! A chunk is read when the transport needs it, so a slow client uses the memory of one chunk.
 
@@ -86,7 +86,8 @@ struct Cursor {
     sent_keys: i64,
     /// The maximum number of keys in the next chunk.
     chunk_keys: usize,
-    /// The target size of a chunk in bytes. The actual size is within a factor of two.
+    /// The target size of a chunk in bytes. If a chunk misses it by more than a factor of two,
+    /// `chunk_keys` is adjusted for the next chunk.
     target_bytes: usize,
 }
 
@@ -181,8 +182,8 @@ impl Cursor {
     }
 }
 
-/// Doubles the number of keys for chunks below half the target size, and halves it for chunks above
-/// twice the target.
+/// Returns the number of keys for the next chunk. It doubles if the last chunk had less than half of
+/// `target_bytes`, and halves if that chunk had more than twice `target_bytes`.
 fn next_chunk(keys: usize, bytes: usize, target_bytes: usize) -> usize {
     if bytes < target_bytes / 2 {
         keys.saturating_mul(2)

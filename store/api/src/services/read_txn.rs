@@ -1,4 +1,4 @@
-//! Runs a txn that only reads. It needs no log entry, and all its reads have the same revision.
+//! Runs a txn that only reads. It needs no log entry, and all its reads see the same revision.
 
 use mainstay_proto::etcdserverpb::{RangeRequest, TxnRequest, TxnResponse, request_op::Request};
 use tonic::Status;

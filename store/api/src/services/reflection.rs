@@ -28,8 +28,9 @@ type Reflection = Box<dyn Fn(Request<TonicBody>) -> ReflectionResponse + Send + 
 /// Both API versions. They are built by the first call, because most members never need them.
 static SERVICES: OnceCell<Option<Services>> = OnceCell::const_new();
 /// The senders that end the open streams, oldest first. The number of streams is limited, because
-/// every client can open them, and responses are much longer than requests. A new stream replaces
-/// the oldest one, because tools send their requests immediately.
+/// every client can open them, and responses are much longer than requests. At the limit, a new
+/// stream replaces the oldest one. Tools send their requests immediately, so the oldest stream has
+/// probably got its responses.
 static OPEN_STREAMS: Mutex<VecDeque<oneshot::Sender<()>>> = Mutex::new(VecDeque::new());
 
 struct Services {
@@ -65,8 +66,8 @@ pub async fn respond<B: IncomingBody>(method: Method, request: Request<B>) -> Re
     }
 }
 
-/// Ends the oldest stream if there are too many. The receiver is ready when the new stream must
-/// end.
+/// Ends the oldest stream if there are too many. The returned receiver becomes ready when the new
+/// stream must end.
 fn register_stream() -> oneshot::Receiver<()> {
     let (revoke, revoked) = oneshot::channel();
     let mut open = OPEN_STREAMS.lock();
@@ -161,7 +162,7 @@ mod tests {
         respond(Method::Reflection, request).await
     }
 
-    /// This is one test, because the streams are counted per process.
+    /// All cases are in one test, because the streams are counted per process.
     #[tokio::test]
     async fn streams_and_requests_are_limited() {
         ask(0).await;

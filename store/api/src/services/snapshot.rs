@@ -75,7 +75,8 @@ struct Backup {
     checksum: Hasher,
     /// The storage version in every message.
     version: String,
-    /// Limits the number of backups in memory while they are sent.
+    /// Only a backup that is stored in memory keeps its permit while it is sent. This limits the number
+    /// of such backups.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -125,7 +126,8 @@ async fn build(context: &Context) -> Result<Backup, Status> {
     let started = Instant::now();
     let reserved = (storage == BackupStorage::Disk).then_some(reserved);
     let backup = run_blocking(move || {
-        // Released when the file is complete: then it is no longer a part of the free space.
+        // The reservation is released when the file is complete. From then on, the free space that the
+        // disk reports no longer includes the space of this file.
         let _reserved = reserved;
         let file = storage::open(storage, &scratch)?;
         let file = export(&store, file, &cancel_token)?;

@@ -16,8 +16,8 @@ use crate::error::Error;
 use crate::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::metadata::RequestMetadata;
 
-/// The texts of etcd for watches that end at their start. The hub gets them from here, because only
-/// this crate contains texts of etcd.
+/// The texts with which etcd refuses a new watch. The hub gets them from here, because the crate of
+/// the hub must not contain texts of etcd.
 pub fn reasons() -> CancelReasons {
     CancelReasons {
         duplicate_id: "mvcc: duplicate watch ID provided on the WatchStream".to_owned(),
@@ -93,7 +93,8 @@ async fn pass_requests<B: IncomingBody>(
 
 /// Waits until the hub has published the current revision of the store. Readers see a revision a
 /// moment before the hub has it. A client that has read this revision must not get an older one in a
-/// watch response. And a watch that it starts "now" must not get the events of this revision.
+/// watch response. And if that client starts a watch without a start revision, the watch must not get
+/// the events of this revision.
 async fn wait_until_published(context: &Context) {
     let revision = context.store().revision();
     let is_published = || context.hub.published() >= revision;

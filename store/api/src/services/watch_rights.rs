@@ -1,9 +1,9 @@
 //! Checks the permissions of a watch stream: when a watch starts, and again when users or roles
-//! change (see `auth_monitor.rs`). A refused watch ends, and its stream continues.
+//! change (see `auth_monitor.rs`). A refused watch ends, but its stream continues.
 //!
-//! A change pauses the events of the stream until its watches are checked. Apply publishes the
-//! change before any later write, so a user gets no event that was written after it lost the
-//! permission.
+//! After a change of users or roles, the stream sends no events until its watches are checked again.
+//! Apply publishes the change before any later write, so a user gets no event that was written after
+//! the user lost the permission.
 
 use std::sync::Arc;
 
@@ -38,7 +38,7 @@ impl<'a> WatchRights<'a> {
     }
 
     /// Checks the permission for a request and passes it to the hub. Ignores empty requests, and
-    /// types of requests that this version does not know.
+    /// request types that this version of the server does not know.
     pub async fn check_and_forward(
         &mut self,
         control: &StreamControl,

@@ -1,11 +1,11 @@
 //! Accepts every `:authority` that grpc-go accepts. The h2 crate resets a stream whose authority is
-//! not valid in a URI (<https://github.com/hyperium/h2/pull/487>), but clients send the path of a
-//! unix socket, a list of endpoints, or nothing. gRPC does not use the authority.
+//! not valid in a URI (<https://github.com/hyperium/h2/pull/487>), but as the authority, clients
+//! send the path of a unix socket, a list of endpoints, or nothing. gRPC does not use the authority.
 //!
-//! We overwrite an invalid authority in place. The new text has the same length, encoded and
-//! decoded, so the frame keeps its length and the HPACK tables of both sides keep their sizes. A
-//! client sends the text once per connection and refers to the table afterwards, so most requests
-//! need only a check of a few bytes.
+//! We overwrite an invalid authority in place. The new text is as long as the old one, both when
+//! encoded and when decoded. So the frame keeps its length and the HPACK tables of both sides keep
+//! their sizes. A client sends the authority once per connection and refers to the table afterwards,
+//! so most requests need only a check of a few bytes.
 
 use std::ops::Range;
 
@@ -22,7 +22,7 @@ use crate::limits::{HEADER_FIELDS, HEADER_LIST_BYTES};
 const IGNORED_NAME: &[u8] = b"set-cookie";
 /// The index of [`IGNORED_NAME`] in the static table of HPACK.
 const IGNORED_NAME_INDEX: u8 = 55;
-/// A complete header of the static table without a value: `accept-charset`.
+/// One byte that encodes a complete header: `accept-charset` from the static table, with an empty value.
 const IGNORED_HEADER: u8 = 0x80 | 15;
 
 /// The maximum number of pseudo headers in a request, including changes of the table size.
@@ -34,7 +34,7 @@ const EIGHT_BITS: u8 = b'X';
 const THIRTEEN_BITS: u8 = b'~';
 
 /// Replaces an invalid authority in a HEADERS frame. `bytes` starts with the payload of the frame.
-/// Returns false if the headers are incomplete. Fails if there are too many.
+/// Returns false if the headers are incomplete. Fails if there are too many header fields.
 pub fn fix_authority(head: FrameHeader, bytes: &mut [u8]) -> Result<bool, TooMany> {
     if !head.ends_headers() {
         return fix_split_headers(head, bytes);
@@ -69,8 +69,8 @@ fn fix_split_headers(head: FrameHeader, bytes: &mut [u8]) -> Result<bool, TooMan
     Ok(true)
 }
 
-/// Returns the ranges of the header parts, or `None` until all of them have arrived. Returns no
-/// ranges for headers that the transport refuses anyway.
+/// Returns the range in `bytes` of each frame's part of the headers, or `None` until all frames have
+/// arrived. Returns an empty list for headers that the transport refuses anyway.
 fn parts(head: FrameHeader, bytes: &[u8]) -> Option<Vec<Range<usize>>> {
     let mut parts = Vec::new();
     let (mut at, mut head) = (0, head);
@@ -139,7 +139,7 @@ fn replace(block: &mut [u8], at: usize, field: Field) -> bool {
         added_to_table,
     } = field
     else {
-        // The entry of the static table has no value.
+        // The field refers to `:authority` in the static table, whose value is empty.
         return fill(block, at..at + 1, &[IGNORED_HEADER]);
     };
     let Some(text) = value.read(block) else {
@@ -173,7 +173,7 @@ fn fill(block: &mut [u8], range: Range<usize>, with: &[u8]) -> bool {
     }
 }
 
-/// Creates an authority with this number of characters and this number of Huffman-encoded bytes.
+/// Returns a Huffman-encoded authority whose length is `bytes`, and `characters` after decoding.
 fn huffman_authority(characters: usize, bytes: usize) -> Option<Vec<u8>> {
     let bits = 8 * bytes;
     let eight_bit_characters = bits.checked_sub(5 * characters)? / 3;

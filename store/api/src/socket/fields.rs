@@ -33,7 +33,7 @@ impl HpackString {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Name {
-    /// The index in the tables.
+    /// The index of the name in the static or dynamic table of HPACK.
     Index(usize),
     HpackString(HpackString),
 }
@@ -41,7 +41,7 @@ pub enum Name {
 /// A header field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Field {
-    /// The index of name and value in the tables.
+    /// The index of name and value in the static or dynamic table of HPACK.
     Indexed(usize),
     Literal {
         name: Name,
@@ -140,7 +140,7 @@ fn number(block: &[u8], at: usize, bits: u32) -> Option<(usize, usize)> {
     if value < max {
         return Some((value, next));
     }
-    // Three more bytes are enough for the largest frame.
+    // Three more bytes are enough for any length that fits into the largest frame.
     for shift in [0, 7, 14] {
         let byte = usize::from(*block.get(next)?);
         next += 1;

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use super::frames::{FrameHeader, Kind};
 use crate::budget::names;
 
-/// Pings above the rate that are tolerated (grpc-go: `maxPingStrikes`).
+/// How many pings may come too early before the connection is closed (grpc-go: `maxPingStrikes`).
 const STRIKES_MAX: u32 = 2;
-/// The minimum time between pings while there is no call, because then nothing has to be kept alive
-/// (grpc-go: `defaultPingTimeout`).
+/// The minimum time between pings while there is no call. It is long, because nothing has to be kept
+/// alive without a call (grpc-go: `defaultPingTimeout`).
 const IDLE_MIN_TIME: Duration = Duration::from_secs(2 * 60 * 60);
 /// The meaning of `--grpc-keepalive-min-time=0` in grpc-go.
 const DEFAULT_MIN_TIME: Duration = Duration::from_secs(5 * 60);
@@ -18,11 +18,11 @@ const DEFAULT_MIN_TIME: Duration = Duration::from_secs(5 * 60);
 /// Calls that a client can reset within [`FLOOD_TIME`] (CVE-2023-44487). This is twice the limit
 /// for open calls, because a client that exits cancels all of them.
 const RESETS_MAX: u32 = 20_000;
-/// Settings, priorities, empty data frames, unknown frames and unnecessary window updates within
-/// [`FLOOD_TIME`].
+/// How many control frames a client can send within [`FLOOD_TIME`]: settings, priorities, empty data
+/// frames, unknown frames and unnecessary window updates.
 const CONTROL_FRAMES_MAX: u32 = 10_000;
 const FLOOD_TIME: Duration = Duration::from_secs(10);
-/// Window updates that a client needs per data frame: for the stream, and for the connection.
+/// Window updates that a client needs per data frame: one for the stream, one for the connection.
 const WINDOW_UPDATES_OF_DATA: u32 = 2;
 
 /// Why a connection is closed with GOAWAY.
@@ -85,12 +85,13 @@ pub struct FrameLimits {
     min_ping_interval: Duration,
     last_ping: Option<Instant>,
     strikes: u32,
-    /// Whether a frame of a call was sent since the last ping. Then a ping is always allowed.
+    /// Whether the server has sent headers or data since the last ping. If so, the next ping is always
+    /// allowed.
     sent_since_ping: bool,
     /// The streams of running calls. The transport limits their number.
     open_streams: HashSet<u32>,
     newest_stream: u32,
-    /// Window updates that are still allowed for sent data.
+    /// How many window updates the client may still send for the data frames that the server has sent.
     window_updates: u32,
     resets: FloodCounter,
     control_frames: FloodCounter,
@@ -118,7 +119,7 @@ impl FrameLimits {
     /// Fails for the first frame above a limit.
     pub fn count_received(&mut self, head: FrameHeader) -> Result<(), TooMany> {
         let (allowed, too_many) = match head.kind {
-            // Stream ids increase. Trailers have the id of their stream.
+            // A new call has a higher stream id than all earlier calls. Trailers reuse an earlier id.
             Kind::Headers if head.stream > self.newest_stream => {
                 self.newest_stream = head.stream;
                 self.open_streams.insert(head.stream);
@@ -186,7 +187,7 @@ mod tests {
 
     /// An empty HEADERS frame of stream 1.
     const CALL: &[u8] = b"\0\0\0\x01\x04\0\0\0\x01";
-    /// A frame of the response to this call.
+    /// A frame of the response to `CALL`.
     const RESPONSE: &[u8] = b"\0\0\x02\0\0\0\0\0\x01ab";
     /// The end of the response.
     const END: &[u8] = b"\0\0\0\x01\x05\0\0\0\x01";
@@ -209,7 +210,7 @@ mod tests {
         for second in [0, 5, 10, 15, 20, 25] {
             assert!(limits.accept_ping(at(second)), "{second}");
         }
-        // Two pings are too early and tolerated. A response resets their number.
+        // Two pings come too early but are tolerated. A response resets the count of early pings.
         assert!(limits.accept_ping(at(26)) && limits.accept_ping(at(27)));
         limits.count_sent(head(RESPONSE));
         assert!(

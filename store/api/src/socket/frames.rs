@@ -55,10 +55,10 @@ impl FrameHeader {
 /// The frames in one direction of a connection.
 #[derive(Debug)]
 pub struct Frames {
-    /// The received part of the next head.
+    /// The received part of the next frame header ("head" in this file).
     head: [u8; HEAD_BYTES],
     head_bytes: usize,
-    /// Bytes before the next head.
+    /// The number of bytes to skip before the next head starts.
     skip: usize,
 }
 

@@ -1,7 +1,7 @@
 //! Limits the time and the memory for the head of a request, or for the preface of HTTP/2.
 //!
-//! The time starts with the first byte. There is no limit between two requests, because connection
-//! pools keep idle connections.
+//! The timer starts with the first byte of the head. The time between two requests is not limited,
+//! because connection pools keep idle connections.
 
 use std::io;
 use std::pin::Pin;

@@ -23,7 +23,7 @@ impl PendingBytes {
         true
     }
 
-    /// Whether the buffer has space for these bytes and at least one more.
+    /// Whether the buffer has space for the pending bytes and at least one more byte.
     pub fn fits(&self, buffer: &ReadBuf<'_>) -> bool {
         self.bytes.is_empty() || self.bytes.len() < buffer.remaining()
     }
@@ -35,7 +35,7 @@ impl PendingBytes {
         self.bytes.len()
     }
 
-    /// Moves all bytes after `from` out of the buffer.
+    /// Moves the bytes from position `from` on out of the buffer. They replace the pending bytes.
     pub fn take_from(&mut self, buffer: &mut ReadBuf<'_>, from: usize) {
         self.bytes.clear();
         let kept = buffer.filled().get(from..).unwrap_or_default();

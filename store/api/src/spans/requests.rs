@@ -6,8 +6,8 @@ use mainstay_proto::etcdserverpb::{
 };
 use opentelemetry::KeyValue;
 
-/// Bytes of a key that a span contains. etcd has no limit, but our queue of spans is limited by
-/// their number only, and a key can be as long as a request.
+/// A span contains at most this many bytes of a key. etcd has no such limit. But our export queue
+/// limits only the number of spans, not their size, and a key can be as long as a request.
 const KEY_BYTES: usize = 1024;
 
 /// Converts a key to text. Invalid UTF-8 is replaced.

@@ -260,8 +260,8 @@ fn permissions_are_checked_at_the_entry_and_old_credentials_are_refused() {
     assert_eq!(unknown, Some(Error::UserNotFound));
 }
 
-/// A signed token contains the auth revision at which it was created. The only way to revoke it is
-/// to refuse revisions from before the last password change of its user.
+/// A signed token contains the auth revision at which the token was created. The only way to revoke the
+/// token is to refuse auth revisions from before the last password change of its user.
 #[test]
 fn credentials_become_invalid_with_a_new_password_or_a_deleted_user() {
     let mut harness = harness_with_auth();
@@ -274,7 +274,7 @@ fn credentials_become_invalid_with_a_new_password_or_a_deleted_user() {
     };
     let (root, alice) = (user(&harness, ROOT), user(&harness, "alice"));
     let grant = || Body::LeaseGrant(LeaseGrantRequest { ttl: 60, id: 0 });
-    // The password of another user and a new role do not affect root.
+    // The credentials of root stay valid when another user gets a new password, and when a role is added.
     for change in [
         password("alice"),
         Body::RoleAdd(AuthRoleAddRequest { name: "r".into() }),

@@ -354,7 +354,8 @@ fn a_compare() -> impl Strategy<Value = Compare> {
     })
 }
 
-/// A list that writes no key twice. The API refuses other lists.
+/// The operations of one branch of a txn. They never put a key twice, and never put a key that they also
+/// delete, because the API refuses such a txn.
 fn a_list(depth: u32) -> BoxedStrategy<Vec<Request>> {
     let reads =
         (key(), end(), 0i64..3).prop_map(|(key, end, placeholder)| (range(key, end), placeholder));
@@ -372,7 +373,8 @@ fn a_list(depth: u32) -> BoxedStrategy<Vec<Request>> {
     ];
     let flat = (writes, prop::collection::vec(reads, 0..3)).prop_map(|(mut list, reads)| {
         for (at, (range, placeholder)) in reads.into_iter().enumerate() {
-            // Placeholders until the revision of the store is known: 0 latest, 1 current, 2 future.
+            // `fill` replaces the placeholder when the revision of the store is known: 0 stays 0 (read the
+            // latest state), 1 becomes the revision before this txn, 2 becomes a future revision.
             let range = RangeRequest {
                 revision: placeholder,
                 ..range

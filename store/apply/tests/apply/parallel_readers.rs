@@ -10,7 +10,7 @@ use mainstay_proto::etcdserverpb::AuthRoleAddRequest;
 
 use crate::support::{Harness, put};
 
-/// Notes the revision that readers see at the moment when it is woken.
+/// A waker. When it is woken, it records the revision of the store that readers see at that moment.
 struct RevisionAtWakeUp {
     store: Store,
     revision: OnceLock<i64>,

@@ -1,4 +1,4 @@
-//! Old values that entries need are read ahead if they are not in memory.
+//! Some entries need the old value of a key. If that value is not in memory, it is read ahead.
 
 use mainstay_apply::DecodedEntries;
 use mainstay_proto::{
@@ -15,7 +15,8 @@ use crate::support::{Harness, compare, delete, put, put_request, range, txn};
 /// Number of keys with large values. Together they do not fit into the cache of the store.
 const LARGE_VALUES: usize = 40;
 
-/// Whether a batch with two of these commands has values to read ahead.
+/// Whether a batch that contains the command `body` twice has values to read ahead. Twice, because a
+/// single value is never read ahead.
 fn reads_ahead(harness: &mut Harness, body: Body) -> bool {
     let entries = [harness.entry(0, body.clone()), harness.entry(0, body)];
     // These entries are not applied, so the next ones get the same indices.
@@ -36,8 +37,8 @@ fn only_needed_values_that_are_on_disk_are_read_ahead() {
     let mut harness = Harness::new(0);
     for number in 0..LARGE_VALUES {
         if number == LARGE_VALUES / 2 {
-            // This must not be one of the first keys: the block of the first keys also has rows that are
-            // read often, so it stays in memory.
+            // "old" must not be one of the first keys that are written. Their RocksDB block also has rows
+            // that are read often, so that block stays in memory.
             harness.ok(put("old", "value"));
         }
         harness.ok(put(&format!("other{number}"), &"v".repeat(100_000)));

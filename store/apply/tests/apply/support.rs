@@ -27,7 +27,7 @@ use prost::Message;
 pub const MEMBER: u64 = 7;
 
 pub struct Harness {
-    /// Quota of the proposer.
+    /// The quota that the harness, as the proposer, writes into each entry. A negative value means no quota.
     pub quota_bytes: i64,
     pub applier: Applier,
     pub leases: Leases,

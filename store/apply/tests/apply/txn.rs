@@ -172,7 +172,7 @@ fn a_compare_over_a_range_reads_several_chunks() {
 }
 
 #[test]
-fn a_read_only_txn_needs_no_entry() {
+fn a_read_only_txn_needs_no_log_entry() {
     let mut harness = Harness::new(-1);
     harness.ok(put("a", "1"));
     harness.ok(put("b", "2"));

@@ -34,11 +34,11 @@ refusals! {
     PermissionNotGranted = "permission is not granted to the role",
     /// The name of a user or role is empty.
     NameEmpty = "name is empty",
-    /// The user does not exist or has another password.
+    /// The user does not exist, or the password is wrong.
     WrongPassword = "authentication failed",
     /// The password is too long. etcd hashes passwords with bcrypt, which accepts up to 72 bytes.
     PasswordTooLong = "bcrypt: password length exceeds" | "mainstay: password is longer than",
-    /// The user has no permission for this.
+    /// The user has no permission for this call.
     PermissionDenied = "permission denied",
     /// The call needs authentication, which is disabled.
     AuthNotEnabled = "authentication is not enabled",
@@ -46,7 +46,7 @@ refusals! {
     RootUserMissing = "root user does not exist",
     /// Authentication cannot be enabled: the user `root` does not have the role `root`.
     RootRoleMissing = "root user does not have root role",
-    /// An empty range, or a change that would remove the rights of `root`.
+    /// A permission for an empty range of keys, or a change that would remove the rights of `root`.
     InvalidManagement = "invalid auth management",
 }
 

@@ -18,8 +18,8 @@ pub struct Election {
     name: Bytes,
 }
 
-/// The leadership that [`Election::campaign`] has won. It ends with [`Leadership::resign`] or with the
-/// lease.
+/// The leadership that [`Election::campaign`] has won. It ends when you call [`Leadership::resign`] or drop
+/// this value, or when the lease ends.
 #[must_use]
 #[derive(Debug)]
 pub struct Leadership(Contender);
@@ -55,7 +55,7 @@ impl Election {
     /// Waits until this client leads. `value` is what [`Election::leader`] returns to other clients.
     ///
     /// # Errors
-    /// [`Error::LeaseLost`] if the lease ends first.
+    /// [`Error::LeaseLost`] if the lease ends before this client becomes the leader.
     pub async fn campaign(
         &self,
         value: impl Into<Vec<u8>>,
@@ -99,7 +99,8 @@ impl Leader {
 }
 
 impl Observer {
-    /// The current leader at the first call, then each change. `None` means that there is no leader.
+    /// The first call returns the current leader. Each later call waits until the leader or its value has
+    /// changed. `None` means that there is no leader.
     pub async fn next(&mut self) -> Result<Option<Leader>, Error> {
         loop {
             let (leader, revision) = self.election.read_leader().await?;

@@ -6,8 +6,8 @@ use crate::error::Error;
 use crate::kv::Compare;
 use crate::lease::Lease;
 
-/// A lock that this client owns. [`Lock::unlock`] waits until the lock is released. If you drop the
-/// `Lock` instead, it is released in the background.
+/// A lock that this client owns. [`Lock::unlock`] releases the lock and waits until that is done. If you
+/// drop the `Lock` instead, it is released in the background.
 ///
 /// A client that loses its connection can lose the lock without noticing. Add [`Lock::fence`] to its
 /// transactions, so that they fail in this case.

@@ -72,8 +72,8 @@ async fn campaign(settings: &LeaderElection) -> Result<(Lease, Leadership), Erro
 /// Waits until this replica leads, reconciles until shutdown, and then resigns.
 ///
 /// # Errors
-/// [`Error::LeaseLost`] if the leadership is lost, also during shutdown. Running reconciles are cancelled
-/// immediately, because another replica may have started. The caller must exit or create a new controller.
+/// [`Error::LeaseLost`] if the leadership is lost, also during shutdown. Running reconciles are then cancelled
+/// immediately, because another replica may already be reconciling. The caller must exit or create a new controller.
 pub(super) async fn run<T, B, F>(
     election: LeaderElection,
     runner: Runner<'_, T, B>,

@@ -35,7 +35,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Adds the metrics to `registry`. Use a registry prefix for each controller to distinguish them.
+    /// Adds the metrics to `registry`. If you have several controllers, give each a registry with its own prefix.
     pub fn register(&self, registry: &mut Registry) {
         let help = "Reconciles that succeeded";
         registry.register("reconciles", help, self.succeeded.clone());

@@ -27,7 +27,7 @@ impl<R: Resource> Clone for Objects<R> {
 pub(super) enum Lookup<R: Resource> {
     Found(Arc<Object<R>>),
     Missing,
-    /// The object is deleted, but its status key still exists, with this revision.
+    /// The object is deleted, but its status key still exists. The number is the mod revision of that key.
     OrphanedStatus(i64),
     Unreadable(Error),
 }

@@ -1,5 +1,5 @@
-//! The work queue: names of objects to reconcile, with back-off and a rate limit. Each name is queued
-//! once. While an object is being reconciled, the queue does not return its name again.
+//! The work queue: names of objects to reconcile, with back-off and a rate limit. The queue contains
+//! each name at most once. While an object is being reconciled, the queue does not return its name again.
 //!
 //! The queue does not read the clock: callers pass the time, so that tests need not wait.
 
@@ -12,7 +12,7 @@ use crate::backoff::step;
 /// Back-off and rate limit of a queue.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The wait after the first failure of a name. It doubles with each further failure, up to
+    /// The wait after the first failed reconcile of an object. It doubles with each further failure, up to
     /// `max_back_off`.
     pub initial_back_off: Duration,
     pub max_back_off: Duration,
@@ -23,7 +23,8 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    /// The back-off of controller-runtime's default queue, but at most five minutes, and no rate limit.
+    /// The back-off starts as in controller-runtime's default queue, but grows to at most five minutes. There is
+    /// no rate limit.
     fn default() -> Limits {
         Limits {
             initial_back_off: Duration::from_millis(5),
@@ -92,7 +93,8 @@ impl Queue {
         }
     }
 
-    /// Queues a name for `at`. If it is queued already, the earlier time counts.
+    /// Queues a name that is due at the time `at`. If the name is queued already, it is due at the earlier of
+    /// the two times.
     pub fn add(&mut self, name: &str, at: Instant) {
         if let Some(next_due) = self.running.get_mut(name) {
             *next_due = Some(next_due.map_or(at, |due| due.min(at)));

@@ -49,9 +49,9 @@ impl Sources {
     }
 }
 
-/// The sources of a runner. Tests send the messages themselves.
+/// The sources of a runner. This is a trait so that tests can replace the sources and send their own messages.
 pub(crate) trait Triggers {
-    /// The number of sources that must be complete before the first reconcile.
+    /// The number of sources. Each of them must send `SourceMessage::Synced` before the first reconcile starts.
     fn source_count(&self) -> usize;
     fn stream(self) -> SelectAll<BoxStream<'static, SourceMessage>>;
 }
@@ -69,7 +69,7 @@ impl Triggers for Sources {
                 return Vec::new();
             };
             let exists = |role| cache.get(layout.key(role, name)).is_some();
-            // Also trigger for a status without an object, so that it is deleted.
+            // Also trigger for a status key whose object does not exist, so that the controller deletes that key.
             let triggers = trigger_roles.contains(&role)
                 || !(exists(KeyRole::Spec) || exists(KeyRole::Finalizers));
             Vec::from_iter(triggers.then(|| name.to_owned()))

@@ -6,8 +6,8 @@ use mainstay_proto::etcdserverpb::compare::{CompareResult, CompareTarget, Target
 
 use crate::keys::Namespace;
 
-/// A condition on one key. A key that does not exist has revision, version and lease 0, and each
-/// comparison with its value is false.
+/// A condition on one key. If the key does not exist, its revisions, its version and its lease all count
+/// as 0, and every comparison with its value is false.
 #[derive(Clone, Debug)]
 pub struct Compare {
     key: Bytes,
@@ -42,14 +42,14 @@ impl Compare {
         Compare::created_at(key, 0)
     }
 
-    /// The key has not changed since this mod revision.
+    /// The key has not changed since you read it: its mod revision is still exactly `mod_revision`.
     pub fn unchanged_since(key: impl AsRef<[u8]>, mod_revision: i64) -> Compare {
         let (result, target) = (CompareResult::Equal, CompareTarget::Mod);
         let operand = TargetUnion::ModRevision(mod_revision);
         Compare::new(key.as_ref(), result, target, operand)
     }
 
-    /// The key was created at this revision and has not been deleted since. Later writes are allowed.
+    /// The key was created at this revision and has not been deleted since. It may have been overwritten.
     pub fn created_at(key: impl AsRef<[u8]>, create_revision: i64) -> Compare {
         let (result, target) = (CompareResult::Equal, CompareTarget::Create);
         let operand = TargetUnion::CreateRevision(create_revision);

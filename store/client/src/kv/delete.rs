@@ -23,7 +23,7 @@ pub struct Delete {
     within: Duration,
 }
 
-/// The result of a delete. It is durable on a quorum of members.
+/// The result of a delete. The delete is durable on a quorum of members.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteResponse {
     /// The revision of the store after the delete. It increases only if a key was deleted.

@@ -35,7 +35,7 @@ impl Get {
 }
 
 impl Pages {
-    /// The revision of all pages; 0 before the first page.
+    /// The revision of all pages. Without [`Get::at_revision`] it is 0 until the first page has been read.
     pub fn revision(&self) -> i64 {
         self.revision
     }

@@ -23,7 +23,7 @@ pub struct Put {
     within: Duration,
 }
 
-/// The result of a write. It is durable on a quorum of members.
+/// The result of a write. The write is durable on a quorum of members.
 #[derive(Clone, Debug, Default)]
 pub struct PutResponse {
     /// The revision of this write.

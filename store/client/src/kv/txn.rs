@@ -153,7 +153,7 @@ impl Txn {
         }
     }
 
-    /// Adds a condition. All conditions must be true.
+    /// Adds a condition. The operations of [`Txn::then`] are applied only if all conditions are true.
     pub fn when(mut self, compare: Compare) -> Txn {
         self.compares.push(compare);
         self

@@ -1,5 +1,5 @@
-//! Reads and writes objects. Writes use optimistic locking: if two clients change an object at the same
-//! time, one of them gets [`Error::Conflict`].
+//! Reads and writes objects. Except for `put` and `delete`, the methods that write use optimistic locking:
+//! if two clients change an object at the same time, one of them gets [`Error::Conflict`].
 
 use std::marker::PhantomData;
 use std::sync::Arc;

@@ -7,7 +7,7 @@ use tonic::{Code, Status, Streaming};
 use crate::calls::status_text;
 use crate::error_class::ErrorClass;
 
-/// etcd's `ErrNoLeader`: this member has no leader, but another one may have.
+/// etcd's `ErrNoLeader`: this member has no leader, but another member may have one.
 const NO_LEADER: &str = "etcdserver: no leader";
 const TOKEN_TEXTS: [&str; 2] = ["invalid auth token", "revision of auth store is old"];
 const PERMISSION_DENIED: &str = "permission denied";
@@ -28,7 +28,7 @@ pub(super) enum Message {
     Progress {
         revision: i64,
     },
-    /// The requested events are compacted. `revision` is the oldest one that is available.
+    /// The requested events are compacted. `revision` is the oldest revision that is available.
     Compacted {
         revision: i64,
     },

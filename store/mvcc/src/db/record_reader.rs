@@ -10,9 +10,9 @@ use mainstay_rocksdb::{DBRawIterator, ReadOptions};
 use super::{BLOCK_BYTES, Db};
 use crate::{Error, record::Record, revision::Revision, schema::record_key};
 
-/// Two records are near each other if their main revisions differ by at most this number. The
-/// iterator also moves over at most this many rows to the next record. More steps would cost more
-/// than a lookup.
+/// Two records are near each other if their main revisions differ by at most this number. It is also
+/// the maximum number of rows that the iterator moves over to reach the next record. More steps would
+/// cost more than a lookup.
 const NEAR: u64 = 8;
 /// The iterator is used after this many successive reads of records that are near each other. To
 /// create it costs as much as several lookups.
@@ -28,7 +28,7 @@ pub(crate) struct RecordReader<'a> {
     last: Revision,
     /// Number of successive reads, up to the last one, that were each near the read before.
     near_reads: u32,
-    /// At the row of `last` if `near_reads` is at least [`NEAR_READS_MIN`].
+    /// The iterator. It is at the row of `last` if `near_reads` is at least [`NEAR_READS_MIN`].
     rows: Option<DBRawIterator<'a>>,
 }
 
@@ -67,12 +67,12 @@ impl RecordReader<'_> {
             }
             self.near_reads = 0;
         }
-        // This also finds records that the iterator did not reach.
+        // Use a lookup. It also finds a record that the iterator did not reach.
         self.db.record(revision)
     }
 
     /// Moves the iterator to a record. Returns false if the record is not near, if a large row is
-    /// before it, or if it does not exist.
+    /// between the iterator and the record, or if the record does not exist.
     fn move_to(&mut self, revision: Revision) -> bool {
         let db = self.db;
         let rows = self.rows.get_or_insert_with(|| db.near_rows());

@@ -1,4 +1,4 @@
-//! A checkpoint of the index on disk, so that a start does not have to read every record.
+//! A checkpoint of the index on disk, so that opening the store does not have to read every record.
 //!
 //! It is written while writes continue: each key is saved in its current state, and the next start
 //! replays the records after the revision at which the checkpoint began. These records must still
@@ -24,8 +24,8 @@ use crate::{Error, directory, range::Bounds, revision::Revision, store::Inner, v
 const MAGIC: &[u8; 10] = b"MVCCINDX01";
 /// Keys in one block of the file. The index lock is held for one block at a time.
 const BLOCK_KEYS: usize = 2048;
-/// Maximum length of a block in bytes. The request size limits keys, so real blocks are far
-/// smaller.
+/// Maximum length of a block in bytes. The size limit of requests also limits the length of keys, so
+/// real blocks are far smaller.
 const BLOCK_BYTES_MAX: u32 = 1 << 30;
 
 /// An index that was read from disk.
@@ -33,7 +33,7 @@ pub(crate) struct Checkpoint {
     pub index: Index,
     /// Records after this main revision must be replayed.
     pub from: i64,
-    /// The newest main revision that it may contain.
+    /// The newest main revision that `index` may contain.
     pub to: i64,
 }
 
@@ -237,7 +237,7 @@ fn decode(input: &mut &[u8], key: &mut Vec<u8>) -> Result<(Latest, VecDeque<Vers
         record_count: varint::take_u32(input)?,
     };
     let mut list = VecDeque::new();
-    // If this number is damaged, the loop ends with an error at the end of the block.
+    // If the number of versions is damaged, the loop ends with an error at the end of the block.
     for _ in 0..varint::take(input)? {
         let main = varint::take_i64(input)?;
         let packed = varint::take(input)?;

@@ -1,5 +1,5 @@
-//! Decides when the next checkpoint of the index is due. A start replays the records after the last
-//! checkpoint. The schedule counts records and not revisions, because one txn can write many keys.
+//! Decides when the next checkpoint of the index is due. Opening the store replays the records after the
+//! last checkpoint. The schedule counts records and not revisions, because one txn can write many keys.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

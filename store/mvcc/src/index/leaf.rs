@@ -3,7 +3,7 @@
 use super::keys::{GROW_KEYS, Keys};
 use crate::revision::Revision;
 
-/// A leaf with more keys is split.
+/// A leaf with more keys than this is split.
 pub(super) const LEAF_KEYS_MAX: usize = 64;
 /// A leaf with more bytes of keys is split, unless it has only a few keys.
 const LEAF_BYTES_MAX: usize = 64 * 1024;

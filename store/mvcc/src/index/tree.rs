@@ -1,6 +1,6 @@
 //! An ordered map from key to [`Latest`] that can count a range quickly: a B+tree whose inner nodes
-//! store the number of existing keys under each child. Counting a range costs only the height of
-//! the tree.
+//! store the number of existing keys under each child. So the cost of counting a range depends only on
+//! the height of the tree.
 
 mod delete;
 
@@ -32,8 +32,8 @@ enum Node {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Separator i is a lower bound for the keys of child i + 1, and greater than all keys before
-    /// them.
+    /// Separator i is a lower bound for the keys of child i + 1, and is greater than all keys of
+    /// the children 0 to i.
     separators: Keys,
     children: Vec<Node>,
     /// Number of existing keys under each child.
@@ -174,7 +174,7 @@ impl Tree {
     }
 
     /// Visits the keys in `from..end` in order, until `visit` returns `Break`. With `live_only`, deleted
-    /// keys are skipped, as whole subtrees where possible.
+    /// keys are skipped, and a subtree that has only deleted keys is not entered.
     pub fn walk(
         &self,
         from: &[u8],
@@ -254,7 +254,7 @@ impl Node {
         }
     }
 
-    /// Moves the content of the next node to the right into this one.
+    /// Moves the content of `right`, the right neighbour of this node, into this node.
     fn merge(&mut self, separator: &[u8], right: Node) {
         match (self, right) {
             (Node::Leaf(left), Node::Leaf(right)) => left.append(&right),

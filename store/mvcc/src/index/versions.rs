@@ -2,7 +2,7 @@
 //!
 //! A read at an older revision follows links from record to record. That is cheap for a key with
 //! few versions. A key with more than [`LIST_ABOVE`] versions gets a list: a read then costs a
-//! binary search, and at most `LIST_ABOVE` links for versions older than the list.
+//! binary search, and follows at most `LIST_ABOVE` links if the version is older than all in the list.
 
 use std::collections::{HashMap, VecDeque};
 

@@ -43,8 +43,8 @@ impl Harness {
         let middle = reference.compact.max(1) + (reference.revision - reference.compact.max(1)) / 2;
         for revision in [reference.revision, middle] {
             let hash = store.hash_kv(revision).unwrap();
-            // At a compact revision, the store returns the hash that the compaction computed, which contains
-            // the previous compact revision. The reference store cannot compute this hash.
+            // At a compact revision, the store returns the hash that the compaction computed. Its field
+            // `compact_revision` is the previous compact revision. The reference store cannot compute this hash.
             if hash.compact_revision == reference.compact {
                 assert_eq!(hash, reference.hash(revision));
             }

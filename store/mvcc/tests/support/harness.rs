@@ -58,7 +58,7 @@ impl Harness {
             .into_iter()
             .map(|c| (c.revision, c.sub, c.delete, c.kv))
             .collect();
-        // A compaction in the same commit may have removed some of them from the reference store.
+        // A compaction in the same commit may have removed some of the changes from the reference store.
         expected.retain(|c| c.revision > self.reference.compact);
         let expected: Vec<_> = expected
             .into_iter()

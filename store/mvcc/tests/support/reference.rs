@@ -193,7 +193,7 @@ impl ReferenceStore {
         changes
     }
 
-    /// etcd's algorithm, over the records that a finished compaction leaves.
+    /// Computes HashKV with etcd's algorithm, over the records that remain after the compaction has finished.
     pub fn hash(&self, main: i64) -> HashKv {
         let alive = self.at(main);
         let mut crc = crc32c::crc32c(b"key");

@@ -65,8 +65,8 @@ pub fn key(number: u8) -> Vec<u8> {
     format!("k{}{number:03}", "/x".repeat(usize::from(number % 3))).into_bytes()
 }
 
-/// A request, and the number from which [`at_revision`] computes its revision. Some of these revisions must
-/// be refused.
+/// A request, and the number from which [`at_revision`] computes its revision. Some of these revisions are
+/// compacted or in the future, so the store must refuse them.
 pub fn request() -> impl Strategy<Value = (RangeRequest, u8)> {
     let bounds = (
         any::<u8>(),

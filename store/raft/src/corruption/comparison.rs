@@ -44,7 +44,7 @@ impl HashComparison {
         corrupt
     }
 
-    /// True if every member could be compared.
+    /// True if every member has returned a hash that can be compared.
     pub fn is_complete(&self) -> bool {
         self.hashes.iter().all(|hashed| hashed.hash.is_some())
     }

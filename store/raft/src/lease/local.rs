@@ -1,7 +1,7 @@
-//! Handles lease requests on this member, if it leads. Before it responds, it waits until it has
+//! Handles lease requests on this member, if it leads. Before the member responds, it waits until it has
 //! applied everything that was committed when the request arrived, as in etcd. Otherwise it could
-//! say that a lease does not exist, although a faster follower has already confirmed the lease to
-//! its client.
+//! say that a lease does not exist, although a faster follower has already applied the grant and
+//! responded to its client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use crate::leadership::Leadership;
 use crate::types::Raft;
 
-/// If applying takes longer, the member responds "not leading".
+/// How long a request waits for committed entries to be applied. After that, the member responds "not leading".
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub struct LocalLeases {

@@ -1,5 +1,5 @@
-//! Changes the members. The member that takes the request asks the leader to append one log entry. That
-//! member responds to its client once it has applied the entry.
+//! Changes the members. The member that receives the client's request asks the leader to append one log
+//! entry, waits until it has applied that entry itself, and then responds to the client.
 //!
 //! Each change is one entry, so the voters before and after differ by at most one member. openraft
 //! also supports changes in two entries (joint consensus), which somebody would have to finish if
@@ -35,7 +35,8 @@ use crate::types::{Membership, Peer, Raft, StoredMembership};
 
 /// Pause before the next attempt if there was no leader or it was not ready.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// How long the leader works on one change. The member that asks waits a little longer.
+/// How long the leader works on one change. The member that asks the leader waits a little longer
+/// (`REQUEST_TIMEOUT`).
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -88,7 +89,7 @@ pub struct MembershipChanger {
     pub serial: Mutex<()>,
 }
 
-/// The id of an added member, as in etcd: a hash of its URLs and the current second.
+/// The id of an added member, as in etcd: a hash of its URLs and the current time in seconds.
 pub fn new_member_id(peer_urls: &[String], unix_seconds: u64) -> u64 {
     let mut urls = peer_urls.to_vec();
     urls.sort();
@@ -284,7 +285,8 @@ impl MembershipChanger {
             .map_err(|_| MembershipRefusal::NotFound)
     }
 
-    /// The last known index of a member's log, and of the leader's own log.
+    /// Returns two indices: the last entry that member `id` has confirmed to this leader, and the last
+    /// entry in the leader's own log.
     pub fn progress(&self, id: u64) -> (u64, u64) {
         let data = self.raft.data_metrics();
         let data = data.borrow_watched();
@@ -335,7 +337,7 @@ impl MembershipChanger {
         }
     }
 
-    /// Lets a joining member vote. Errors are ignored, because the caller tries again.
+    /// Makes a joining member a voter in raft. Errors are ignored, because the caller tries again.
     pub async fn promote_joining(&self, id: u64) {
         let Ok(_serial) = self.serial.try_lock() else {
             return;
@@ -374,8 +376,8 @@ impl MembershipChanger {
 mod tests {
     use super::*;
 
-    /// The first id is the first eight bytes of the SHA-1 hash of the URL and the time, without a separator:
-    /// `http://127.0.0.1:123801700000000`.
+    /// The expected id is the first eight bytes of the SHA-1 hash of this text, which is the URL followed
+    /// by the time: `http://127.0.0.1:123801700000000`.
     #[test]
     fn the_id_of_an_added_member_depends_on_its_urls_and_the_time() {
         let urls = ["http://127.0.0.1:12380".to_owned()];

@@ -1,4 +1,4 @@
-//! Checks which other members this one can reach, and for how long. etcd allows some membership
+//! Checks which other members this one can reach, and since when. etcd allows some membership
 //! changes only if enough members are connected. Every member sends every other one a small request
 //! twice per second.
 
@@ -17,7 +17,7 @@ use crate::peers::Peers;
 
 /// Interval of the requests to one member.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// A member that takes longer counts as unreachable.
+/// A member that takes longer to respond counts as unreachable.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A member is healthy after it was reachable for this long (etcd's `HealthInterval`).
 const HEALTHY_AFTER: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ impl Connectivity {
         self.reachable_since.lock().contains_key(&id)
     }
 
-    /// True if the member was reachable for as long as etcd requires.
+    /// True if the member has been reachable without interruption for more than `HEALTHY_AFTER`.
     pub fn is_healthy(&self, id: u64) -> bool {
         self.is_healthy_at(id, Instant::now())
     }

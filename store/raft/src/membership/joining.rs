@@ -3,7 +3,7 @@
 //! In etcd an added voter counts in the quorum immediately. So a cluster with one member that adds
 //! a member with a wrong address loses its quorum permanently. Here clients see the new member as a
 //! voter from the start, but raft counts it only after it has started and has the log. Then the
-//! current leader promotes it, even if another leader has added it.
+//! current leader promotes it, even if the member was added under an earlier leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::change::MembershipChanger;
 
 /// How often the leader checks joining members.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Entries that a new voter may still lack. It receives them a moment later.
+/// A joining member can be promoted if it lacks at most this many entries. It receives them a moment later.
 const LAG_MAX: u64 = 1000;
 
 /// Runs until the member stops. Promotes only members that this leader has heard from within

@@ -1,8 +1,9 @@
 //! etcd's rules for membership changes, as pure functions.
 //!
 //! As in etcd, a member has started once it has published its name. Two rules protect the quorum
-//! (`--strict-reconfig-check`): enough members for the quorum after the change must have started,
-//! and the member that takes the request must have been connected to enough of them for a while.
+//! (`--strict-reconfig-check`). First, the voters that have started must be enough for a quorum of the
+//! changed cluster. Second, the member that receives the client's request must have been connected to
+//! enough voters for a while.
 
 use super::Member;
 
@@ -61,7 +62,7 @@ fn count_started<'a>(voters: impl Iterator<Item = &'a Member>) -> usize {
     voters.filter(|member| !member.name.is_empty()).count()
 }
 
-/// Checks `--strict-reconfig-check` on the member that takes the request. `is_healthy` returns
+/// Checks the rules of `--strict-reconfig-check` on the member that receives the request. `is_healthy` returns
 /// whether another member was reachable for long enough, `is_reachable` whether it is reachable now.
 pub fn check_quorum(
     members: &[Member],
@@ -101,7 +102,7 @@ pub fn check_quorum(
             if count_started(remaining()) < quorum(remaining().count()) {
                 return Err(MembershipRefusal::NotEnoughStarted);
             }
-            // A member that is down is in no quorum, so removing it costs nothing.
+            // A member that is down does not help to reach a quorum, so removing it cannot endanger the quorum.
             if *id != own_id && !is_reachable(*id) {
                 return Ok(());
             }

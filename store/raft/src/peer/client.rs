@@ -28,7 +28,7 @@ const QUEUE_FRAMES_MAX: usize = 1024;
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// The control connection to one member. It is opened when first needed and again after a loss.
-/// Any thread may send requests: it encodes them and decodes the responses.
+/// Any thread may send requests. The calling thread encodes the request and decodes the response.
 #[derive(Clone)]
 pub struct PeerClient(Arc<Inner>);
 
@@ -159,7 +159,7 @@ impl PeerClient {
         put_frame(&mut frame, kind, id, request);
         let (sender, response) = oneshot::channel();
         link.pending.lock().insert(id, sender);
-        // Removes the entry if the caller stops waiting.
+        // Removes the request from `pending` if the caller stops waiting.
         let _remove = RemoveOnDrop {
             pending: &link.pending,
             id,

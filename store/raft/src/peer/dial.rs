@@ -45,7 +45,7 @@ pub struct Target {
     /// The id of the other member.
     pub to: u64,
     pub urls: Urls,
-    /// Set if the other side reports that this member was removed.
+    /// `dial` sets this flag if the other side reports that this member was removed from the cluster.
     pub removal: Removal,
     pub reachability: Reachability,
 }
@@ -126,7 +126,7 @@ async fn dial_url(target: &Target, url: &str, kind: ConnectionKind) -> io::Resul
     Ok(Connection { reader, writer })
 }
 
-/// Asks the member at a URL for the id and the members of its cluster.
+/// Asks the member at `url` for its cluster id and its member list.
 pub async fn fetch_members(dialler: &Dialler, url: &str) -> io::Result<peer::MembersResponse> {
     let (reader, mut writer) = open(dialler, &parse_url(url)?).await?;
     let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);

@@ -16,14 +16,14 @@ use tokio::task::yield_now;
 
 /// Must be increased when an older member would misread the new format.
 pub const VERSION: u8 = 1;
-/// The amount of entries or proposals in one frame. The consensus thread copies them, and sends no
+/// Limit for the bytes of the entries or proposals in one frame. The consensus thread copies them, and sends no
 /// heartbeat while it does. etcd's messages have the same limit.
 pub const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Largest accepted frame. One entry can be larger than [`BATCH_BYTES_MAX`], so there is room for a
-/// large `--max-request-bytes`.
+/// Largest accepted frame. It is much larger than [`BATCH_BYTES_MAX`], because one entry must fit
+/// even with a large `--max-request-bytes`.
 pub const FRAME_BYTES_MAX: usize = 256 << 20;
-/// Memory is reserved for at most this many bytes in advance; more only as data arrives. With the
-/// default request limit every frame fits, so its buffer is never copied to a larger one.
+/// `read_frame` reserves at most this many bytes in advance, and more only as data arrives. With the
+/// default request limit every frame fits into this size, so its buffer is never copied to a larger one.
 const RESERVE_BYTES_MAX: usize = 4 << 20;
 /// Longer frames are read and written in parts of this size. Heartbeats can run between the parts.
 pub const PART_BYTES: usize = 128 << 10;
@@ -149,7 +149,7 @@ pub async fn read_preamble<R: AsyncRead + Unpin>(from: &mut R) -> io::Result<Pre
     let version = from.read_u8().await?;
     if version != VERSION {
         return Err(invalid(&format!(
-            "the other side uses peer protocol version {version}, this member {VERSION}"
+            "the other side uses peer protocol version {version}, but this member uses version {VERSION}"
         )));
     }
     let kind = from.read_u8().await?;
@@ -185,7 +185,7 @@ pub fn put_frame(out: &mut BytesMut, kind: MessageKind, id: u64, message: &impl 
 }
 
 /// Reads the next frame; `None` if the connection was closed between frames. Each frame has its own
-/// allocation, so keeping an entry does not keep the read buffer of the connection.
+/// allocation, so an entry that stays in memory does not keep the connection's read buffer allocated.
 pub async fn read_frame<R: AsyncRead + Unpin>(from: &mut R) -> io::Result<Option<Frame>> {
     let length = match from.read_u32().await {
         Ok(length) => length as usize,

@@ -29,10 +29,10 @@ const READ_BUFFER_BYTES: usize = 64 << 10;
 /// Maximum concurrent requests of one connection. If there are more, the member stops reading from
 /// it.
 const REQUESTS_MAX: usize = 1024;
-/// Maximum appends of one connection inside raft (openraft's own pipeline has 64).
+/// Maximum appends of one connection that wait for raft (openraft's own pipeline has 64).
 const APPENDS_MAX: usize = 128;
-/// Maximum size of these appends in KiB. If the disk is slower than the network, they collect here,
-/// and a vote waits until all of them are written.
+/// Maximum total size, in KiB, of the appends of one connection that raft has not answered yet. If the
+/// disk is slower than the network, they accumulate, and a vote waits until all of them are written.
 const APPENDS_KIB_MAX: u32 = 16 << 10;
 /// Maximum responses written with one system call.
 const WRITE_BATCH: usize = 64;
@@ -179,7 +179,7 @@ where
     let handler = server.handler.clone();
     let read = async move {
         while let Ok(Some(Frame { kind, id, payload })) = read_frame(&mut reader).await {
-            // The member was removed in the meantime. It learns that when it connects again.
+            // The sender was removed from the cluster after it connected. It learns that when it connects again.
             if handler.applied_state.is_removed(from) {
                 return;
             }
@@ -207,7 +207,8 @@ where
         while queue.recv_many(&mut batch, WRITE_BATCH).await > 0 {
             out.clear();
             for (kind, id, response) in batch.drain(..) {
-                // Closing the connection tells the caller that the result is unknown.
+                // A failed request without an error response: close the connection. That tells the sender
+                // that the result is unknown.
                 let Some(response) = response else { return };
                 put_response(&mut out, kind, id, &response);
             }
@@ -222,7 +223,7 @@ where
     }
 }
 
-/// An append inside raft: its last entry, and its share of the byte limit.
+/// An append that raft has not answered yet: its last entry, and its share of the byte limit.
 struct PendingAppend {
     last: Option<LogId>,
     _budget: OwnedSemaphorePermit,

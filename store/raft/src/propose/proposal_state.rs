@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::{AcqRel, Acquire};
 
 use super::ProposeError;
 
-/// Values above `LOST` are the term in which the request was appended, plus `TERM_BASE`.
+// The values of a `ProposalState`. A request that was appended has the value `TERM_BASE + term`.
 const QUEUED: u64 = 0;
 const SENDING: u64 = 1;
 const LOST: u64 = 2;

@@ -1,9 +1,9 @@
 //! Limits the entries inside raft on the leader: those that are appended but not passed to the apply
 //! thread yet. The queue of that thread has a second budget of the same size.
 //!
-//! Further requests wait in the queue of their proposer, where they can still be cancelled. Too
-//! many entries inside raft would cost the member its leadership: a vote is written to disk after
-//! all entries before it, and raft's task does nothing else until then.
+//! Further requests wait in the queue of their proposer, where they can still be cancelled. With too
+//! many entries inside raft, the member would lose its leadership: a vote is written to disk only after
+//! all earlier entries, and raft's task does nothing else until the vote is written.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The leader accepts the command of a follower, but its raft refuses the command.
+//! The leader's proposer accepts a command from a follower, but openraft on the leader then refuses it.
 
 use std::time::Duration;
 
@@ -6,8 +6,8 @@ use crate::members::cluster;
 
 const PUT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// After openraft has started a leadership transfer it refuses all commands. Here the leader does not
-/// know about the transfer, so it still accepts them.
+/// After openraft has started a leadership transfer it refuses all commands. This test starts the transfer
+/// directly in openraft. So the leader's proposer does not know about it, and still accepts commands.
 #[test]
 fn a_command_that_raft_refuses_goes_to_the_next_leader() {
     let members = cluster(3);

@@ -9,7 +9,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// After a snapshot, the receiver has this long to request the following entries, as in etcd.
+/// After a snapshot was sent, the entries that follow it stay in the log for this long, so that the
+/// receiver can catch up, as in etcd.
 const RELEASE_DELAY: Duration = Duration::from_secs(30);
 /// After this time the log is compacted even if the snapshot is still being sent. Otherwise the disk
 /// could fill up.

@@ -1,6 +1,6 @@
 //! Receives a snapshot into a temporary directory. Raft learns of it only after the snapshot was
-//! received completely, verified and opened as a store. Any earlier error goes back to the sender,
-//! and this member continues with its current store.
+//! received completely, verified and opened as a store. If one of these steps fails, the sender gets
+//! the error, and this member continues with its current store.
 
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
@@ -30,8 +30,8 @@ const BEGIN_TIMEOUT: Duration = Duration::from_secs(600);
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Lets raft install only one snapshot at a time. While openraft installs one, it queues further
-/// requests. A second snapshot would then remove log entries that openraft still has to apply, and
-/// openraft panics (<https://github.com/databendlabs/openraft/issues/2116>, open as of openraft
+/// requests. Without this lock, a second snapshot would remove log entries that openraft still has to
+/// apply, and openraft would panic (<https://github.com/databendlabs/openraft/issues/2116>, open as of openraft
 /// alpha.37). A static is enough, because a process has only one member.
 static INSTALLING: Mutex<()> = Mutex::const_new(());
 

@@ -26,7 +26,7 @@ use crate::types::{Snapshot, Vote};
 /// socket buffers.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// Timeout if the receiver accepts no data.
+/// Timeout for writing one frame to the receiver.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of the response. The receiver verifies, opens and installs the files first.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
@@ -47,14 +47,14 @@ pub enum SendError {
     NotLocal,
 }
 
-/// Links to the files of this member's store.
+/// A directory with hard links to the files of this member's store, and the description of these files.
 pub(super) struct LinkedSnapshot {
     pub links: ScratchDir,
     pub info: SnapshotInfo,
 }
 
-/// While this exists, the append stream to the same member tolerates missing responses, because the
-/// member installs a snapshot.
+/// While this value exists, the append stream to the receiver of the snapshot tolerates missing responses,
+/// because a member does not respond to appends while it installs a snapshot.
 struct SnapshotInProgress(SharedTraffic);
 
 impl SnapshotInProgress {
@@ -86,7 +86,8 @@ pub async fn send_snapshot(
         mut writer,
     } = dial(&target, ConnectionKind::Snapshot).await?;
     let _in_progress = SnapshotInProgress::new(&traffic);
-    // openraft continues with the entries after this position, even if the files contain more.
+    // After the snapshot, openraft sends the entries that follow `last_log_id`, even if the files already
+    // contain some of them. So these entries must stay in the log.
     let _pin = pins.pin(snapshot.meta.last_log_id.map_or(0, |id| id.index));
     let linked = link_files(source).await?;
     tracing::info!(
@@ -124,8 +125,8 @@ pub(super) async fn link_files(source: Source) -> Result<LinkedSnapshot, SendErr
     .map_err(std::io::Error::other)?
 }
 
-/// Logs what to do if the files are damaged: the receiver could not use them, and retries do not
-/// help.
+/// If the files are damaged, logs what the administrator must do. No receiver would be able to use
+/// these files, so retries do not help.
 fn report_damage(error: &mainstay_mvcc::Error) {
     if matches!(error, mainstay_mvcc::Error::Corrupt { .. }) {
         tracing::error!(

@@ -92,7 +92,7 @@ async fn a_follower_refuses_damaged_snapshots_and_accepts_the_next_valid_one() {
         assert!(cut_off.is_err(), "after {length} of {} bytes", good.len());
     }
 
-    // Damage with matching checksums, as if the leader had not noticed it.
+    // Damage a table and give the file list its new checksum, as if the leader had not noticed the damage.
     let mut damaged = link_files(source(&leader_dir, &leader)).await.unwrap();
     let path = table(&damaged.links.dir);
     let mut bytes = fs::read(&path).unwrap();

@@ -8,9 +8,9 @@ use mainstay_proto::etcdserverpb::DeleteRangeRequest;
 
 use crate::support::{Member, cluster};
 
-/// More than openraft queues for the state machine by default (1024).
+/// More than the 1024 commands that openraft's queue to the state machine holds by default.
 const COMMITS: u64 = 1500;
-/// Timeout of all steps, long enough for a busy machine.
+/// Timeout of each step, long enough for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]

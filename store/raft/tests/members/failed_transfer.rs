@@ -10,8 +10,8 @@ use crate::support::{Member, cluster};
 const ROUNDS: u64 = 4;
 const PUT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The third member must not start an election in the meantime. Whether it would win depends on a
-/// few milliseconds, so there are several rounds.
+/// The member that is neither leader nor target must not start an election during the transfer. If it
+/// did, a few milliseconds would decide whether it wins. So the test repeats the transfer several times.
 #[test]
 fn the_leader_stays_leader_if_the_target_of_a_transfer_is_frozen() {
     let members = cluster(3);

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use crate::support::{Member, cluster};
 
-/// Writers per follower: enough to fill all concurrent frames to the leader.
+/// Writers per follower: enough that the follower reaches its limit of concurrent frames to the leader.
 const WRITERS: usize = 24;
-/// Longest time between the election and the next successful write through each follower. The election
+/// Longest allowed time between the election and the next successful write through each follower. The election
 /// takes at most two seconds, and a frame to the vanished leader times out after three. So a write that
-/// waits for this timeout succeeds at least one second after the election, which is too late.
+/// waits for the timeout of such a frame succeeds at least one second after the election, and fails the test.
 const RESUMES_WITHIN: Duration = Duration::from_millis(950);
 
 #[test]

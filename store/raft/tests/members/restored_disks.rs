@@ -21,7 +21,7 @@ fn a_member_stops_if_the_others_have_lost_entries() {
     let members = cluster(3);
     // A write through each member, so that each has applied entries.
     members.iter().for_each(|member| put(member, 1));
-    // Copying blocks the other two members for a moment. The first member continues to lead.
+    // `copy_data` freezes each of the two followers for a moment. The first member continues to lead.
     let older = [members[1].copy_data(), members[2].copy_data()];
     put(&members[0], 20);
     let newest = members[0].copy_data();

@@ -47,7 +47,7 @@ pub struct StoppedMember {
     initial: InitialCluster,
 }
 
-/// Keeps the thread of a member blocked until it is dropped.
+/// Keeps the thread of a member blocked until this value is dropped.
 pub struct FrozenMember {
     _resume: mpsc::Sender<()>,
 }
@@ -145,7 +145,7 @@ fn copy_files(from: &Path, to: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Starts a cluster and waits for a leader, which is the first in the list.
+/// Starts a cluster and waits until it has a leader. Returns the members, with the leader first.
 pub fn cluster(size: usize) -> Vec<Member> {
     let listeners: Vec<_> = (0..size)
         .map(|_| TcpListener::bind("127.0.0.1:0").expect("a port"))

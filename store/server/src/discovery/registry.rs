@@ -1,12 +1,13 @@
-//! Discovery with another cluster. The members register under a token and wait until the expected number of members
-//! has registered.
+//! Discovery through another cluster, the discovery service. The members register there under the discovery token, and
+//! wait until the expected number of members has registered.
 //!
 //! ```text
 //! /_etcd/registry/<token>/_config/size     the number of members
 //! /_etcd/registry/<token>/members/<id>     a member: name=url,name=url
 //! ```
 //!
-//! The first members form the cluster, in the order of their create revisions. Later ones exit with an error.
+//! The first `size` members form the cluster; the create revisions of their keys decide who was first. Members that
+//! register later exit with an error.
 
 use std::time::Duration;
 
@@ -165,7 +166,7 @@ fn complete_list(registered: &Registrations, own_key: &str) -> Result<Option<Str
     Ok(Some(values.join(",")))
 }
 
-/// A connection to the service, with a token if a user is set.
+/// A connection to the discovery service, with the token from the login if `--discovery-user` is set.
 struct Service {
     kv: KvClient<Channel>,
     token: Option<MetadataValue<tonic::metadata::Ascii>>,
@@ -201,7 +202,7 @@ impl Service {
                     let given = given.map_err(|_| "discovery: the token is not ASCII text");
                     Some(given.map_err(RegistryError::Permanent)?)
                 }
-                // Without authentication the service needs no token.
+                // The service has authentication disabled, so requests need no token.
                 Err(status) if status.message() == Error::AuthNotEnabled.text() => None,
                 Err(status) if status.message() == Error::AuthFailed.text() => {
                     return Err(RegistryError::Permanent(Error::AuthFailed.text()));
@@ -242,7 +243,7 @@ impl Service {
     }
 
     async fn members(&mut self, token: &str) -> Result<Vec<(String, String)>, RegistryError> {
-        // `0` follows `/`, so the range has all keys with this prefix.
+        // `0` is the next character after `/` in ASCII, so the range has all keys that begin with `.../members/`.
         let range = self.request(RangeRequest {
             key: format!("{PREFIX}/{token}/members/").into(),
             range_end: format!("{PREFIX}/{token}/members0").into(),

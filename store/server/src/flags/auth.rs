@@ -11,7 +11,8 @@ use super::{FlagError, go};
 
 /// The costs that bcrypt supports.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u64> = 4..=31;
-/// Default lifetime of a signed token, and of a simple token if `--auth-token-ttl` is 0, as in etcd.
+/// Lifetime of a signed token if its option `ttl` is not set, and of a simple token if `--auth-token-ttl` is 0, as in
+/// etcd.
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
 
 pub fn read(values: &Values) -> Result<LoginSettings, FlagError> {

@@ -135,7 +135,7 @@ fn raft_timeouts(values: &Values) -> Result<(Duration, Duration), FlagError> {
     ))
 }
 
-/// 0 means the number of cores minus one.
+/// Reads `--client-threads`. 0 means the number of cores minus one, but at least one.
 fn client_threads(values: &Values) -> Result<NonZeroUsize, FlagError> {
     let count = size(values, "client-threads", CLIENT_THREADS_MAX)?;
     Ok(NonZeroUsize::new(count).unwrap_or_else(ClientThreads::default_count))
@@ -245,7 +245,7 @@ fn keepalive(values: &Values) -> Keepalive {
     }
 }
 
-/// 0 means the default, as in etcd.
+/// The value of a flag, or the flag's default if the value is 0, as in etcd.
 fn unsigned_or_default(values: &Values, flag: &str) -> u64 {
     match values.unsigned(flag) {
         0 => find(flag).map_or(0, |flag| go::unsigned(flag.default).unwrap_or_default()),
@@ -321,7 +321,7 @@ fn log_level(given: &str) -> Result<String, FlagError> {
         "debug" => "debug",
         "info" | "" => "info",
         "warn" | "warning" => "warn",
-        // zap also has levels above `error`; nothing here uses them.
+        // zap also has levels above `error`. Mainstay logs nothing at these levels, and treats them as `error`.
         "error" | "dpanic" | "panic" | "fatal" => "error",
         _ => {
             return Err(FlagError::new(format!(

@@ -11,17 +11,18 @@ use crate::settings::{DEFAULT_INITIAL_CLUSTER, DEFAULT_NAME};
 pub type Members = Vec<(String, Vec<String>)>;
 
 /// The initial cluster; only this member if the flag is not set. If the member `has_data`, it knows its cluster, so
-/// errors are ignored, as in etcd.
+/// errors in `--initial-cluster` are ignored, as in etcd.
 pub fn members(values: &Values, has_data: bool) -> Result<Members, FlagError> {
     let name = values.text("name");
     let advertised = urls::list(values, "initial-advertise-peer-urls")?;
     let given = values.text("initial-cluster");
-    // With discovery, only this member is known now. The default value counts as not set, as in etcd.
+    // With discovery, the flag is not set, and the other members are found later. The flag's default value counts as
+    // not set, as in etcd, unless this member also has the default name.
     let is_given = values.is_set("initial-cluster")
         && (given != DEFAULT_INITIAL_CLUSTER || name == DEFAULT_NAME);
     let listed = match is_given {
         true => parse_with_member(name, given).and_then(|members| {
-            // A joining member was already added with its URLs.
+            // The check is skipped for a joining member: it was already added to the cluster with its URLs.
             if values.text("initial-cluster-state") != "existing" {
                 check_advertised_urls(name, &members, &advertised)?;
             }
@@ -51,8 +52,8 @@ pub fn parse_with_member(name: &str, given: &str) -> Result<Members, FlagError> 
     Ok(members)
 }
 
-/// Fails if the URLs of this member in the list differ from those that the member advertises. Returns false if the
-/// comparison needs the addresses of host names ([`mainstay_raft::same_urls`]).
+/// Fails if the URLs of this member in the list differ from those that the member advertises. Returns true if they
+/// are the same, and false if host names must be resolved to decide that ([`mainstay_raft::same_urls`]).
 pub fn check_advertised_urls(
     name: &str,
     members: &Members,

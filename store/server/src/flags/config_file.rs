@@ -1,12 +1,13 @@
 //! `--config-file`: the settings in a YAML file, in the format of etcd.
 //!
 //! A file replaces all flags and environment variables, as in etcd. A warning names each ignored flag, but not the
-//! ignored variables. The keys are the names of the flags, except in some sections with other names (`SECTIONS`). A
-//! list has the same meaning as a flag with commas. A duration is a number of nanoseconds, as in etcd, or has the
-//! format of a flag. Unknown keys are ignored with a warning.
+//! ignored variables. The keys are the names of the flags, except that some flags are keys inside a section and
+//! may have another name there (`SECTIONS`). A list has the same meaning as a flag value with commas. A duration is a
+//! number of nanoseconds, as in etcd, or a text as on the command line, such as `5s`.
+//! Unknown keys are ignored with a warning.
 //!
-//! etcd's YAML library reads version 1.1 and ignores the case of keys. So `on` means true, `8e9` is an integer, and
-//! everything after the first document is ignored.
+//! This module reads YAML like etcd's library, which implements YAML 1.1: `on` means true, `8e9` is an integer, the
+//! case of keys does not matter, and everything after the first document is ignored.
 
 use std::path::Path;
 
@@ -100,7 +101,7 @@ const SECTIONS: &[Section] = &[
 
 const FLAG: &str = "config-file";
 
-/// The path in the flag, or else in its environment variable.
+/// The path of the config file: from `--config-file`, or else from `ETCD_CONFIG_FILE`.
 pub fn path(given: &Values, environment: &[(String, String)]) -> Option<String> {
     let by_variable = || {
         let mut variables = environment.iter();
@@ -177,7 +178,7 @@ fn read_section(values: &mut Values, path: &mut Vec<String>, map: &Mapping) -> R
     Ok(())
 }
 
-/// Whether a section has this path or is below it.
+/// Whether `section` is equal to `path`, or is nested inside it.
 fn is_at_or_below(section: &[&str], path: &[String]) -> bool {
     section.len() >= path.len() && section.iter().zip(path).all(|(name, key)| name == key)
 }

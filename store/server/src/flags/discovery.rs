@@ -1,4 +1,4 @@
-//! `--discovery-*`: how to find the initial cluster if it is not listed.
+//! `--discovery-*`: how to find the initial cluster if `--initial-cluster` does not list it.
 
 use std::path::PathBuf;
 
@@ -66,8 +66,8 @@ pub fn read(values: &Values, has_data: bool) -> Result<Option<Discovery>, FlagEr
     })))
 }
 
-/// The TLS settings for the service; `None` without TLS. As in etcd, the scheme of the first endpoint decides for all
-/// endpoints. Without a scheme, TLS is used if any TLS flag is set.
+/// The TLS settings for the discovery service; `None` without TLS. As in etcd, the scheme of the first endpoint decides
+/// for all endpoints. If it has no scheme, TLS is used if any TLS flag for discovery differs from its default.
 fn tls(values: &Values, endpoints: &str) -> Result<Option<ClientFiles>, FlagError> {
     let file = |name| match values.text(name) {
         "" => None,
@@ -97,7 +97,7 @@ fn tls(values: &Values, endpoints: &str) -> Result<Option<ClientFiles>, FlagErro
     Ok(uses_tls.then_some(files))
 }
 
-/// Parses the endpoints, which may have no scheme, as in etcd.
+/// Parses the endpoints. Their scheme is optional, as in etcd.
 fn parse_endpoints(given: &str, uses_tls: bool) -> Result<Vec<String>, FlagError> {
     let scheme = if uses_tls { "https" } else { "http" };
     let endpoint = |endpoint: &str| {

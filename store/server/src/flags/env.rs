@@ -6,7 +6,7 @@ use super::values::Values;
 
 const PREFIX: &str = "ETCD_";
 
-/// Adds the values of the environment variables. It is an error to set a flag and its variable, even if the values
+/// Adds the values of the environment variables. It is an error to set both a flag and its variable, even if the values
 /// are equal or the variable is empty, as in etcd.
 pub fn read(
     values: &mut Values,

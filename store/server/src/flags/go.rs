@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::table::Kind;
 
-/// Checks whether a value has the right kind. The errors are those of Go.
+/// Checks that `value` can be parsed as this `kind`. The error texts are the same as in Go.
 pub fn check(kind: Kind, value: &str) -> Result<(), &'static str> {
     match kind {
         Kind::Text | Kind::Any => Ok(()),
@@ -34,7 +34,7 @@ pub fn integer(value: &str) -> Result<i64, &'static str> {
     i64::try_from(number).map_err(|_| "value out of range")
 }
 
-/// A decimal number, or one with a prefix: 0x, 0o, 0 or 0b. There may be one underscore between two digits or after
+/// A decimal number, or one with a prefix: 0x, 0o, 0 or 0b. Single underscores are allowed between digits and after
 /// the prefix.
 pub fn unsigned(value: &str) -> Result<u64, &'static str> {
     let lower = value.to_ascii_lowercase();

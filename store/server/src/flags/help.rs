@@ -29,7 +29,7 @@ pub fn help() -> String {
     text
 }
 
-/// The four lines of etcd, then the version of Mainstay.
+/// The four lines that `etcd --version` prints, then the version of Mainstay.
 pub fn version() -> String {
     format!(
         "etcd Version: {}\nGit SHA: none\nGo Version: none\nGo OS/Arch: {}/{}\n\

@@ -37,7 +37,8 @@ pub fn find(name: &str) -> Option<&'static Flag> {
 use Kind::{Any, Bool, Duration, Int, Text, Uint};
 use Status::{Ignored, Used};
 
-/// pprof is for Go programs. `perf` works because the release binary has symbols.
+/// The status of `--enable-pprof`. pprof exists only for Go programs, so the text recommends `perf`, which works because
+/// the release binary has symbols.
 const PPROF: Status = Status::Replaced(
     "there is no /debug/pprof; use `perf record -g -p PID` for a CPU profile, and the metric \
      process_resident_memory_bytes for the memory",
@@ -143,7 +144,7 @@ pub const FLAGS: &[Flag] = &[
     flag("auth-token", "simple", Text, Used),
     flag("bcrypt-cost", "10", Uint, Used),
     flag("auth-token-ttl", "300", Uint, Used),
-    // These flags do not exist in etcd.
+    // These three flags do not exist in etcd.
     flag("client-threads", "0", Uint, Used),
     flag("password-hash", "bcrypt", Text, Used),
     flag("auth-attempts-per-minute", "60", Uint, Used),

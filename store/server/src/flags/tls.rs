@@ -45,7 +45,7 @@ const PEER: FlagNames = FlagNames {
     auto: "peer-auto-tls",
 };
 
-/// The protocols on client URLs.
+/// The protocols that client listeners offer in the TLS handshake (ALPN).
 const CLIENT_ALPN: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
 /// TLS versions and cipher suites, for clients and peers.
@@ -233,7 +233,7 @@ fn certificate(
     }
 }
 
-/// Largest `--self-signed-cert-validity`. The expiry date of a certificate has a year with only four digits.
+/// Largest `--self-signed-cert-validity`. A certificate has only four digits for the year of its expiry date.
 const YEARS_MAX: u32 = 1000;
 
 fn incomplete_pair(cert: &str, key: &str) -> FlagError {

@@ -37,7 +37,7 @@ pub fn split(given: &str, flag: &str) -> Result<Vec<String>, FlagError> {
     Ok(urls)
 }
 
-/// The addresses to listen on; none if the flag is empty and has no default.
+/// The addresses to listen on. The list is empty if the flag is empty and has no default.
 pub fn listeners(values: &Values, flag: &str) -> Result<Vec<ListenUrl>, FlagError> {
     if values.text(flag).is_empty() && default(flag).is_empty() {
         return Ok(Vec::new());

@@ -18,7 +18,7 @@ use super::handshake::{ClientStream, OpenError, OpenTimeouts, Security};
 /// Pause after a failed accept. The usual cause is a lack of file descriptors.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// When a connection limit closes an active connection, its current requests may take this long to finish.
+/// When a connection limit closes an active connection, its current requests get this much time to finish.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Accepts the connections of one listener and serves them.
@@ -126,7 +126,7 @@ impl Acceptor {
                 _ = close_requested => {}
             }
         };
-        // Boxed, so that connections without a request use little memory.
+        // The future is boxed, so that a connection uses little memory before it gets here.
         let served = Box::pin(self.api.serve(stream, listener, info, stop)).await;
         if let ConnectionEnd::Broken(reason) = served {
             tracing::debug!(reason, "a client connection failed");

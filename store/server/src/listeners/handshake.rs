@@ -32,7 +32,7 @@ pub struct Security {
     pub tls: Option<Tls>,
 }
 
-/// The timeouts of a new connection, with counters for the connections that they closed.
+/// The timeouts of a new connection, with counters for the connections that were closed after each timeout.
 #[derive(Clone)]
 pub struct OpenTimeouts {
     first_byte: Duration,
@@ -72,7 +72,8 @@ pub enum OpenError {
 }
 
 impl Security {
-    /// Waits for the first bytes, and performs the handshake if they start one.
+    /// Waits for the first bytes. Performs the TLS handshake if the listener accepts only TLS, or if it accepts both
+    /// kinds of connections and the client has started a handshake.
     pub async fn open(
         &self,
         socket: Socket,

@@ -9,8 +9,8 @@ use mainstay_transport::{ConnectionLimit, ConnectionLimiter};
 use super::handshake::OpenTimeouts;
 use crate::open_files;
 
-/// Largest number of client connections that have received a response. The limit is lower if the process may open
-/// fewer files.
+/// Largest number of client connections that have received a response. The limit is lower if the process is not
+/// allowed to open enough files.
 const CLIENT_CONNECTIONS_MAX: usize = 20_000;
 /// Largest number of client connections that have not received a response yet. It is high enough for a thousand
 /// clients that reconnect at the same time.
@@ -20,12 +20,12 @@ const CLIENT_PENDING_MAX: usize = 2048;
 const METRICS_CONNECTIONS_MAX: usize = 256;
 const METRICS_PENDING_MAX: usize = 512;
 
-/// Largest number of connections from other members. Each member has three, and three more while it reconnects.
+/// Largest number of connections from other members. Each of them opens three, and three more while it reconnects.
 const PEER_CONNECTIONS_MAX: usize = 256;
-/// Peer connections that have not sent their cluster id yet.
+/// Largest number of peer connections that have not sent their cluster id yet.
 const PEER_PENDING_MAX: usize = 256;
 
-/// Connections to a process that is not ready and serves only probes.
+/// Largest number of connections to a process that is not ready and serves only probes.
 const NOT_READY_CONNECTIONS_MAX: usize = 256;
 
 /// The limits that all client and metrics listeners share.
@@ -79,7 +79,8 @@ pub fn peer_limiter(refusals: &RefusalCounters) -> ConnectionLimiter {
     )
 }
 
-/// The limit for a process that is not ready. If there are too many connections, the oldest is closed.
+/// The limit for a process that is not ready. If there are too many connections, the limiter finds the client
+/// network with the most connections and closes the oldest of them.
 pub fn not_ready_limiter() -> ConnectionLimiter {
     let limit = ConnectionLimit {
         max: NOT_READY_CONNECTIONS_MAX,

@@ -15,10 +15,11 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Fails if there is no journal, as in most containers. etcd does the same.
+    /// Fails if there is no journal, as in most containers. etcd fails in this case too.
     pub fn open() -> io::Result<Journal> {
         UnixDatagram::unbound()?.connect(SOCKET)?;
-        // An unconnected socket still works after a restart of journald.
+        // The socket above only tests that journald is there. Lines are sent with an unconnected socket, which still
+        // works after a restart of journald.
         let socket = UnixDatagram::unbound()?;
         Ok(Journal { socket })
     }

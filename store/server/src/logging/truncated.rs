@@ -5,8 +5,8 @@ use std::fmt::{self, Write};
 /// Largest size in bytes of a message or a field in the log. The server's own texts have at most a few hundred bytes.
 pub const FIELD_BYTES: usize = 2048;
 
-/// Formatting of a value stops after this many bytes, because it runs on the thread that logs. Up to this size the
-/// log shows the full length of a shortened text.
+/// Formatting of a value stops after this many bytes, because it delays the thread that calls the log macro. For a
+/// shortened value of up to this size, the log states the exact original length.
 const COUNTED_BYTES: usize = 64 * 1024;
 
 /// Returns the first [`FIELD_BYTES`] of a text. If this is not all, a note with the full length follows.

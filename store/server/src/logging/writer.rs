@@ -36,7 +36,7 @@ pub struct Guard {
     written: Receiver<()>,
 }
 
-/// Opens the outputs and starts the writing thread. The error contains the output that cannot be opened.
+/// Opens the outputs and starts the writing thread. The error names the output that cannot be opened.
 pub fn open(
     outputs: &[LogOutput],
     rotation: Option<&Rotation>,
@@ -107,8 +107,8 @@ impl Writer {
 }
 
 impl Guard {
-    /// Waits a short time for the remaining lines, and ends the log. Call this before the process exits or starts
-    /// another program, because both end the writing thread without dropping the guard.
+    /// Waits a short time for the remaining lines, and ends the log. Call this before `process::exit` or `exec`,
+    /// because both end the writing thread without dropping the guard.
     pub fn close(&self) {
         // The subscriber never drops its sender, so an empty line marks the end. If the queue is full, the output
         // does not work anyway, so do not wait.
@@ -143,7 +143,8 @@ mod tests {
         assert!(open(&[LogOutput::File(nowhere)], None).is_err());
     }
 
-    /// This is one test because the whole process shares the count of dropped lines.
+    /// Both limits (lines and bytes) are checked in one test, because all tests of the process share the count of
+    /// dropped lines.
     #[test]
     fn a_full_queue_drops_and_counts_lines() {
         let half = "x".repeat(BYTES_MAX / 2);

@@ -58,7 +58,7 @@ impl std::fmt::Debug for Secret {
 }
 
 impl Server {
-    /// Connects to the member, and logs in if a user is set. Each request needs the returned token.
+    /// Connects to the member, and logs in if a user is set. If a token is returned, each request must include it.
     pub async fn connect(&self) -> Result<(Channel, Option<AsciiMetadataValue>)> {
         let url = self.url()?;
         let tls = match url.starts_with("https://") {

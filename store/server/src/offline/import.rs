@@ -1,6 +1,6 @@
 //! `mainstay import`: creates a new data directory from that of a stopped etcd member.
 //!
-//! The database of an etcd member is older than its log. So the log entries after the database are applied here, in
+//! The database of an etcd member can lack the newest entries of its log. So these entries are applied here, in
 //! the same way as in a running member.
 
 use std::fs::File;
@@ -148,7 +148,8 @@ fn entry(entry: &LogEntry) -> Result<CommittedEntry> {
     })
 }
 
-/// Marks the store as the initial data of its new cluster.
+/// Marks the store as the initial data of its new cluster: replaces the applied position from etcd's log with
+/// `applied`, the position at which the new cluster starts.
 fn mark_initial(options: &Options, applied: &AppliedPosition) -> Result<()> {
     let (store, mut writer) = Store::open(options.clone())?;
     writer.begin().commit(applied.encode())?;

@@ -157,8 +157,8 @@ fn open_store<W: Write>(member: &Path, out: &mut Output<W>) -> Result<Option<Sto
 }
 
 fn salvage<W: Write>(member: &Path, dir: &Path, out: &mut Output<W>) -> Result<Store> {
-    // On the file system of the member, links are enough and no table file is copied. But that file system may be
-    // read-only.
+    // Prefer a temporary directory inside the member's directory: on the same file system, the table files are linked
+    // instead of copied. That file system may be read-only, so fall back to the system's temporary directory.
     let scratch = tempfile::Builder::new()
         .prefix("inspect-")
         .tempdir_in(member)

@@ -15,7 +15,8 @@ use crate::data_dir::{parent, sync};
 use crate::flags::{cluster, urls};
 use crate::{data_dir, local_member};
 
-/// A data directory with a temporary name until it is complete. Dropping it earlier deletes it.
+/// A data directory with a temporary name until it is complete. Dropping this value before
+/// [`NewDir::finish`] deletes the directory.
 pub struct NewDir {
     target: PathBuf,
     building: PathBuf,
@@ -98,7 +99,7 @@ impl NewDir {
         for dir in [self.store(), self.member(), self.building.clone()] {
             sync(&dir)?;
         }
-        // This can only replace an empty directory.
+        // The rename fails if the target exists and is not an empty directory.
         fs::rename(&self.building, &self.target)
             .with_context(|| format!("data-dir {}", self.target.display()))?;
         self.finished = true;
@@ -132,7 +133,7 @@ fn check_resolved_urls(
     })
 }
 
-/// A temporary name in the same directory as the target, which may end with a slash.
+/// A temporary name in the parent directory of `target`. The path `target` may end with a slash.
 fn temporary_path(target: &Path) -> Result<PathBuf> {
     let Some(name) = target.file_name() else {
         bail!("data-dir {target:?} must end with a directory name");
@@ -176,7 +177,7 @@ mod tests {
     fn a_directory_appears_only_when_it_is_complete() {
         let dir = tempfile::tempdir().unwrap();
         let target = dir.path().join("a.etcd");
-        // With a slash at the end, as shells complete it.
+        // The same path with a slash at the end, as the tab completion of a shell writes it.
         let slashed = dir.path().join("a.etcd/");
         let abandoned = NewDir::begin(&new(&slashed)).unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);

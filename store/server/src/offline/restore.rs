@@ -30,7 +30,8 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments) -> Result<()> {
     if (arguments.bump_revision > 0) != arguments.mark_compacted {
-        // The text of etcdutl. The flag is `--bump-revision`, also in etcdutl.
+        // This is the error text of etcdutl. It says `--revision-bump`, although the flag is `--bump-revision`
+        // there too.
         bail!("--mark-compacted required if --revision-bump > 0");
     }
     let file = open(&arguments.file)?;

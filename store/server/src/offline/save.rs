@@ -35,6 +35,9 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let part = PathBuf::from(part);
     let saved = runtime.block_on(save(server, &part)).and_then(|version| {
         fs::rename(&part, &arguments.file)?;
+        // Without this, a power cut could undo the rename.
+        let path = std::path::absolute(&arguments.file)?;
+        File::open(path.parent().unwrap_or(&path))?.sync_all()?;
         Ok(version)
     });
     if saved.is_err() {
@@ -49,7 +52,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     warn_about_argon2id_users(&arguments.file)
 }
 
-/// Warns about users that could not log in if etcd restored this backup.
+/// Warns about users that would be unable to log in if this backup were restored into etcd.
 fn warn_about_argon2id_users(path: &Path) -> Result<()> {
     let users = mainstay_snapshot::auth(File::open(path)?)?.users_without_bcrypt_hash();
     if !users.is_empty() {

@@ -29,7 +29,7 @@ pub struct Meta {
     pub root: u64,
     /// Number of pages. Page ids must be smaller.
     pub pages: u64,
-    /// Of two valid meta pages, the one with the higher transaction is used.
+    /// Of two valid meta pages, the one with the higher transaction number is used.
     pub transaction: u64,
 }
 
@@ -56,7 +56,7 @@ impl Meta {
         }))
     }
 
-    /// Encodes the whole page. As in bbolt, the transaction determines the page id.
+    /// Encodes the whole page. As in bbolt, the transaction number determines the page id.
     pub fn page(&self) -> Vec<u8> {
         let mut page = Vec::with_capacity(PAGE_BYTES);
         let header = Header {

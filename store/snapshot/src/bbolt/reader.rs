@@ -44,7 +44,7 @@ pub struct Scan<'a> {
 }
 
 impl Db {
-    /// Opens a file. The first `bytes` are the bbolt database.
+    /// Opens a file that begins with a bbolt database. `bytes` is the length of that database.
     pub fn open(file: File, bytes: u64) -> Result<Db, Error> {
         let meta = newest_meta(&file, bytes)?;
         let needed = meta.pages.checked_mul(u64::from(meta.page_bytes));
@@ -129,7 +129,7 @@ fn newest_meta(file: &File, bytes: u64) -> Result<Meta, Error> {
 }
 
 impl Scan<'_> {
-    /// The buckets of the file, by name.
+    /// The buckets of the file, sorted by name.
     pub fn buckets(&mut self) -> Result<Vec<Bucket>, Error> {
         let mut buckets = Vec::new();
         let root = BucketLocation::Root(self.db.meta.root);
@@ -285,7 +285,8 @@ impl KeyOrder {
     }
 }
 
-/// One bit per page, to detect pages that are reached twice. Otherwise reading might never end.
+/// One bit per page, to detect pages that are reached twice. Without this check, reading might
+/// never end.
 struct VisitedPages(Vec<u64>);
 
 impl VisitedPages {

@@ -10,8 +10,8 @@ use crate::Error;
 /// Minimum number of rows in a leaf, even if they are long (as in bbolt). Otherwise a value of one
 /// and a half pages would take two pages, and half a page would stay empty.
 const LEAF_ROWS_MIN: usize = 2;
-/// Children that stay in memory when a branch is written, so that the last branch never has only
-/// one child.
+/// When a full branch is written, this many of its last children stay in memory and begin the next
+/// branch. So the last branch never has only one child.
 const CHILDREN_KEPT: usize = 2;
 
 /// Writes pages to the file and assigns their ids.

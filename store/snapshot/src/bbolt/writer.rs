@@ -50,7 +50,7 @@ impl Writer {
         }
     }
 
-    /// Writes the root and the meta pages, and returns the file. It is not synced.
+    /// Writes the root and the meta pages, and returns the file without syncing it.
     pub fn finish(mut self) -> Result<File, Error> {
         let root = match self.buckets.finish(&mut self.pages)? {
             FinishedTree::Root(root) => root,

@@ -184,7 +184,7 @@ fn a_raised_revision_compacts_all_earlier_ones() {
     assert!(copy.range(&request(1004)).is_err());
     run(&mut copy_writer, &[Op::Put(3, 1)]);
     assert_eq!(copy.revision(), 1006);
-    // The index checkpoint must also contain the record that raised the revision.
+    // The checkpoint of the key index must also contain the record that raised the revision.
     copy.flush().unwrap();
     copy.checkpoint_index().unwrap();
     let hash = copy.hash_kv(0).unwrap();
@@ -231,7 +231,7 @@ proptest! {
         run(&mut writer, &[Op::Put(1, 10), Op::Leased(2), Op::Txn(vec![1, 2, 3]), Op::Delete(1, 1)]);
         let mut bytes = backup(&store);
         for (at, bit) in flips {
-            // After the meta pages, which have their own checksum.
+            // Flip bits only after the two meta pages, because those have their own checksum.
             let place = 8192 + at.index(1200);
             bytes[place] ^= 1 << bit;
         }

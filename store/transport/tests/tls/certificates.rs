@@ -1,4 +1,4 @@
-//! Invalid and valid certificates.
+//! Which certificates a handshake accepts, and which error it reports for the others.
 
 use mainstay_transport::{HandshakeError, TlsPolicy, TlsVersion};
 use time::Duration;

@@ -56,7 +56,8 @@ async fn removing_a_ca_closes_the_connections_it_verified() {
     assert_eq!(ended, Ok(Some(HandshakeError::UnknownAuthority)));
     let (accepted, _) = handshake(&server, &client(&old, "c"), "127.0.0.1").await;
     assert_eq!(accepted.err(), Some(HandshakeError::UnknownAuthority));
-    // One connection has noticed the change, so the other one has checked its certificate as well.
+    // `with_old` has noticed the reload, so `with_new` has had time to check its certificate too. A short
+    // wait is enough to see that it stays open.
     let alive = timeout(Duration::from_millis(200), closing_reason(&mut with_new)).await;
     assert!(alive.is_err());
 }
@@ -83,6 +84,7 @@ async fn revoking_a_certificate_closes_its_connection() {
         &authority.pem(),
     );
     let (mut accepted, _dialled) = connect(&server, &open(client, TlsPolicy::default())).await;
+    // 7 is the serial number of `Leaf::default()`.
     write_atomically(&crl, &authority.revoke(&[7]).unwrap()).unwrap();
     assert!(server.reload().unwrap());
     let ended = timeout(TIMEOUT, closing_reason(&mut accepted)).await;
@@ -102,7 +104,7 @@ async fn an_expired_certificate_closes_its_connection() {
     };
     let client = open(new_files("short", short), TlsPolicy::default());
     let (mut accepted, _dialled) = connect(&server, &client).await;
-    // No file has changed.
+    // The connection must close although no file has changed.
     let ended = timeout(TIMEOUT, closing_reason(&mut accepted)).await;
     assert_eq!(ended, Ok(Some(HandshakeError::Expired)));
 }

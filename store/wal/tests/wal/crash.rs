@@ -115,8 +115,8 @@ impl File for CutterFile {
     }
 }
 
-/// Writes a log and cuts the power during the sync of the entries `last`. If `recycled`, their segment was
-/// used before. Returns the acknowledged entries.
+/// Writes a log and cuts the power during the sync of the entries `last`. If `recycled`, these entries
+/// go into a recycled segment file. Returns the acknowledged entries.
 fn crash(dir: &Path, recycled: bool, last: &[Entry], piece_bytes: usize, keep: Keep) -> Vec<Entry> {
     let cutter = Cutter::new(piece_bytes, keep);
     let storage = Arc::new(cutter.clone());
@@ -135,7 +135,7 @@ fn crash(dir: &Path, recycled: bool, last: &[Entry], piece_bytes: usize, keep: K
             wait(|done| wal.purge(id(1, index), done)).unwrap();
         }
     }
-    // Byte 9 of a segment says whether the file was used before.
+    // Byte 9 of the segment header says whether the file was used before.
     let newest = std::fs::read(segments(dir).last().unwrap()).unwrap();
     assert_eq!(
         newest[9] == 1,
@@ -252,7 +252,7 @@ fn the_last_batch_may_end_at_any_byte() {
     append(&wal, last.clone());
     let path = segments(dir.path()).remove(0);
     let image = tempdir().unwrap();
-    copy_dir(dir.path(), image.path()); // `close` would write another batch.
+    copy_dir(dir.path(), image.path()); // Copy before `close`, which writes another batch.
     wal.close();
     let image = std::fs::read(image.path().join(path.file_name().unwrap())).unwrap();
     let (start, batch_len) = (3 * PAGE, 40 + 3 * (28 + 50));

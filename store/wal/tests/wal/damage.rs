@@ -33,7 +33,8 @@ fn a_log_with_a_flipped_bit_below_a_durable_offset_does_not_open() {
     let good = std::fs::read(&path).unwrap();
     // A batch header has 40 bytes, and a record header has 28.
     let batch_len = 40 + 2 * (28 + 60);
-    // The first, a middle and the last batch. After a clean close the last one is known to be durable too.
+    // The pages of the first, a middle and the last batch. After a clean close, the log knows that the last
+    // batch was durable too.
     for page in [1, 2, 4] {
         for byte in page * PAGE..page * PAGE + batch_len {
             flip(&path, byte, 1 << (byte % 8));

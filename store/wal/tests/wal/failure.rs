@@ -87,7 +87,7 @@ impl File for FailingFile {
     fn sync(&self) -> io::Result<()> {
         self.switches.syncs.fetch_add(1, Ordering::SeqCst);
         drop(self.switches.stuck.lock());
-        // Fails only once, like the kernel: the next call would succeed.
+        // Like a real sync, this reports an error only once: the next sync would succeed.
         if self.switches.fail_sync.swap(false, Ordering::SeqCst) {
             return Err(io::Error::other("input/output error"));
         }
@@ -172,7 +172,7 @@ fn a_callback_that_panics_stops_the_log_and_no_caller_hangs() {
     let wal = open(dir.path());
     wal.append(entries(1, 0..1, 10), Box::new(|_| panic!("planted")))
         .unwrap();
-    // The call fails, or the callback is dropped or gets the error.
+    // The next append must not succeed: the call fails, or its callback is dropped or gets an error.
     let (send, receive) = mpsc::channel::<Result<(), Error>>();
     let done = Box::new(move |result| send.send(result).unwrap());
     if wal.append(entries(1, 1..2, 10), done).is_ok() {
@@ -235,7 +235,7 @@ fn changes_during_a_slow_sync_are_written_as_one_batch() {
         ..options(dir.path())
     })
     .unwrap();
-    // The callback runs on the writer thread, so a callback that waits works like a slow sync.
+    // Callbacks run on the writer thread, so a blocked callback has the same effect as a slow sync.
     let (resume, resumed) = mpsc::channel::<()>();
     let (started, running) = mpsc::channel();
     let hold = Box::new(move |_| {

@@ -1,4 +1,4 @@
-//! Checks that the planted fault really loses data, so the chaos suite must detect it.
+//! Checks that the planted fault really loses data. Only then can we expect the chaos suite to detect it.
 
 use std::sync::Arc;
 

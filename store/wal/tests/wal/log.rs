@@ -109,7 +109,7 @@ fn gaps_and_too_large_records_are_rejected() {
     let error = wal.truncate_after(Some(3), ignore()).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "entry 3 of the raft log is below the purge point 4"
+        "cannot truncate the raft log after entry 3: entries up to 4 are already purged"
     );
     let error = wal.append(entries(1, 6..7, 1), ignore()).unwrap_err();
     assert_eq!(
@@ -164,7 +164,7 @@ fn recycling_segments_keeps_the_vote_the_purge_point_and_the_committed_hint() {
         }
     }
     assert_eq!(all(&wal), entries(1, 190..200, 3000));
-    // Segments are released after the callbacks, so wait until the writer thread has ended.
+    // The writer thread releases purged segments after it has run the callbacks, so wait until it has ended.
     wal.close();
     let live = segments(dir.path());
     assert!(live.len() <= 3, "{live:?}");

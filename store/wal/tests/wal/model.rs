@@ -21,7 +21,7 @@ enum Step {
     /// Percentage of the entries to keep. If no entry is kept, the step truncates to the purge point.
     Truncate(u64),
     TruncateAll,
-    /// Percentage of the entries to remove. More than 100 purges beyond the last entry.
+    /// Percentage of the entries to remove. With a value above 100, the purge can go beyond the last entry.
     Purge(u64),
     Vote(u8),
     Hint(u8),
@@ -77,9 +77,9 @@ struct Run {
     power: PowerCut,
     options: Options,
     term: u64,
-    /// The model after the last restart, then after each change since.
+    /// The first element is the model after the last restart or power cut. Each later change adds one element.
     history: Vec<Model>,
-    /// Number of acknowledged changes since the last restart.
+    /// Number of acknowledged changes since the last restart or power cut.
     acknowledged: Arc<AtomicUsize>,
 }
 

@@ -1,9 +1,10 @@
 //! A file system that simulates power cuts.
 //!
-//! It works on a real directory but keeps in memory what is not durable: written bytes until the file is
-//! synced, and created, renamed and removed names until the directory is synced. So after the process is
-//! killed or [`PowerCut::cut`] is called, the directory looks as it would after a power cut. `kill -9` alone does
-//! not test durability, because the kernel still writes its page cache.
+//! It works on a real directory but keeps in memory what is not durable. A write stays in memory until its file
+//! is synced. The creation, renaming or removal of a file stays there until the directory is synced.
+//!
+//! So after the process is killed or [`PowerCut::cut`] is called, the directory looks as it would after a
+//! power cut. `kill -9` alone does not test durability, because the kernel still writes its page cache.
 
 use std::collections::HashMap;
 use std::fs::{self, OpenOptions};
@@ -26,7 +27,7 @@ pub struct PowerCut(Arc<Mutex<Inner>>);
 
 /// A change that is not durable. A power cut may keep or lose it.
 pub enum Piece {
-    /// Part of an unsynced write. Its length is at most `piece_bytes`.
+    /// Part of an unsynced write. Its length is at most the `piece_bytes` of [`PowerCut::cut_keeping`].
     Data { offset: u64, len: usize },
     /// A created, renamed or removed file. File systems keep these changes in order, so after the first
     /// lost one all later ones are lost too.
@@ -73,7 +74,7 @@ impl PowerCut {
 
     /// Cuts the power, but some unsynced changes reach the disk, as on real disks. Unsynced writes are split
     /// at multiples of `piece_bytes` in the file, for example 512 for sectors or 4096 for pages, and `keep`
-    /// decides for each piece.
+    /// returns true for each piece that reaches the disk.
     pub fn cut_keeping(&self, piece_bytes: usize, mut keep: impl FnMut(&Piece) -> bool) {
         let mut inner = self.0.lock();
         inner.power_off = true;

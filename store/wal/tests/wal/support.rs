@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use bytes::Bytes;
 use mainstay_wal::{Callback, Entry, EntryId, Error, Options, Wal};
 
-/// Size of a segment: sixteen pages, for the header and fifteen small batches.
+/// Size of a segment: sixteen pages, one for the header and one for each of fifteen small batches.
 pub const SEGMENT: u64 = 64 << 10;
 
 /// Small segments, and no helper thread, so that the files in the directory are predictable.

@@ -1,4 +1,4 @@
-//! Events for live watches, which get them when they are published.
+//! Events for live watches. A live watch gets each event as soon as it is published.
 
 use super::Stream;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl Stream {
-    /// Collects one batch of events for the live watches from the ring. Returns true if there is
+    /// Collects one batch of events from the ring for the live watches. Returns true if there is
     /// more to do.
     pub(super) fn drain_live(&mut self) -> bool {
         let fetched = self.pending_revisions.wants_matches();
@@ -21,12 +21,12 @@ impl Stream {
         }
         let Some(first) = self.pending_revisions.first() else {
             self.live_revision = self.pending_revisions.fetched_to;
-            // If nothing was fetched now, fetch in the next call: matches that are still in the mailbox
-            // have already woken this stream and will not wake it again.
+            // If this call did not check the mailbox, ask for another call, which will. Matches that are
+            // still in the mailbox have already woken this stream and will not wake it again.
             return !fetched;
         };
-        // Check this after the fetch: the pause may have begun just before these revisions were
-        // published.
+        // Check for a pause after the matches are fetched: it may have begun just before their revisions
+        // were published.
         if self.is_paused() {
             return true;
         }

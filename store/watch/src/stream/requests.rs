@@ -15,7 +15,7 @@ use crate::{
 const PICK_ID: i64 = 0;
 
 impl Stream {
-    /// Handles waiting requests. Stops at a progress request, which must be completed first.
+    /// Handles waiting requests. Stops after a progress request: later requests wait until it is done.
     pub(super) fn take_requests(&mut self) {
         for _ in 0..REQUESTS_MAX {
             if self.progress.is_some() {
@@ -75,7 +75,8 @@ impl Stream {
     }
 
     fn start(&mut self, watch_id: i64, mut watcher: Watcher) {
-        // Count the watch first, so that changes published from now on include the previous records.
+        // Count the watch before it is registered. If it needs previous records, changes published from now
+        // on then include them.
         add(&self.hub.want_prev_count, i64::from(watcher.prev_kv));
         add(&self.hub.counters.watchers, 1);
         let published = self.hub.register(&self.mailbox, &watcher.scope);

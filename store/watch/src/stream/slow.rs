@@ -139,8 +139,9 @@ impl Stream {
         }
     }
 
-    /// Cancels the watches that need revisions below the compact revision. Other watches in the group
-    /// begin later and continue. The header of the response has revision 0, as in etcd.
+    /// Cancels the watches that need revisions below the compact revision. The other watches of the group
+    /// are not cancelled, because they start at or after the compact revision. The header of the response
+    /// has revision 0, as in etcd.
     fn cancel_compacted(&mut self, next: i64, compacted: i64) {
         let Some(group) = self.slow_groups.get(&next) else {
             return;

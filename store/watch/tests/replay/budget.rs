@@ -1,4 +1,4 @@
-//! Many clients do not receive their events. The memory for all of them together must stay limited.
+//! When many clients do not read their events, the memory for all these clients together must stay limited.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ const REVISIONS: i64 = 100;
 const VALUE_BYTES: usize = 10_000;
 const BUDGET_BYTES: usize = 16 << 20;
 /// Bytes that a stream may collect when the budget is used up: 16 KiB, plus the revision that
-/// exceeds them.
+/// takes the batch over 16 KiB.
 const STREAM_BYTES_MAX: usize = (16 << 10) + 2 * VALUE_BYTES;
 
 #[tokio::test]

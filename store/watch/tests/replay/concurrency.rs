@@ -11,7 +11,8 @@ const COMMITS: i64 = 2000;
 /// The revision of the first write to an empty store.
 const FIRST: i64 = 2;
 /// The last revision. The commits write 1, 2, 3, 1, 2, 3, ... revisions. The value is computed in
-/// advance, because a stream may see the last event before the publisher could announce it.
+/// advance, because a stream may see the last event before the publisher could tell it which
+/// revision is the last.
 const LAST: i64 = FIRST - 1 + COMMITS / 3 * 6 + (COMMITS % 3) * (COMMITS % 3 + 1) / 2;
 const STREAMS: u64 = 6;
 /// Number of responses after which a stream replaces its watch with a new one.
@@ -112,8 +113,8 @@ async fn watch_for_a_while(control: &StreamControl, stream: &mut Stream, round: 
             next += 1;
         }
         if next > LAST {
-            // A watch that begins now, after the last event, gets nothing. The next one begins in
-            // the past.
+            // If this is the `created` response, the watch began after the last event and gets nothing.
+            // Then return false: the watch of the next round begins in the past.
             return !response.created;
         }
     }

@@ -46,7 +46,7 @@ async fn publishing_costs_one_match_per_stream_not_per_watch() {
         pulling / events
     );
     assert_eq!(harness.hub.stats().events_total, u64::from(events));
-    // Compare two times of the same run: if publishing did work for each of the ten thousand
+    // Compare two durations of the same run: if publishing did work for each of the ten thousand
     // watches, it would take about as long as pulling ten thousand responses.
     assert!(publishing * 2 < pulling, "{publishing:?} {pulling:?}");
 }

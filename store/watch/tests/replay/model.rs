@@ -273,11 +273,11 @@ impl TestRun {
             && self.harness.hub.stats().slow_watchers == 0
     }
 
-    /// Waits until every watch has all events or was cancelled because they are compacted.
+    /// Waits until every watch has all its events, or was cancelled because its events are compacted.
     async fn settle(&mut self) {
         let begin = std::time::Instant::now();
         let now = self.harness.store.revision();
-        // No response for a while does not mean that nothing more comes, so check the state.
+        // More responses can follow even after a silent interval. So stop only when `is_complete` is true.
         while begin.elapsed() < SETTLE_TIMEOUT {
             match self.client.next_within(CHECK_INTERVAL).await {
                 Some(response) => self.receive(&response),
@@ -294,8 +294,9 @@ impl TestRun {
     }
 }
 
-/// Interval between checks whether all events arrived, and the timeout for them.
+/// How long `settle` waits for a response before it checks whether all events have arrived.
 const CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(50);
+/// How long `settle` waits for all events.
 const SETTLE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// The events that the watch must get next, up to revision `to`.

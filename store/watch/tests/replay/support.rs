@@ -1,4 +1,4 @@
-//! A test harness that uses a store and a hub in the same way as apply, and a client of one stream.
+//! `Harness` uses a store and a hub in the same way as apply does. `Client` is the client of one stream.
 
 use std::{sync::Arc, time::Duration};
 
@@ -52,7 +52,7 @@ impl Harness {
         }
     }
 
-    /// Commits these writes, each with its own revision. `None` deletes.
+    /// Commits these writes, each with its own revision. The value `None` deletes the key.
     pub fn write(&mut self, writes: &[(&str, Option<&str>)]) -> i64 {
         let writes: Vec<_> = writes.iter().map(|write| vec![*write]).collect();
         self.commit(&writes)

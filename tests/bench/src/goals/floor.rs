@@ -1,5 +1,6 @@
 //! The floor of a put: the time that one client must wait even if the put itself costs nothing. It is the
-//! sum of an empty call, one fdatasync, and one round trip between members.
+//! sum of an empty call, one fdatasync, and one round trip between members. The empty call is a serializable
+//! read of a key that does not exist.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -16,7 +17,7 @@ use crate::readings::Readings;
 use crate::report::Spread;
 use crate::workloads::{VALUE_SIZE, random_puts};
 
-/// The ratio of a put to its floor that we want to reach.
+/// The goal: a put takes at most this many times as long as its floor.
 pub const GOAL: f64 = 1.25;
 /// How often the put and each part of the floor are measured.
 const SAMPLES: f64 = 2_000.0;
@@ -74,8 +75,9 @@ pub fn describe(rounds: &[[Readings; 2]]) -> Option<String> {
     ))
 }
 
-/// Writes like the log of a member: one entry after the other into a file of zeros. A sync then does not
-/// change the size or the blocks of the file.
+/// Returns the median time of one write with fdatasync, in microseconds. Like the log of a member, this
+/// function writes one entry after the other into a file of zeros. A sync then does not have to change the
+/// size of the file or allocate blocks.
 fn measure_sync(path: &Path, samples: u64) -> Result<f64> {
     let mut file = File::create(path)?;
     file.write_all(&vec![0; samples as usize * ENTRY_BYTES])?;

@@ -1,4 +1,4 @@
-//! Runs the suites of hostile and heavy clients of `mainstay-chaos`, and reads from their output how
+//! Runs the suites of `mainstay-chaos` that use hostile and heavy clients, and reads from their output how
 //! late the heartbeats were.
 
 use std::path::Path;
@@ -9,9 +9,10 @@ use mainstay_harness::{command, interrupt};
 
 use crate::product::clear_folder;
 
-/// `--rows` selects this measurement by this name.
+/// The name with which `--rows` selects the heartbeat measurement.
 pub const ROW: &str = "heartbeats";
-pub const ABOUT: &str = "longest gap with hostile and heavy clients; runs once, ignores --scale";
+pub const ABOUT: &str =
+    "longest gap between heartbeats with hostile and heavy clients; runs once, ignores --scale";
 /// With `--strict-heartbeats`, a suite fails if a gap between heartbeats is longer than this, or if the
 /// leader changes.
 pub const GOAL_MILLIS: u64 = 50;

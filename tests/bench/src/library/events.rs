@@ -13,7 +13,7 @@ const PREFIX: &str = "bench/event/";
 const KEYS: u64 = 100_000;
 /// How many times each key is written before the client starts to receive.
 const WRITES: u64 = 10;
-/// Puts in each transaction; etcd allows 128.
+/// The number of puts in each transaction; etcd allows 128.
 const TXN_PUTS: u64 = 100;
 const VALUE: [u8; 256] = [b'e'; 256];
 

@@ -35,8 +35,8 @@ impl CpuTimes {
         Ok(times)
     }
 
-    /// The seconds since an earlier reading, by the name of the thread. Each member has threads with the
-    /// same names: the result has the time of the busiest one.
+    /// The CPU seconds used since an earlier reading, by the name of the thread. If several threads have the
+    /// same name, in one member or in different members, the result has the time of the busiest of them.
     pub fn since(&self, earlier: &CpuTimes) -> BTreeMap<String, f64> {
         let total = self.total - earlier.total;
         let mut busiest = BTreeMap::from([(ALL_THREADS.to_owned(), total)]);
@@ -50,14 +50,14 @@ impl CpuTimes {
     }
 }
 
-/// The time that the scheduler has counted in nanoseconds. A kernel without these statistics has no such
-/// file, or reports zero.
+/// The CPU seconds of a thread from its file `schedstat`, which has a resolution of nanoseconds. `None` if the
+/// kernel does not keep these statistics: then the file is missing or contains zero.
 fn exact_seconds(thread: &Task) -> Option<f64> {
     let nanos = thread.schedstat().ok()?.sum_exec_runtime;
     (nanos > 0).then(|| nanos as f64 / 1e9)
 }
 
-/// The resolution is 10 ms.
+/// The CPU seconds of a process or a thread, with a resolution of 10 ms.
 fn seconds(stat: &Stat) -> f64 {
     (stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64
 }

@@ -42,7 +42,7 @@ pub struct Connection {
     next_stream: u32,
     /// Bytes of messages that the server allows us to send.
     send_window: usize,
-    /// Numbers of responses that have ended, and of their messages.
+    /// How many responses have ended, and how many response messages have arrived.
     responses: usize,
     messages: usize,
 }

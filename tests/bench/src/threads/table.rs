@@ -10,13 +10,13 @@ use crate::report::{Spread, compare_values, describe_goal, describe_run};
 /// A member starts more threads with these names on a machine with more cores, so they do not limit the
 /// throughput.
 pub const SCALING_THREADS: [&str; 3] = ["client", "scan", "blocking"];
-/// Threads with a smaller ratio are not shown.
+/// A thread is not shown if its CPU time, divided by that of all threads of etcd, is less than this.
 const MIN_RATIO: f64 = 0.002;
 
 /// The CPU time of one of our threads for one request, or that of all threads together.
 pub struct Share<'a> {
     pub thread: &'a str,
-    /// For each round, the microseconds of all threads of etcd and those of this thread.
+    /// For each round, two CPU times in microseconds: that of all threads of etcd, and that of our thread.
     pub pairs: Vec<[f64; 2]>,
     /// The ratio that we want to reach.
     pub goal: Option<f64>,

@@ -1,7 +1,7 @@
 //! Hostile and heavy clients must not disturb an ordinary client.
 //!
 //! The members restart before each case. A case passes if no request of the ordinary client failed, the
-//! leader did not change, no heartbeat was late, and no member used more memory than the case's budget.
+//! leader did not change, no heartbeat was late, and no member's memory grew by more than the case's budget.
 
 mod cases;
 mod heartbeat_metrics;

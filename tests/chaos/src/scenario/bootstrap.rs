@@ -18,7 +18,7 @@ use crate::{
 /// Time between the starts of two members.
 const START_GAP: Duration = Duration::from_secs(3);
 
-/// A member that must not serve is checked after this time.
+/// The test waits this long before it checks that a member does not serve requests.
 const REFUSAL_WAIT: Duration = Duration::from_secs(4);
 
 /// The time limit of a clean shutdown, including the transfer of leadership and a flush.
@@ -29,7 +29,7 @@ const END_TIMEOUT: Duration = Duration::from_secs(8);
 const ELECTION_MILLIS: u64 = 3000;
 const HEARTBEAT_MILLIS: u64 = 100;
 
-/// The longest accepted time of a put while leadership is transferred.
+/// The longest time that a put may take while leadership is transferred.
 const HANDOVER_MAX: Duration = Duration::from_millis(1500);
 
 pub fn cases(_flags: &Flags) -> Vec<Case> {

@@ -73,7 +73,7 @@ async fn wait_for_exit(session: &mut Session) -> anyhow::Result<()> {
 }
 
 /// The log must contain exactly one plain text line with the reason. Additional JSON records are
-/// allowed. etcd writes only JSON records.
+/// allowed. etcd writes only JSON records, so for etcd a JSON record with the reason is enough.
 fn check_log(options: &Options, session: &Session) -> anyhow::Result<()> {
     let member = &session.cluster.members[VICTIM];
     let log = member.log.display();

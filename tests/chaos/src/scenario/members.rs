@@ -22,7 +22,7 @@ use crate::{
     tally::Tally,
 };
 
-/// Two election timeouts.
+/// After the leader was removed, there must be a new leader within this time, which is two election timeouts.
 const NEW_LEADER_MAX: Duration = Duration::from_millis(2 * 500);
 
 /// How many times a member is removed and added again while another member is killed.
@@ -127,13 +127,13 @@ async fn kill_during_changes(cluster: &mut Cluster, random: &mut StdRng) -> anyh
         let removal = tokio::spawn(change::try_remove(connection, id));
         sleep(Duration::from_millis(random.random_range(0..60))).await;
         cluster.members[victim].kill()?;
-        // The outcome is unknown. The member list below shows it.
+        // Ignore the response: after the kill, only the member list below shows whether the member was removed.
         let _ = removal.await?;
         cluster.members[victim].start()?;
         let others = [leader, contact];
         cluster.wait_serving(&others, HEAL_TIMEOUT).await?;
         let was_lost = list(cluster, contact).await?.has(id);
-        println!("round {round}: the removal was lost: {was_lost}");
+        println!("round {round}: the member is still in the list: {was_lost}");
         if was_lost {
             remove(cluster, contact, id).await?;
         }

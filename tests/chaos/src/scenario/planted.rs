@@ -46,7 +46,7 @@ const ALL: [Planted; 4] = [
     Planted::ProgressBeforeEvents,
 ];
 
-/// The number of power cuts or kills in a scenario.
+/// The number of power cuts in [`cut_power`]. [`kill_during_flush`] has twice as many kills.
 const ROUNDS: u32 = 5;
 
 /// The number of attempts to get a stale read.
@@ -55,7 +55,7 @@ const READ_ROUNDS: u32 = 12;
 /// The time limit of a read. It includes the time for which the member is paused.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Ids of additional clients.
+/// Ids of additional clients. `READERS` and `PROGRESS_WATCHERS` are each the first of six consecutive ids.
 const READERS: u32 = 100;
 const WRITER: u32 = 99;
 const PROGRESS_WATCHERS: u32 = 120;
@@ -82,8 +82,8 @@ impl Planted {
         )
     }
 
-    /// Whether this fault can cause the findings. Another failure would be a coincidence or an error in the
-    /// scenario.
+    /// Whether the findings contain a failure that this fault can cause. Failures of other kinds do not count:
+    /// they would be a coincidence or an error in the scenario.
     fn explains(self, findings: &Findings) -> bool {
         let broke = |rules: &[Rule]| {
             let mut violations = findings.violations.iter();
@@ -98,7 +98,8 @@ impl Planted {
         match self {
             Planted::AckBeforeFsync => has_lost_data || broke(&[Rule::RealTime]),
             Planted::ReadWithoutReadIndex => broke(&[Rule::RealTime]),
-            // Also true if a member refuses to start with such data, because then the members do not converge.
+            // Also true if a member refuses to start because its applied index does not match its data: then the
+            // members do not converge.
             Planted::AppliedIndexApart => has_lost_data,
             Planted::ProgressBeforeEvents => broke(&[Rule::WatchBookmarkable]),
         }

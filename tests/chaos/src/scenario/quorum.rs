@@ -27,16 +27,16 @@ use crate::{
 const DEAD_FOLLOWER_MILLICORES_MAX: u64 = 20;
 
 /// The time limit for a response. A put that cannot be applied fails after five seconds plus two election
-/// timeouts of 0.5 seconds. The rest is for slow machines.
+/// timeouts of 0.5 seconds each. The remaining three seconds are a margin for slow machines.
 const RESPONSE_MAX: Duration = Duration::from_secs(9);
 
 /// The number of puts in flight when the leader is lost.
 const PUTS_IN_FLIGHT: usize = 500;
 
-/// The value of puts that must not be applied.
+/// The value written by the puts that time out. These puts must never be applied.
 const TIMED_OUT: &[u8] = b"timed-out";
 
-/// The number of concurrent puts without a quorum.
+/// The number of concurrent puts in one flood. A flood is sent to a member that has no quorum.
 const FLOOD_PUTS: usize = 50_000;
 const FLOOD_CONNECTIONS: usize = 10;
 
@@ -44,7 +44,7 @@ const FLOOD_CONNECTIONS: usize = 10;
 /// responses to the other 30,000, and the HTTP/2 state of all requests.
 const FLOOD_MEMORY_MAX: u64 = 768 << 20;
 
-/// How much higher the peak of a later flood may be than that of the first.
+/// How much higher the member's peak memory may be in the last flood than in the first.
 const FLOOD_GROWTH_MAX: u64 = 192 << 20;
 
 const FLOODS: usize = 5;
@@ -75,7 +75,8 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Compares the leader's CPU time with two followers and with one, for the same time and load.
+/// Compares the leader's CPU time with two followers and with one. Both measurements have the same duration
+/// and load.
 async fn measure_dead_follower(
     cluster: &mut Cluster,
     pool: &ValuePool,
@@ -133,7 +134,7 @@ async fn lose_leader(
     cluster.recover().await
 }
 
-/// Sends puts to a member without a leader and without a quorum. Each must fail, and none may be forwarded to
+/// Sends puts to a member that has no leader and no quorum. Each put must fail, and none may be forwarded to
 /// the next leader.
 async fn check_timed_out_puts(cluster: &mut Cluster, pool: &ValuePool) -> anyhow::Result<()> {
     let leader = cluster.leader().await.context("no leader")?;
@@ -179,14 +180,15 @@ async fn recover_and_put(
     }
 }
 
-/// The result of a put and its duration: "ok", an error message, or `None` without a response.
+/// The result of a put, and how long the put took. The result is "ok", an error message, or `None` if there
+/// was no response.
 type PutResult = (Option<String>, Duration);
 
 async fn put(connection: Connection, number: usize, value: Bytes) -> PutResult {
     let put = convert::put_bytes(format!("put/{number:06}"), value);
     let started = Instant::now();
     let mut kv = connection.kv();
-    // Much longer than allowed, to distinguish a late response from a missing one.
+    // Wait much longer than `RESPONSE_MAX`, to distinguish a late response from a missing one.
     let response = match timeout(RESPONSE_MAX * 4, kv.put(put)).await {
         Ok(Ok(_)) => Some("ok".to_owned()),
         Ok(Err(status)) => Some(status.message().to_owned()),
@@ -195,7 +197,7 @@ async fn put(connection: Connection, number: usize, value: Bytes) -> PutResult {
     (response, started.elapsed())
 }
 
-/// Counts the different responses. Fails if one is missing, or took longer than `limit`.
+/// Counts how often each response text occurs. Fails if a put got no response, or took longer than `limit`.
 fn check_responses(
     responses: &[PutResult],
     limit: Duration,
@@ -256,7 +258,7 @@ async fn flood(cluster: &mut Cluster, pool: &ValuePool) -> anyhow::Result<()> {
         println!("{} MiB before, {} MiB at most", before >> 20, peak >> 20);
         peaks.push(peak);
         let responses: Vec<PutResult> = responses.into_iter().collect::<Result<_, _>>()?;
-        // A longer time limit than above, because this many puts also keep the client busy.
+        // The time limit is longer than in the other checks, because so many puts also keep the client busy.
         let kinds = check_failures(&responses, 3 * RESPONSE_MAX)?;
         rejected += kinds.get("etcdserver: too many requests").unwrap_or(&0);
     }

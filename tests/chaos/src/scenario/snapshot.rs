@@ -1,5 +1,6 @@
 //! Snapshots. A member is so far behind that the leader must send it a snapshot. Meanwhile there are writes,
-//! the member is killed at each step, and clients have open watches on it. No acknowledged write may be lost.
+//! the member is killed while it receives the snapshot and while it installs it, and clients have open watches
+//! on the member. No acknowledged write may be lost.
 
 mod leader_memory;
 mod log_compaction;
@@ -32,13 +33,13 @@ const LOG_ENTRIES: &str = "1000";
 /// The number of puts between two compactions while the store is filled.
 const COMPACT_EVERY: u64 = 2000;
 
-/// Revisions that a compaction leaves readable.
+/// How many of the newest revisions a compaction leaves readable.
 const COMPACT_DISTANCE: i64 = 500;
 
 /// The interval for checks of a member's log file or directory.
 const POLL: Duration = Duration::from_millis(2);
 
-/// The lowest accepted speed of a snapshot.
+/// The lowest accepted speed of a snapshot transfer. The time limit `Run::timeout` is computed from it.
 const SLOWEST_MEGABYTES_PER_SECOND: u64 = 4;
 
 /// The time to live of the leases, in seconds.
@@ -110,7 +111,7 @@ impl Run {
         let mut steady_writers =
             SteadyWriters::spawn(&others, &self.pool, Duration::from_millis(2));
         let memory = self.watch_leader_memory().await?;
-        // As long as the logs have this entry, the receiver would catch up from the log.
+        // While the other members still have `last_entry` in their logs, the receiver would need no snapshot.
         self.wait_compacted(last_entry).await?;
         let killed = self.kill_while_receiving(megabytes).await;
         tally.outcome("the receiver is killed while it gets a snapshot", killed);

@@ -11,7 +11,7 @@ use crate::background::{last_lines, read_from};
 const SERVING: &str = "ready to serve client requests";
 
 impl Member {
-    /// Whether this process has logged that it serves clients.
+    /// Whether the member has logged, since its last start, that it serves clients.
     pub fn is_serving(&self) -> Result<bool> {
         Ok(read_from(&self.log, self.log_start)?.contains(SERVING))
     }

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::cluster::{Cluster, condition, is_ready};
 use super::content::{self, Content};
+use super::install::Metrics;
 use super::{s3, times};
 use crate::kubectl::wait_output;
 use crate::objects::custom_resource;
@@ -18,12 +19,12 @@ use crate::provisioner;
 use crate::tally::{Case, Tally};
 
 /// The claim of the volume for backups.
-const CLAIM: &str = "backups";
+pub const CLAIM: &str = "backups";
 const MANUAL_BACKUP: &str = "by-hand";
 const BUCKET_BACKUP: &str = "to-bucket";
 const SCHEDULE: &str = "often";
-/// The volume in [`restore_on_small_volume`] is larger than the backup by this number of bytes. To restore the
-/// backup, the server needs more.
+/// The volume in [`restore_on_small_volume`] is larger than the backup by this number of bytes. This is not
+/// enough space for the server to restore the backup.
 const EXTRA_BYTES: u64 = 64 << 10;
 /// How many backups the schedule keeps.
 const KEEP: usize = 2;
@@ -31,7 +32,7 @@ const KEEP: usize = 2;
 const SCHEDULE_LIMIT: Duration = Duration::from_secs(420);
 
 struct BackupTest {
-    /// The cluster to back up. Nothing else may write to it.
+    /// The cluster to back up. Nothing may write to it after `content` was read.
     cluster: Cluster,
     content: Content,
     /// The node's folder with the directories of persistent volumes.
@@ -68,10 +69,11 @@ const CASES: &[(&str, Case<BackupTest>)] = &[
     ("a backup in a bucket is restored", restore_from_bucket),
     ("deletion removes or retains files", delete_backups),
     ("a schedule deletes old backups", check_retention),
+    ("a metric shows the last backup", check_metric),
 ];
 
 /// The `destination` of a backup to a folder of the volume.
-fn on_volume(folder: &str) -> Value {
+pub fn on_volume(folder: &str) -> Value {
     json!({"volume": {"claimName": CLAIM, "path": folder}})
 }
 
@@ -95,7 +97,12 @@ fn from_file(destination: Value, path: &Value) -> Value {
 }
 
 /// Creates a backup, waits until it is complete and returns its status.
-fn back_up(cluster: &Cluster, name: &str, destination: Value, when_deleted: &str) -> Result<Value> {
+pub fn back_up(
+    cluster: &Cluster,
+    name: &str,
+    destination: Value,
+    when_deleted: &str,
+) -> Result<Value> {
     let kubectl = &cluster.kubectl;
     let spec = json!({
         "cluster": cluster.name, "destination": destination, "whenDeleted": when_deleted,
@@ -189,8 +196,8 @@ fn restore_on_small_volume(test: &BackupTest) -> Result<()> {
     cluster.delete()
 }
 
-/// Waits until the cluster is not ready and any condition has this reason and `expected` in its
-/// message.
+/// Waits until the cluster is not ready and at least one condition has this reason and has `expected`
+/// in its message.
 fn wait_not_ready(cluster: &Cluster, reason: &str, expected: &str) -> Result<()> {
     let what = format!("a condition has the reason {reason}");
     let result = cluster.wait_until(&what, |object| {
@@ -225,8 +232,8 @@ fn restore_from_bucket(test: &BackupTest) -> Result<()> {
     let authority = Authority::new("CA of the S3 server")?;
     s3::start(kubectl, &authority)?;
     kubectl.apply(&[s3::secret(&authority)])?;
-    // Large backups are verified on a temporary volume. If `scratchStorageClassName` is set, small ones are
-    // too.
+    // Large backups are verified on a temporary volume. If `scratchStorageClassName` is set, small backups
+    // like this one also use such a volume.
     let set_scratch_class = |class: Value| {
         let storage = json!({"scratchStorageClassName": class});
         test.cluster.patch(&json!({"storage": storage}))
@@ -335,5 +342,19 @@ fn check_retention(test: &BackupTest) -> Result<()> {
     expected.sort();
     let found = files(test, CLAIM, SCHEDULE)?;
     ensure!(found == expected, "found {found:?}, not {expected:?}");
+    Ok(())
+}
+
+/// A metric has the time of the schedule's last verified backup. The alert for old backups needs this metric.
+fn check_metric(test: &BackupTest) -> Result<()> {
+    let metrics = Metrics::read(&Metrics::url(&test.cluster.kubectl)?)?;
+    let labels = format!(
+        "namespace=\"{}\",name=\"{SCHEDULE}\"",
+        test.cluster.namespace
+    );
+    let series = format!("mainstay_operator_backup_last_success_timestamp_seconds{{{labels}}}");
+    let age = jiff::Timestamp::now().as_second() as f64 - metrics.value(&series)?;
+    let is_recent = (0.0..SCHEDULE_LIMIT.as_secs_f64()).contains(&age);
+    ensure!(is_recent, "the last backup is {age} s old");
     Ok(())
 }

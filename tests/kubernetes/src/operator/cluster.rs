@@ -108,7 +108,7 @@ impl Cluster {
         })
     }
 
-    /// Waits until a condition has this reason and its message contains all of `expected`.
+    /// Waits until the condition of type `kind` has this reason and its message contains all of `expected`.
     pub fn wait_condition(&self, kind: &str, reason: &str, expected: &[&str]) -> Result<()> {
         let name = self.name;
         let what = format!("{name} has the reason {reason} and a message with {expected:?}");
@@ -151,8 +151,8 @@ impl Cluster {
         self.wait_leader_label(|names| !names.is_empty() && !names.contains(' '))
     }
 
-    /// Waits until `accepts` returns true for the names of all pods with the role label `leader`,
-    /// separated by spaces.
+    /// Waits until `accepts` returns true. Its argument is one string with the names of all pods that have
+    /// the role label `leader`, separated by spaces.
     pub fn wait_leader_label(&self, accepts: impl Fn(&str) -> bool) -> Result<String> {
         let leaders = format!("{},mainstay.dev/role=leader", self.all("pods"));
         let path = "{.items[*].metadata.name}";
@@ -190,7 +190,7 @@ impl Cluster {
     pub fn client_address(&self) -> Result<SocketAddr> {
         let service = format!("{}-client", self.name);
         let address = self.field("service", &service, "{.spec.clusterIP}")?;
-        Ok(format!("{address}:2379").parse()?)
+        Ok(SocketAddr::new(address.parse()?, 2379))
     }
 
     /// The Secret with the client certificate that the operator issues for administrators.

@@ -13,7 +13,7 @@ use super::cluster::Cluster;
 use super::load::ClientService;
 
 const POLL: Duration = Duration::from_millis(200);
-/// The time limit for all requests of one function call.
+/// The time limit for one call of [`with_connection`], including all of its requests.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// The newest revision of a cluster and a description of each key.

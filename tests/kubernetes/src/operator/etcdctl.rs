@@ -1,7 +1,7 @@
 //! Runs etcdctl against a cluster's client Service, with the certificate from a Secret.
 //!
-//! Service names do not resolve outside of the node. Therefore a relay on loopback forwards the
-//! connections, like `kubectl port-forward`. The certificates of members are valid for loopback.
+//! Service names do not resolve outside of the node. Therefore a TCP proxy on loopback, the relay,
+//! forwards the connections, like `kubectl port-forward`. The certificates of members are valid for loopback.
 
 use std::fs::{self, Permissions};
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use super::cluster::{Cluster, LIMIT};
 use crate::kubectl::wait_output;
 use crate::tally::expect_error;
 
-/// Longer than a leader election takes on a busy machine.
+/// The time limit of a command. It is longer than a leader election takes on a busy machine.
 const TIMEOUT: &str = "--command-timeout=15s";
 
 /// The relay gives up a connection attempt after this time. The Service may still forward a connection to a
@@ -54,11 +54,12 @@ impl Etcdctl {
     /// Connects to one member instead of the Service.
     pub fn for_pod(cluster: &Cluster, pod: &str) -> Result<Self> {
         let address = cluster.field("pod", pod, "{.status.podIP}")?;
-        let address = format!("{address}:2379").parse()?;
+        let address = SocketAddr::new(address.parse()?, 2379);
         Self::for_address(cluster, &cluster.administrator_secret(), address)
     }
 
-    fn for_address(cluster: &Cluster, secret: &str, target: SocketAddr) -> Result<Self> {
+    /// Connects to `target` with the certificate in a Secret.
+    pub fn for_address(cluster: &Cluster, secret: &str, target: SocketAddr) -> Result<Self> {
         let only_this_user = Permissions::from_mode(0o700);
         let folder = tempfile::Builder::new()
             .prefix("mainstay-etcdctl-")
@@ -114,7 +115,7 @@ impl Etcdctl {
         Ok(())
     }
 
-    /// Waits until a key has this value, or with `None` until it does not exist.
+    /// Waits until a key has this value. If `value` is `None`, waits until the key does not exist.
     pub fn wait_value(&self, key: &str, value: Option<&str>) -> Result<()> {
         let what = format!("{key} is {value:?}");
         let expected = value.map(|value| format!("{key}\n{value}\n"));
@@ -123,7 +124,7 @@ impl Etcdctl {
         wait_output(&what, LIMIT, read, |output| output == expected).map(drop)
     }
 
-    /// Returns an error if the command does not fail with an error that contains `message`.
+    /// Checks that the command fails, and that its error contains `message`.
     pub fn expect_error(&self, arguments: &[&str], message: &str) -> Result<()> {
         expect_error(self.run(arguments), message)
     }

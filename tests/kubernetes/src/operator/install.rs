@@ -1,5 +1,6 @@
 //! Installs the operator's chart with Helm, and reads the operator's metrics.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -34,7 +35,7 @@ impl Release {
         }
     }
 
-    /// Installs the chart with the node's images and waits until the operator is ready.
+    /// Installs the chart with the images that were loaded into the node, and waits until the operator is ready.
     pub fn install(&self) -> Result<()> {
         self.apply_chart("install")?;
         self.wait_for_new_kinds()
@@ -76,7 +77,7 @@ impl Release {
         })
     }
 
-    /// Uninstalls the chart. The CRDs must remain, and with them all clusters.
+    /// Uninstalls the chart. The CRDs must remain, because deleting them would delete all clusters.
     pub fn uninstall(&self) -> Result<()> {
         let uninstall = format!("uninstall mainstay-operator --namespace={NAMESPACE} --wait");
         command::output(&mut self.helm(&uninstall))?;
@@ -107,7 +108,8 @@ impl Metrics {
     pub fn url(kubectl: &Kubectl) -> Result<String> {
         let pods = format!("pods --namespace={NAMESPACE}");
         let address = kubectl.field(&pods, "{.items[0].status.podIP}")?;
-        Ok(format!("http://{address}:8080/metrics"))
+        let address = SocketAddr::new(address.parse()?, 8080);
+        Ok(format!("http://{address}/metrics"))
     }
 
     pub fn read(url: &str) -> Result<Self> {

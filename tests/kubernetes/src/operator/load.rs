@@ -29,14 +29,14 @@ use super::cluster::{Cluster, LIMIT};
 use super::times;
 
 const CLIENTS: u32 = 4;
-/// Longer than a leader election takes on a busy machine.
+/// The time limit of a request. It is longer than a leader election takes on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(4);
-/// With HTTP/2 keep-alive a client notices that the pod behind the Service was killed. The pod does
-/// not close the connection.
+/// With HTTP/2 keep-alive a client notices that the pod behind the Service was killed. A killed pod
+/// does not close the connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// How often the certificate is read again from its Secret.
 const REFRESH: Duration = Duration::from_secs(5);
-/// How long it may take until the last event arrives.
+/// How long it may take, after the clients have stopped, until the watch event of the last write arrives.
 const EVENT_LIMIT: Duration = Duration::from_secs(60);
 
 /// The client Service of a cluster, and the TLS settings of a client with the administrator's
@@ -154,8 +154,8 @@ impl Load {
     }
 }
 
-/// Records what the clients experienced during a scenario. Returns the longest time without a
-/// successful write of any client.
+/// Records what the clients experienced during a scenario. Returns the longest time in which no
+/// client wrote successfully.
 fn evaluate(scenario: &str, period: &RangeInclusive<u64>, history: &History) -> Duration {
     let operations = history.operations.iter();
     let operations: Vec<_> = operations.filter(|op| period.contains(&op.ret)).collect();
@@ -211,7 +211,8 @@ impl ClientService {
         });
     }
 
-    /// Opens a connection and verifies that the server's certificate is valid for the host.
+    /// Returns a connection that is opened by its first request. The TLS handshake verifies that the server's
+    /// certificate is valid for `host`.
     pub fn connect(&self) -> Result<Connection> {
         // The scheme is http because the connector below adds TLS.
         let endpoint = Endpoint::from_shared(format!("http://{}:2379", self.host))?

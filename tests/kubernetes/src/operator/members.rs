@@ -1,5 +1,5 @@
-//! Requests to individual members of a cluster, at the addresses of their pods, and the role labels
-//! of these pods.
+//! Sends requests to individual members of a cluster, at the addresses of their pods. Also reads the
+//! role labels of these pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -32,7 +32,7 @@ pub struct Members<'a> {
     pods: Api<Pod>,
 }
 
-/// How long a change of the leader took, measured from its cause.
+/// How long a change of the leader took, measured from the transfer request or the kill that caused it.
 pub struct LeaderChange {
     /// The time until a member reported that it is the leader.
     pub reported: Duration,
@@ -72,7 +72,7 @@ impl<'a> Members<'a> {
         Ok((leader.0.clone(), leader.1.clone()))
     }
 
-    /// The certificates that each member uses. Empty if a member does not respond.
+    /// The certificates that each member uses. If one member does not respond, the whole map is empty.
     pub fn loaded_certificates(&self) -> CertificatesByPod {
         let loaded: Result<_> = self.runtime.block_on(async {
             let pods = self.list().await?;
@@ -103,7 +103,8 @@ impl<'a> Members<'a> {
         })
     }
 
-    /// Waits until there is a leader in a later term than `old_term` and the labels match.
+    /// Waits until there is a leader in a later term than `old_term`, and the role labels of the pods
+    /// match the roles of their members.
     pub fn wait_labels(
         &self,
         since: Instant,
@@ -148,7 +149,7 @@ async fn read_infos(pods: &[Pod]) -> BTreeMap<String, MemberInfo> {
         .collect()
 }
 
-/// The leader with the highest term after `old_term`.
+/// Among the leaders whose term is later than `old_term`, returns the one with the highest term.
 pub fn leader(
     infos: &BTreeMap<String, MemberInfo>,
     old_term: u64,

@@ -1,4 +1,5 @@
-//! Runs `kubectl mainstay` on clusters with members. `tests/charts` tests the commands that need no member.
+//! Runs `kubectl mainstay` on clusters whose members really run. `tests/charts` tests the commands that
+//! need no member.
 
 use std::process::Command;
 
@@ -8,8 +9,8 @@ use xtask::paths;
 
 use super::cluster::Cluster;
 
-/// The last line of `doctor` if the planner has run. For a healthy cluster, the planner needs connections to
-/// the members.
+/// `doctor` prints this text in its last line if it has run the planner. With a healthy cluster, the text
+/// also proves that the plugin has reached the members.
 const PLANNED: &str = "This comes from the planner of kubectl-mainstay";
 
 /// `doctor` finds nothing wrong with a healthy cluster.

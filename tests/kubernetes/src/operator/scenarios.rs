@@ -1,7 +1,9 @@
 //! The scenarios, in the order in which they run. During the first ones, clients write and read all
 //! the time and the checkers verify their responses. The last ones use separate clusters.
 
+mod alerts;
 mod auth;
+mod backup_pods;
 mod cert_manager;
 mod certificates;
 mod deletion;
@@ -9,6 +11,7 @@ mod foreign_objects;
 mod many_clusters;
 mod members;
 mod misconfigurations;
+mod platforms;
 mod quorum;
 mod refused_template;
 mod reinstall;
@@ -36,29 +39,35 @@ use misconfigurations::{
 
 pub use cert_manager::run as cert_manager;
 pub use certificates::rotate_authorities;
+pub use platforms::Platform;
 
 /// The longest allowed time without a successful write. It is long enough for the election of a new
-/// leader on a busy machine. The limit does not apply to [`SCALE_TO_ONE`], because a cluster with two members
-/// has no quorum while one of them is missing.
+/// leader on a busy machine. The limit does not apply to [`SCALE_TO_ONE`]: on the way from three members to one,
+/// the cluster has two members, and then it has no quorum while one of them is missing.
 const GAP_LIMIT: Duration = Duration::from_secs(20);
 const SCALE_TO_ONE: &str = "scale 3 to 1";
 
 /// Runs the basic scenarios. Returns `None` if the cluster could not be created or clients could not
 /// write.
 pub fn run_core(tally: &mut Tally, cluster: &Cluster, scope: TestScope) -> Option<()> {
+    let load = create_with_load(tally, cluster)?;
+    run_under_load(tally, cluster, scope, load);
+    tally.cases(&cluster.kubectl, CORE_CASES);
+    Some(())
+}
+
+/// Creates a cluster with three members and starts the clients.
+fn create_with_load(tally: &mut Tally, cluster: &Cluster) -> Option<Load> {
     tally.case("create a cluster with three members", || {
         let took = cluster.apply_and_wait(3, &json!({}))?;
         times::record("create a cluster to 3/3 ready", took);
         members::check_one_leader(cluster)
     })?;
-    let load = tally.case("clients write through the Service", || {
+    tally.case("clients write through the Service", || {
         let load = Load::start(cluster)?;
         load.wait_write()?;
         Ok(load)
-    })?;
-    run_under_load(tally, cluster, scope, load);
-    tally.cases(&cluster.kubectl, CORE_CASES);
-    Some(())
+    })
 }
 
 fn run_under_load(tally: &mut Tally, cluster: &Cluster, scope: TestScope, mut load: Load) {
@@ -141,6 +150,8 @@ const CORE_CASES: &[(&str, Case<Kubectl>)] = &[
     ("a full volume grows", volumes::fill_volume),
     ("a tenant is isolated", tenant::check_isolation),
     ("volumes are adopted", deletion::adopt_volumes),
+    ("a backup runs with a taint and a quota", backup_pods::check),
+    ("hibernation raises no alert", alerts::hibernate),
 ];
 
 const CASES: &[(&str, Case<Cluster>)] = &[
@@ -154,7 +165,7 @@ const CASES: &[(&str, Case<Cluster>)] = &[
 
 const CASES_ON_SEPARATE_CLUSTERS: &[(&str, Case<Kubectl>)] = &[
     ("misconfigurations are corrected", correct_misconfigurations),
-    ("certificates of the user", check_user_secrets),
+    ("certificates that the user provides", check_user_secrets),
     ("the storage quota is exceeded", exceed_quota),
     ("a removed and a corrupt member", replacements::run),
     ("a refused template", refused_template::hibernate),

@@ -39,7 +39,8 @@ impl fmt::Display for Step {
     }
 }
 
-/// Returns all necessary steps. A step may be returned again until the watch delivers its result.
+/// Returns all necessary steps. `claims` and `volumes` come from watches, which can lag. So a step that was
+/// already performed may be returned again, until the watch delivers the changed object.
 pub fn steps(
     claims: &[Arc<PersistentVolumeClaim>],
     volumes: &[Arc<PersistentVolume>],
@@ -86,7 +87,7 @@ fn is_ours(volume: &PersistentVolume) -> bool {
     annotation_names_our_provisioner(volume, PROVISIONED_BY)
 }
 
-/// True if the value of this annotation is our provisioner.
+/// True if the annotation `key` contains the name of our provisioner.
 fn annotation_names_our_provisioner(object: &impl ResourceExt, key: &str) -> bool {
     let provisioner = object.annotations().get(key);
     provisioner.is_some_and(|name| name == PROVISIONER)

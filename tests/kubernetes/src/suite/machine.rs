@@ -1,4 +1,5 @@
-//! The state of this machine that a node must restore, and the memory usage of the node.
+//! The state of this machine, which must be the same before a node starts and after it was stopped.
+//! Also prints the memory usage of the node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -34,7 +34,7 @@ pub fn check_server(kubectl: &Kubectl) -> Result<()> {
         let url = format!("http://{address}:2379/v3/kv/{method}");
         fetch(&["-O", "-", "--post-data", body, &url])
     };
-    // Keys and values are base64 in JSON: "word" and "kept".
+    // In JSON, keys and values are encoded with base64. The key is "word" and the value is "kept".
     call("put", r#"{"key":"d29yZA==","value":"a2VwdA=="}"#)?;
     let response = call("range", r#"{"key":"d29yZA=="}"#)?;
     ensure!(response.contains("a2VwdA=="), "{response}");

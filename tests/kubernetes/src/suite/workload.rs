@@ -70,7 +70,8 @@ impl Workload {
         self.check_page("web-1.web:8080", &["web-1"])
     }
 
-    /// Pods and this machine can connect to both pods through a Service. A pod can also reach itself.
+    /// Pods and this machine can connect to both pods through a Service. A pod can also reach itself
+    /// through the Service.
     pub fn check_cluster_ip(&self) -> Result<()> {
         let address = self.kubectl.field("service any", "{.spec.clusterIP}")?;
         let url = format!("http://{address}:8080/");
@@ -114,7 +115,8 @@ impl Workload {
         wait("the Secret changes", "new").map(drop)
     }
 
-    /// A larger request changes the claim's status and its volume. A smaller request is rejected.
+    /// If a claim requests more storage, the capacity grows in its status and in its volume. A request for
+    /// less storage is rejected.
     pub fn expand_claim(&self) -> Result<()> {
         let request = |size: &str| {
             let change = json!({"spec": {"resources": {"requests": {"storage": size}}}});
@@ -163,7 +165,7 @@ impl Workload {
         Ok(())
     }
 
-    /// The API server rejects an invalid manifest and names the wrong field.
+    /// The API server rejects an invalid manifest and says which field is invalid.
     pub fn apply_invalid(&self) -> Result<()> {
         expect_error(self.kubectl.apply(&[stateful_set(-1)]), "replicas")
     }

@@ -170,8 +170,8 @@ fn reads_are_refused_only_below_a_compaction() {
 #[test]
 fn ambiguous_deletes_are_matched_to_revisions() {
     // Two deletes of the same key have an unknown outcome, and one of them was called after a client
-    // had seen the deletion. A checker that chose this one would report a violation in this correct
-    // history.
+    // had seen the deletion. The history is correct, but a checker that assigned the deletion to the
+    // later delete would report a violation.
     let mut history = samples::good();
     let delete = |client, call| Operation {
         client,

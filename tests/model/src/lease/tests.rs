@@ -43,7 +43,7 @@ fn a_good_history_passes() {
 #[test]
 fn an_expiry_soon_after_a_renewal_is_found() {
     let found = broken_rules(|history| {
-        // Renewed one second before a watcher saw the deletion of its key.
+        // The lease is renewed one second before a watcher saw the deletion of its key.
         let end = history.end;
         repeat(history, RENEWAL, end - SECOND);
         for reply in &mut history.watchers[0].replies {

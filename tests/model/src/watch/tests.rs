@@ -76,7 +76,7 @@ fn resumable_refuses_a_wrong_start() {
     assert_eq!(late, [Rule::WatchResumable]);
     let early = broken_rules(1, |watcher| watcher.start_revision = 5);
     assert_eq!(early, [Rule::WatchResumable]);
-    // Without a requested revision, a watch starts at the created response.
+    // Without a requested revision, a watch starts after the revision of the `created` response.
     let by_default = broken_rules(3, |watcher| watcher.replies[0].revision = 1);
     assert_eq!(by_default, [Rule::WatchResumable]);
 }

@@ -29,7 +29,7 @@ pub struct ControlPlane {
 }
 
 impl ControlPlane {
-    /// Starts both and waits until the API server is ready.
+    /// Starts the API server and the proxy, and waits until the API server is ready.
     pub async fn start(options: &Options, cluster: &Cluster) -> Result<Self> {
         let dir = tempfile::Builder::new()
             .prefix("mainstay-apiserver-")

@@ -188,7 +188,8 @@ async fn gateway(options: &Options) -> Result<()> {
         "{responses:?}"
     );
     // etcd recognises requests of its own gateway by a header that exists only if the client sends
-    // `Accept`. For other requests it uses the common name of the gateway's certificate.
+    // `Accept`. Without `Accept`, etcd takes the common name of the gateway's certificate as the user, and
+    // allows the request. The subject must refuse it.
     ensure!(without_accept[1] == *refused, "{without_accept:?}");
     ensure!(
         without_accept[0].0 == 200,

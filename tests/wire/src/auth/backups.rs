@@ -129,7 +129,8 @@ async fn argon(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Saves a snapshot as root, with the tool of the same product. Returns the output.
+/// Saves a snapshot as root, with `mainstay` for a Mainstay cluster and with `etcdctl` for etcd. Returns the
+/// standard error output of the command.
 async fn save(options: &Options, fixture: &Fixture, file: &Path) -> Result<String> {
     let binary = match fixture.cluster.label {
         "mainstay" => options.subject.clone(),

@@ -192,7 +192,7 @@ fn while_enabled() -> Vec<(Credentials, Call)> {
     .into_iter()
     .map(|step| (Credentials::LastLogin, step))
     .collect();
-    // Nobody can log in with an empty password.
+    // A change to the empty password removes the password, so the user `empty` can no longer log in.
     steps.push((Credentials::Anonymous, authenticate("empty", "")));
     steps.push((Credentials::LastLogin, rpc::put("k")));
     steps.push((Credentials::Anonymous, authenticate("empty", "x")));

@@ -14,15 +14,15 @@ use crate::snapshot::Product;
 
 /// How soon a call must end after its permission was revoked.
 const END_WAIT: Duration = Duration::from_secs(5);
-/// More data than fits into the flow-control windows of a connection. So the stream of a client that
-/// stops reading stays open.
+/// The number of stored values. Together they are larger than the flow-control windows of a connection. So
+/// the stream of a client that stops reading stays open.
 const VALUES: usize = 240;
 const VALUE_BYTES: usize = 100 * 1024;
 
 /// Long-running calls. Each is open when its permission is taken away.
 const CALLS: [&str; 5] = ["observe", "range-stream", "snapshot", "lock", "campaign"];
 
-/// Long-running calls end with a reason when the user loses the permission, changes its password or
+/// A long-running call ends with an error when its user loses the permission, gets a new password or
 /// is deleted.
 pub async fn run(options: &Options) -> Result<()> {
     let fixture = Fixture::open(&fixture::plan(options, Product::Mainstay, &[])).await?;
@@ -106,8 +106,8 @@ fn open(
         };
         let responses = rpc::start(&channel, Some(&token), &call);
         if matches!(kind, "lock" | "campaign") {
-            // These calls respond only when they get the lock, which never happens. After this time
-            // they are waiting.
+            // These calls respond only when they get the lock, which never happens. So the test assumes
+            // that the call waits in the server after 500 ms.
             let (responses, ()) = tokio::join!(responses, async {
                 tokio::time::sleep(Duration::from_millis(500)).await;
                 let _ = opened.send(());
@@ -117,7 +117,7 @@ fn open(
         let mut responses = responses.await?;
         responses.message().await?;
         let _ = opened.send(());
-        // Wait until the user was changed, then continue reading.
+        // Give `end_reason` time to change the user, then continue reading.
         tokio::time::sleep(Duration::from_secs(1)).await;
         while responses.message().await?.is_some() {}
         Ok(())

@@ -94,13 +94,13 @@ async fn callers(fixtures: &[Fixture; 2]) -> Result<[Vec<Option<String>>; 2]> {
         ];
         // A lease with a key, for the calls about leases.
         fixture.add_lease(7, &["r/leased"]).await?;
-        // A leader, so that requests for the leader get a response.
+        // The election `r/lead` gets a leader, so that `Leader` and `Observe` get a response.
         fixture.call_as_root(&rpc::campaign("r/lead", 7)).await?;
     }
     Ok(callers)
 }
 
-/// No call affects a later one, except the last three.
+/// Only the last three calls can affect the results of later calls.
 fn table() -> Vec<Row> {
     let mut table = keys_and_leases();
     table.extend(members());
@@ -141,7 +141,8 @@ fn keys_and_leases() -> Vec<Row> {
 }
 
 fn members() -> Vec<Row> {
-    // URLs are checked before permissions. A learner that never starts does not change the quorum.
+    // The URLs must be valid, because the server checks them before the permissions. The added member
+    // never starts, so it is a learner, which does not change the quorum.
     let add = pb::MemberAddRequest {
         peer_ur_ls: vec!["http://127.0.0.1:9".into()],
         is_learner: true,

@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, Plan};
 use crate::options::Options;
 use crate::snapshot::Product;
 
-/// Number of rounds with changes and writes.
+/// Number of rounds. In each round, root changes roles while another user writes keys.
 const ROUNDS: usize = 15;
 
 /// With three members: a token is valid on all of them, and permissions change under load while a

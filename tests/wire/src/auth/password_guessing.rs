@@ -13,7 +13,7 @@ const CLIENTS: usize = 32;
 const DURATION: Duration = Duration::from_secs(6);
 /// The limit of failed logins.
 const LIMIT: &str = "--auth-attempts-per-minute=10";
-/// How many guesses may be hashed: ten at once, and a few more while the test runs.
+/// How many guesses may be hashed: `LIMIT` allows ten at the start, and a few more while the test runs.
 const MAX_HASHED: usize = 10 + 3;
 
 /// The member refuses most password guesses before it hashes them. Meanwhile other users can log in
@@ -65,7 +65,8 @@ pub async fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Logs in as another user and reads until the deadline. Returns the longest time for one login and one read.
+/// Until the deadline, repeatedly logs in as `friend` and reads a key. Returns the longest time that one login
+/// and its read took together.
 async fn work(fixture: &Fixture, until: Instant) -> Result<Duration> {
     let mut longest_login = Duration::ZERO;
     while Instant::now() < until {

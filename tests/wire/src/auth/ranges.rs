@@ -17,7 +17,7 @@ const ROUNDS: u64 = 6;
 type RangePermission = (Type, &'static str, &'static str);
 
 /// Gives users random permissions and sends requests for every range over a few keys. Both servers
-/// must allow the same requests: those for which the user has a permission for every single key.
+/// must allow the same requests: those where the user has a permission for every key of the range.
 pub async fn run(options: &Options) -> Result<()> {
     let fixtures = fixture::open_both(options, &[]).await?;
     for round in 0..ROUNDS {
@@ -65,9 +65,10 @@ fn contains(start: &str, end: &str, key: &str) -> bool {
     }
 }
 
-/// Whether all keys of the range are permitted. It checks the boundaries of the permissions and one
-/// key after all of them. For an empty range, returns false if its start key is not permitted, and
-/// otherwise `None`, because the servers can then differ (see `deviations`).
+/// Whether all keys of the range are permitted. It is enough to test some keys of the range: each of
+/// `KEYS`, the key directly after each of them, and one key that is larger than all of these.
+/// For an empty range, returns `Some(false)` if its start key is not permitted. If the start key is
+/// permitted, returns `None`, because the servers can then differ (see `deviations`).
 fn is_permitted(
     permissions: &[RangePermission],
     kinds: [Type; 2],
@@ -143,7 +144,7 @@ async fn compare_range(
 }
 
 /// Reading the keys of a lease needs the permission to read them. Renewing and revoking the lease
-/// needs the permission to write them.
+/// needs the permission to write its keys.
 async fn compare_lease(
     fixtures: &[Fixture; 2],
     tokens: [Option<&str>; 2],

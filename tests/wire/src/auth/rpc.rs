@@ -75,7 +75,7 @@ impl Call {
 #[derive(Debug)]
 pub struct CallResponse {
     pub result: CallResult,
-    /// The first message.
+    /// The first message of the response; empty if there is none.
     pub body: Bytes,
 }
 
@@ -269,7 +269,7 @@ pub fn campaign(name: &str, lease: i64) -> Call {
     Call::new("Election/Campaign", &request)
 }
 
-/// A stream of the leaders of an election.
+/// A call whose response is a stream of the leaders of an election.
 pub fn observe(name: &str) -> Call {
     let name = name.to_owned().into();
     Call::new("Election/Observe", &LeaderRequest { name })

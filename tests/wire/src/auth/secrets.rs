@@ -47,7 +47,7 @@ pub async fn run(options: &Options) -> Result<()> {
     for path in ["/metrics", "/debug/vars"] {
         texts.push_str(&plain_http::call(&endpoint, "GET", path).await?.body);
     }
-    // The second password has a wrong type.
+    // The second password is a JSON array instead of a string.
     for password in [json!(SECRETS[2]), json!([SECRETS[2]])] {
         let body = json!({"name": "alice", "password": password}).to_string();
         let path = "/v3/auth/authenticate";
@@ -70,7 +70,7 @@ pub async fn run(options: &Options) -> Result<()> {
     for text in ["wrong password", "alice"] {
         ensure!(log.contains(text), "the log does not contain {text:?}");
     }
-    // Finding user names shows that the search works.
+    // Search the files for secrets. The search must find the user name `alice`, which proves that it works.
     let (mut files, mut with_alice) = (0, 0);
     search(&fixture.cluster.data_dir(0), &mut |path, bytes| {
         files += 1;

@@ -6,7 +6,7 @@ use crate::options::Options;
 
 /// Uses a stolen signed token of root after changes of users. Both servers respond in the same way,
 /// except after a change of root's password: then Mainstay refuses the token, but etcd still allows
-/// all requests that need the role root.
+/// this token to make all requests that need the role root.
 pub async fn run(options: &Options) -> Result<()> {
     let dir = tempfile::Builder::new().prefix("mainstay-jwt-").tempdir()?;
     let secret = dir.path().join("secret");

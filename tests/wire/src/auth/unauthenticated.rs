@@ -11,8 +11,8 @@ use crate::options::Options;
 use crate::plain_http;
 use crate::snapshot::Product;
 
-/// Length of unknown user names, and how they are refused: during the login, or already because of
-/// the message size.
+/// Lengths of unknown user names in bytes, each with the expected error. The first name is refused by
+/// the login. The second is refused before the login, because the message is too large.
 const NAMES: [(usize, &str); 2] = [
     (10_000, "authentication failed"),
     (1 << 20, "received message larger than max"),
@@ -34,7 +34,7 @@ async fn long_names(options: &Options) -> Result<()> {
     let mut fixture = Fixture::open(&plan).await?;
     let log = fixture.cluster.members[0].log.clone();
     let before = std::fs::metadata(&log)?.len();
-    // The names consist of control characters, because each of them needs six bytes in a JSON log line.
+    // The names consist of control characters, because such a character needs six bytes in a JSON log line.
     for (bytes, reason) in NAMES {
         let name = "\u{1}".repeat(bytes);
         for _ in 0..ATTEMPTS {
@@ -80,7 +80,7 @@ async fn flood(options: &Options) -> Result<()> {
         Ok(guesses)
     };
     let log_in = async {
-        // By now the limit of the first address is reached.
+        // Wait until the guessing clients have reached the limit of login attempts for their address.
         tokio::time::sleep(DURATION / 2).await;
         for (at, name) in new_users.iter().enumerate() {
             let channel = connect_from([127, 0, 0, 3 + at as u8], port).await?;

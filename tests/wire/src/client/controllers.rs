@@ -134,7 +134,7 @@ async fn wait_for_copies(client: &Client, name: &str, word: &str, count: usize) 
 }
 
 /// The controller creates the desired copies, repairs changes made with other clients, and deletes
-/// the copies with their owner.
+/// the copies when their owner is deleted.
 pub async fn lifecycle(fixture: &mut Fixture<'_>) -> Result<()> {
     let client = fixture.client()?;
     let words: Resources<Words> = client.resources();
@@ -188,8 +188,8 @@ pub async fn lifecycle(fixture: &mut Fixture<'_>) -> Result<()> {
     running.stop().await
 }
 
-/// Only one of several replicas reconciles. Another one takes over when this replica stops or dies. A
-/// replica that loses its lease stops.
+/// Only one of several replicas reconciles. When the active replica stops or dies, another one takes over.
+/// A replica that loses its lease stops.
 pub async fn replicas(fixture: &mut Fixture<'_>) -> Result<()> {
     let client = fixture.client()?;
     // Longer than an election of the cluster takes, also on a busy machine.
@@ -228,7 +228,8 @@ pub async fn replicas(fixture: &mut Fixture<'_>) -> Result<()> {
     lease_lost_during_shutdown(fixture, &client, election("fourth")).await
 }
 
-/// A replica that waits for a running reconcile at shutdown cancels it if the lease is lost.
+/// At shutdown, a replica waits for its running reconcile. If it loses its lease during this wait, it cancels
+/// the reconcile.
 async fn lease_lost_during_shutdown(
     fixture: &Fixture<'_>,
     client: &Client,

@@ -23,7 +23,8 @@ const SHOP: Account = ("shop", "its password");
 /// A user's name and password.
 type Account = (&'static str, &'static str);
 
-/// An example that runs a controller until it is stopped, with an object and its expected status.
+/// An example program that runs a controller until it is stopped. The test writes `object` and expects the
+/// controller to report `status` for it.
 struct ControllerExample {
     program: &'static str,
     kind: &'static str,
@@ -52,7 +53,7 @@ pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
     run_all(fixture, &fixture.client()?, |_| None).await
 }
 
-/// Runs all examples over TLS with client certificates, and as users.
+/// Runs all examples over TLS with client certificates. Authentication is enabled, and each example logs in.
 pub async fn users(fixture: &mut Fixture<'_>) -> Result<()> {
     let certificates = fixture.certificates()?;
     let CertFiles { cert, key } = certificates.client.clone();
@@ -105,7 +106,8 @@ async fn run_all(
     Ok(())
 }
 
-/// The names of all source files, so that an example that was not built is noticed.
+/// The names of all examples. They come from the source files, not from the built programs, so that the test
+/// notices an example that was not built.
 fn names() -> Result<Vec<String>> {
     let folder = paths::checkout()?.join(SOURCES);
     let mut names = Vec::new();
@@ -121,7 +123,7 @@ fn names() -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// A controller handles an object. A second one, started later, takes over when the first stops.
+/// A controller handles an object. A second controller, started later, takes over when the first stops.
 async fn check_controller(
     client: &Client,
     controller: &ControllerExample,
@@ -207,7 +209,7 @@ fn start(
     Background::start(&mut command, &fixture.cluster.dir().join(log))
 }
 
-/// Waits until the program exits, which must be in time and without an error.
+/// Waits until the program exits. Fails if the wait times out or if the program exits with an error.
 async fn wait_for_success(mut example: Background) -> Result<()> {
     let exit = poll("the exit", async || Ok(example.child.try_wait()?)).await;
     let status = exit.with_context(|| example.log_tail())?;

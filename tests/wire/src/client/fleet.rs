@@ -1,4 +1,4 @@
-//! The fleet of `cargo xtask demo` as a test: workers, the leading controller and the leader of the
+//! Tests the fleet of workers that `cargo xtask demo` runs. A worker, the leading controller and the leader of the
 //! store are killed one after another, and the fleet must recover each time.
 
 use std::collections::BTreeMap;
@@ -120,7 +120,7 @@ pub async fn recovers(fixture: &mut Fixture<'_>) -> Result<()> {
     fixture.cluster.members[leader].start()?;
     fixture.cluster.wait_ready().await?;
 
-    // Deleting the kind stops its workers. No process may remain.
+    // Deleting the key `kind` stops the workers that it declares. All their processes must exit.
     while is_lost(client.delete(kind).await)? {}
     wait_for_workers(&client, "sing", 0).await?;
     let mut left: Vec<u32> = smaller_fleet

@@ -9,7 +9,7 @@ use super::{Fixture, wait_for};
 /// Longer than an election takes, also on a machine with two cores.
 const LONG_TTL: Duration = Duration::from_secs(15);
 
-/// Number of leases that each member grants.
+/// Number of rounds in which each member grants new leases, two in each round.
 const LEASES: usize = 100;
 
 /// Number of rounds of the concurrent load. Each writes 800 KiB, so the total is far below etcd's quota of
@@ -59,7 +59,7 @@ async fn check_new_leases(endpoint: String) -> Result<()> {
     Ok(())
 }
 
-/// A lease is renewed while its handle exists, and reports when it is lost.
+/// The client renews a lease while its handle exists. The handle reports when the lease is lost.
 pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
     let client = fixture.client()?;
     let ttl = Duration::from_secs(2);

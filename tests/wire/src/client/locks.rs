@@ -22,8 +22,8 @@ async fn wait_for_keys(client: &Client, prefix: &str, count: i64) -> Result<()> 
     .await
 }
 
-/// Clients, including etcdctl, get a lock one at a time, in the order of their requests. A fence
-/// rejects writes of an earlier holder.
+/// Clients, including etcdctl, get a lock one at a time. A txn with the condition `fence()` writes
+/// nothing if the client no longer holds the lock.
 pub async fn locks(fixture: &mut Fixture<'_>) -> Result<()> {
     let client = fixture.client()?;
     let holders = Arc::new(AtomicUsize::new(0));
@@ -77,8 +77,8 @@ pub async fn locks(fixture: &mut Fixture<'_>) -> Result<()> {
     Ok(())
 }
 
-/// When a leader resigns or loses its lease, the next candidate follows. Observers see every
-/// leader.
+/// When a leader resigns or loses its lease, the next candidate becomes the leader. Observers see
+/// every leader.
 pub async fn elections(fixture: &mut Fixture<'_>) -> Result<()> {
     let (one, two) = (fixture.client()?, fixture.client()?);
     let (first, second) = (one.lease(TTL).await?, two.lease(TTL).await?);

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::{Fixture, put_with_retries, wait_for};
 
-/// A proxy between a client and a member that can drop all responses.
+/// A proxy between a client and a member. The proxy can drop all responses.
 struct LossyProxy {
     port: u16,
     drop_responses: Arc<AtomicBool>,
@@ -73,7 +73,7 @@ async fn forward(
 }
 
 /// If the response to a write is lost, the write is done once and reported with an unknown outcome.
-/// A read is sent to another member.
+/// If the response to a read is lost, the client sends the read to another member.
 pub async fn responses(fixture: &mut Fixture<'_>) -> Result<()> {
     let proxy = LossyProxy::start(fixture.cluster.members[0].client_port).await?;
     let through_proxy = || Client::builder().endpoint(format!("127.0.0.1:{}", proxy.port));

@@ -1,4 +1,4 @@
-//! Members without a network connection. No connection is refused or reset, so clients notice only that
+//! Disconnects members from the network. No TCP connection is refused or reset, so clients notice only that
 //! responses are missing.
 
 use std::time::Instant;

@@ -16,7 +16,7 @@ use super::{put_with_retries, wait_for};
 /// Number of keys that a [`Writer`] writes in turn.
 const KEYS: usize = 50;
 
-/// Writes to keys with a prefix until it is stopped. The last key is `end`.
+/// Writes to keys with a prefix until it is stopped. Then it writes one last key, `<prefix>end`.
 pub(super) struct Writer {
     stop: Arc<AtomicBool>,
     writing: JoinHandle<Result<()>>,
@@ -46,7 +46,7 @@ impl Writer {
     }
 }
 
-/// Watches a prefix and records the events until the key `end` is written.
+/// Watches a prefix and records the events until the key `<prefix>end` is written.
 pub(super) struct Recording {
     prefix: &'static str,
     first_revision: i64,
@@ -85,7 +85,7 @@ impl Recording {
     }
 
     /// Waits for the last event. Fails unless the watch has reported each write once and in order: the
-    /// events must equal those of a later watch on the same revisions. Returns their number.
+    /// events must equal those of a later watch on the same revisions. Returns the number of events.
     pub(super) async fn check(self, client: &Client) -> Result<usize> {
         wait_for("the watch", self.watching).await???;
         let received = std::mem::take(&mut *self.events.lock());

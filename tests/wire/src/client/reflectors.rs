@@ -13,7 +13,7 @@ const KEYS: usize = 100_000;
 /// Operations per transaction; etcd allows 128.
 const OPS: usize = 100;
 
-/// Fails unless the cache equals the store, and the reflector has listed the keys `lists` times.
+/// Checks that the cache equals the store, and that the reflector has listed the keys `lists` times.
 pub(super) async fn check_cache(
     client: &Client,
     prefix: &str,

@@ -56,10 +56,18 @@ pub async fn replace_ca_and_certificates(fixture: &mut Fixture<'_>) -> Result<()
     ensure!(client.get("t/").prefix().await?.revision > before);
     writer.stop().await?;
     recording.check(&client).await?;
+    // This client trusts the new CA, so only the members can refuse the connection.
+    let old_certificate = TlsFiles {
+        pair: stale.pair.clone(),
+        ..files
+    };
+    let refused = build(old_certificate)?;
+    let result = refused.get("t/").within(Duration::from_secs(3)).await;
+    ensure!(result.is_err(), "the members accept the old certificate");
     match build(stale)?.get("t/").within(Duration::from_secs(3)).await {
         Err(error) if error.to_string().contains("certificate") => Ok(()),
         Err(error) => Err(error).context("expected a certificate error"),
-        Ok(_) => bail!("the old certificates are still accepted"),
+        Ok(_) => bail!("a client that trusts only the old CA can connect"),
     }
 }
 

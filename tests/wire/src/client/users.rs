@@ -15,7 +15,7 @@ use tonic::Code;
 
 use super::{Fixture, put_with_retries, wait_for};
 
-/// Adds root and a user `alice` with permissions below `a/`, and enables authentication.
+/// Adds root and a user `alice` who may read and write the keys with the prefix `a/`. Then enables authentication.
 async fn enable_auth(fixture: &Fixture<'_>) -> Result<()> {
     for step in [
         "user add root:secret",
@@ -36,7 +36,7 @@ async fn enable_auth(fixture: &Fixture<'_>) -> Result<()> {
 /// permissions are reported by calls and watches.
 pub async fn renewal(fixture: &mut Fixture<'_>) -> Result<()> {
     let client_as = |name: &str, password: &str| fixture.client_as(name, password);
-    // A client with a user also works without authentication.
+    // A client with a user name and password also works while authentication is disabled.
     client_as("root", "secret")?.put("a/0", "0").await?;
     enable_auth(fixture).await?;
     let client = client_as("alice", "password")?;
@@ -92,8 +92,8 @@ fn refused<T: Debug>(response: Result<T, Error>, reason: Refusal) -> Result<()> 
     }
 }
 
-/// Creates, reads, changes and deletes users, roles and permissions. Each refused call has its own
-/// reason.
+/// Creates, reads, changes and deletes users, roles and permissions. The error of each refused call
+/// must have the expected `Refusal`.
 pub async fn access(fixture: &mut Fixture<'_>) -> Result<()> {
     let anonymous = fixture.client()?;
     let access = anonymous.access();
@@ -139,7 +139,7 @@ async fn check_roles(access: &Access) -> Result<()> {
         Permission::read().onwards("z"),
     ];
     for permission in expected.clone() {
-        // The first one replaces the existing permission for this prefix.
+        // The first permission, `wider`, replaces the existing permission for `orders/`.
         access.grant_permission("orders", permission).await?;
     }
     let mut found = access.role("orders").await?.unwrap_or_default();

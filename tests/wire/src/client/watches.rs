@@ -86,8 +86,8 @@ pub async fn kills(fixture: &mut Fixture<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The client knows only one member. If revisions are compacted while this member is down, the
-/// watch reports the compacted revision and ends.
+/// The watching client has the endpoint of only one member. If revisions are compacted while this member
+/// is down, the watch reports the compacted revision and ends.
 pub async fn compacted(fixture: &mut Fixture<'_>) -> Result<()> {
     let mut watch = fixture.client_of(0)?.watch("w/").prefix().await?;
     fixture.cluster.members[0].kill()?;

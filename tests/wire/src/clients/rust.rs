@@ -11,7 +11,7 @@ use crate::tls::client::{channel, config};
 use crate::tls::cluster::TlsCluster;
 
 /// Runs the parts of the suite `rust-client`, then tests of locks, elections and permissions. All
-/// of them together have the time limit of one client program.
+/// of them together must finish within `PROGRAM_WAIT`.
 pub async fn run(cluster: &TlsCluster, with_users: bool) -> Output {
     let done = tokio::time::timeout(PROGRAM_WAIT, run_parts(cluster, with_users)).await;
     done.context("the script did not end")?
@@ -107,7 +107,7 @@ async fn permissions(cluster: &TlsCluster, root: &mut Client) -> Output {
     let permission = Permission::read("elsewhere").with_prefix();
     root.role_grant_permission("rust", permission).await?;
     root.user_grant_role(users::USER.0, "rust").await?;
-    // A signed token contains the auth revision, so the user needs a new one.
+    // A signed token contains the auth revision, which has just changed. So the user needs a new token.
     let mut user = connect(cluster, Some(users::USER)).await?;
     let count = user.get("elsewhere", None).await?.count();
     let refused = user.put("elsewhere", "v", None).await.is_err();

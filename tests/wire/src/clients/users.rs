@@ -4,12 +4,12 @@ use etcd_client::Permission;
 use super::rust::connect;
 use crate::tls::cluster::TlsCluster;
 
-/// The restricted user; its role has another name.
+/// Name and password of the restricted user. It has the role `ROLE`.
 pub const USER: (&str, &str) = ("app", "app's secret");
 const ROLE: &str = "clients";
 pub const ROOT: (&str, &str) = ("root", "root's secret");
 
-/// The environment variables with the users for the programs.
+/// The environment variables that pass user names and passwords to the client programs.
 pub const SETTINGS: [(&str, &str); 4] = [
     ("CLIENT_USER", USER.0),
     ("CLIENT_PASSWORD", USER.1),
@@ -17,7 +17,7 @@ pub const SETTINGS: [(&str, &str); 4] = [
     ("CLIENT_ROOT_PASSWORD", ROOT.1),
 ];
 
-/// The keys of the programs, and the keys that the Python libraries use for locks and elections.
+/// The keys that the client programs write, and the keys that the Python libraries use for locks and elections.
 const RANGES: [(&str, &str); 3] = [
     ("clients/", "clients0"),
     ("/locks/", "/locks0"),

@@ -162,7 +162,7 @@ pub const CASES: &[Case] = &[
     plain("version"),
 ];
 
-/// Masks the remaining time of a lease, which must be between 570 and 600 seconds.
+/// Masks the remaining time of a lease if that time is between 570 and 600 seconds.
 fn remaining(text: &str) -> String {
     let Some((head, rest)) = text.split_once("remaining(") else {
         return text.to_owned();
@@ -173,8 +173,8 @@ fn remaining(text: &str) -> String {
     format!("{head}remaining({seconds}){rest}")
 }
 
-/// The hash includes lease ids that the server chose, so it differs between the servers. Compares
-/// only whether all members have the same hash.
+/// The hash includes lease ids that the server chose, so it differs between the servers. This mask
+/// replaces the hashes with the number of different hashes among the members, and sorts the lines.
 fn unordered_without_hash(text: &str) -> String {
     let mut hashes = std::collections::BTreeSet::new();
     let mut rows: Vec<String> = Vec::new();

@@ -22,7 +22,7 @@ pub fn table(text: &str) -> String {
     lines(&rows.join("\n"))
 }
 
-/// Masks the output of `endpoint status` in any format: sizes and raft counters.
+/// Masks versions, sizes and raft counters in the output of `endpoint status`, as plain text or as a table.
 pub fn status(text: &str) -> String {
     let (whole, separator) = match text.starts_with('┌') {
         true => (table(text), "|"),
@@ -47,7 +47,8 @@ pub fn status(text: &str) -> String {
 
 /// Masks counters of raft, sizes and versions in the formats `fields` and `json`.
 pub fn fields(text: &str) -> String {
-    /// In lower case and without underscores, because each format has its own spelling.
+    /// The names of the masked fields, in lower case and without underscores, because each format has its own
+    /// spelling.
     const MASKED: &[&str] = &[
         "raftterm",
         "raftindex",
@@ -64,7 +65,7 @@ pub fn fields(text: &str) -> String {
     for line in text.split(['{', '[', '}', ']', ',', '\n']) {
         let name = line.trim().trim_start_matches('"').split('"').next();
         let name = name.unwrap_or_default().replace('_', "").to_lowercase();
-        // The version of a record is compared, that of the server is not.
+        // Two fields are called `version`. Keep the version of a key, and mask the version of the server (3.x).
         let is_record_version = name == "version" && !line.contains("3.");
         if MASKED.contains(&name.as_str()) && !is_record_version {
             kept.push(format!("{name}=*"));

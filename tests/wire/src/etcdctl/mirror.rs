@@ -68,7 +68,7 @@ async fn write(client: &mut Client, prefix: &str, count: usize) -> Result<()> {
     Ok(())
 }
 
-/// Keys without the prefix, and values.
+/// Returns the keys that have this prefix, with their values. The prefix is removed from each key.
 async fn contents(client: &mut Client, prefix: &str) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
     let options = GetOptions::new().with_prefix();
     let response = client.get(prefix, Some(options)).await?;

@@ -33,7 +33,7 @@ pub fn put(generator: &mut Generator, state: &KnownState) -> Request {
 pub fn put_fields(generator: &mut Generator, state: &KnownState) -> pb::PutRequest {
     let ignore_value = generator.rng.random_ratio(1, 10);
     let ignore_lease = generator.rng.random_ratio(1, 10);
-    // With `ignore_value` or `ignore_lease`, a value or lease is an error. Usually it is left out.
+    // With `ignore_value` or `ignore_lease`, sending a value or lease is an error. So usually send none.
     let skip_value = ignore_value && generator.rng.random_bool(0.7);
     let skip_lease = ignore_lease && generator.rng.random_bool(0.7);
     let lease = match generator.rng.random_ratio(1, 4) {
@@ -56,7 +56,7 @@ pub fn put_fields(generator: &mut Generator, state: &KnownState) -> pb::PutReque
 pub fn delete(generator: &mut Generator) -> Request {
     let key = keys::any_key(generator);
     let mut range_end = keys::end(generator, &key);
-    // Usually do not delete all following keys, because few keys would remain.
+    // The end `\0` deletes all keys from `key` on. Usually avoid it, because too few keys would remain.
     if &range_end[..] == b"\0" && generator.rng.random_bool(0.6) {
         range_end.clear();
     }
@@ -128,7 +128,7 @@ pub fn range_fields(generator: &mut Generator, state: &KnownState) -> pb::RangeR
     range
 }
 
-/// Removes the limit if the range has a sort target, but no sort order and no limits for revisions.
+/// Removes the limit if the range has a sort target, but no sort order and no filter on revisions.
 /// `deviations` says why.
 pub fn avoid_unsorted_limit(range: &mut pb::RangeRequest) {
     let filtered = range.min_mod_revision != 0
@@ -140,7 +140,7 @@ pub fn avoid_unsorted_limit(range: &mut pb::RangeRequest) {
     }
 }
 
-/// Past, current, future, compacted, negative and extreme revisions.
+/// Returns a random revision: a past, current, future, compacted, negative or extreme one.
 pub fn revision(generator: &mut Generator, state: &KnownState) -> i64 {
     match generator.rng.random_range(0..12) {
         0 => -1,

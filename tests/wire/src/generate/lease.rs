@@ -10,8 +10,8 @@ use crate::request::Request;
 const IDS: &[i64] = &[1, 2, 3, 7, 1000, i64::MAX, -1, -42, i64::MIN];
 /// Ids that are never granted.
 const UNKNOWN: &[i64] = &[0, 999_999, -999_999];
-/// TTLs in seconds. Short ones would expire at an unknown time during the run, so only scripts use
-/// them.
+/// TTLs in seconds. Short ones would expire at an unknown time during the run, so only the suite
+/// `script` uses them.
 const TTLS: &[i64] = &[300, 600, 3600, 86_400, 9_000_000_000];
 /// etcd's largest TTL is 9,000,000,000 s.
 const TOO_LARGE: &[i64] = &[9_000_000_001, i64::MAX];
@@ -54,7 +54,7 @@ fn grant(generator: &mut Generator) -> Request {
     Request::LeaseGrant(pb::LeaseGrantRequest { ttl, id })
 }
 
-/// Usually an existing lease.
+/// Returns a random lease id, usually that of an existing lease.
 pub fn any(generator: &mut Generator, state: &KnownState) -> i64 {
     let unknown = generator.rng.random_ratio(1, 8);
     let from = if unknown || state.leases.is_empty() {

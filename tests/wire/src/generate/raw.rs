@@ -4,7 +4,7 @@ use rand::seq::IndexedRandom;
 use super::Generator;
 use crate::request::Request;
 
-/// Unknown paths, and known paths with any body.
+/// Paths and bodies of requests: unknown paths, and known paths with a body that is encoded by hand.
 const PATHS: &[(&str, &[u8])] = &[
     ("/etcdserverpb.KV/Nothing", b""),
     ("/etcdserverpb.Nothing/Range", b""),

@@ -21,7 +21,8 @@ pub fn request(generator: &mut Generator, state: &KnownState) -> Request {
         2 => return deep(kv::simple_put(generator), MAX_DEPTH),
         _ => random(generator, state, 0),
     };
-    // See `deviations`: etcd crashes if the txn deletes a key before a put with one of these flags.
+    // See `deviations`: etcd can crash if the txn deletes a key and then puts it with `ignore_value` or
+    // `ignore_lease`.
     if deletes(&txn) {
         clear_ignore_flags(&mut txn);
     }
@@ -96,7 +97,7 @@ fn operation(generator: &mut Generator, state: &KnownState, depth: usize) -> pb:
 fn compare(generator: &mut Generator, state: &KnownState) -> pb::Compare {
     let key = keys::any_key(generator);
     let target = generator.rng.random_range(0..5);
-    // Sometimes the value belongs to another target or is missing.
+    // Sometimes the operand (`target_union`) does not match `target`, or is missing.
     let operand = if generator.rng.random_ratio(1, 8) {
         generator.rng.random_range(0..6)
     } else {
@@ -140,7 +141,7 @@ fn read(generator: &mut Generator) -> Request {
     })
 }
 
-/// 128 or 129 elements in one of the three lists.
+/// A txn with 128 or 129 elements in one of its lists: `compare`, `success` or `failure`.
 fn too_many(generator: &mut Generator) -> pb::TxnRequest {
     let count = MAX_OPS + generator.rng.random_range(0..2);
     let mut txn = pb::TxnRequest::default();
@@ -159,7 +160,7 @@ fn too_many(generator: &mut Generator) -> pb::TxnRequest {
     txn
 }
 
-/// Puts a request inside `levels` nested transactions.
+/// Wraps a request in `levels` nested transactions.
 pub fn deep(request: Request, levels: usize) -> Request {
     (0..levels).fold(request, |inner, _| {
         Request::Txn(pb::TxnRequest {

@@ -27,7 +27,7 @@ pub fn request(generator: &mut Generator, state: &KnownState) -> Request {
 }
 
 fn cancel(generator: &mut Generator, state: &KnownState, stream: usize) -> Request {
-    // The watcher on stream 0 is the witness and stays.
+    // Never cancel the watcher on stream 0: it is the witness, which watches all keys.
     let watchers: Vec<_> = state
         .watchers
         .iter()
@@ -67,7 +67,7 @@ fn create(generator: &mut Generator, state: &KnownState, stream: usize) -> Reque
     } else {
         generator.rng.random_range(-3..20)
     };
-    // See `deviations`: -1 has another meaning in responses.
+    // See `deviations`: responses use the id -1 for refused creates and for progress.
     if watch_id == -1 {
         watch_id = -10;
     }

@@ -92,15 +92,15 @@ const VALUES: &[(&str, &str)] = &[
 
 async fn make_requests(cluster: &Cluster) -> Result<()> {
     // Use the member whose metrics are read, because each member counts only its own hash requests.
-    let at = cluster.connect(0).await?;
+    let member = cluster.connect(0).await?;
     for (id, ttl) in [(1, 60), (2, 100)] {
         let grant = pb::LeaseGrantRequest { id, ttl };
-        at.lease.clone().lease_grant(grant).await?;
+        member.lease.clone().lease_grant(grant).await?;
     }
     let revoke = pb::LeaseRevokeRequest { id: 1 };
-    at.lease.clone().lease_revoke(revoke).await?;
+    member.lease.clone().lease_revoke(revoke).await?;
     let hash = pb::HashKvRequest { revision: 0 };
-    at.maintenance.clone().hash_kv(hash).await?;
+    member.maintenance.clone().hash_kv(hash).await?;
     Ok(())
 }
 

@@ -21,7 +21,7 @@ use recipes::{BUNDLES, CLIENTS, Recipe, SERVERS, STRICTER, create, parse};
 
 /// How long a server may take to start.
 const START_WAIT: Duration = Duration::from_secs(30);
-/// After this time without a leader, two members have refused each other.
+/// If two members have no leader after this time, the test assumes that they refuse each other's certificates.
 const ELECTION_WAIT: Duration = Duration::from_secs(8);
 const POLL: Duration = Duration::from_millis(50);
 /// How long etcdctl tries to connect if the server refuses it.
@@ -99,8 +99,8 @@ fn flags(dir: &Path, prefix: &str, cert: &str, ca: Option<&str>) -> Vec<String> 
     flags
 }
 
-/// Compares the results of both servers for each certificate. The subject must refuse those in
-/// [`STRICTER`].
+/// Compares the results of both servers for each certificate. The exception: the subject must refuse the
+/// certificates in [`STRICTER`], whatever etcd does.
 fn compare(recipes: &[Recipe], etcd: &[String], subject: &[String]) -> Result<()> {
     let mut differences = Vec::new();
     for ((Recipe { name, .. }, etcd), subject) in recipes.iter().zip(etcd).zip(subject) {
@@ -185,7 +185,7 @@ pub async fn bundles(options: &Options) -> Result<()> {
     compare_recipes(options, dir.path(), &recipes, flags_for).await
 }
 
-/// Tests some of the certificates between two members.
+/// Uses some of the certificates of `SERVERS` for the peer connections between two members.
 pub async fn peers(options: &Options) -> Result<()> {
     let tested = [
         "v3",
@@ -235,7 +235,7 @@ async fn can_form_cluster(binary: &Path, dir: &Path, cert: &str) -> Result<bool>
 
 /// Like a table of `recipes`, but with flags for cipher suites and TLS versions instead of
 /// commands. The list of the CIS benchmark has suites with AES_128_GCM. Go's HTTP/2 requires such a
-/// suite, so etcd does not start without one. Mainstay starts without one.
+/// suite, so etcd does not start without one. Mainstay does not need such a suite.
 const PROTOCOLS: &str = "\
 suites of the CIS benchmark: --cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,TLS_RSA_WITH_AES_256_GCM_SHA384,TLS_RSA_WITH_AES_128_GCM_SHA256
 unknown suite: --cipher-suites=TLS_NULL

@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, stop};
 use crate::command;
 use crate::options::Options;
 
-/// The content of each file, in addition to the flags of the member.
+/// Each entry is tested in its own config file, where it follows the settings made from the member's flags.
 const LINES: &[&str] = &[
     "pre-vote: off",
     "pre-vote: yes",
@@ -55,7 +55,8 @@ pub async fn files(options: &Options) -> Result<()> {
     .await
 }
 
-/// Mainstay does not have these commands. The error must name the command of etcd to run instead.
+/// Mainstay does not have etcd's commands `gateway` and `grpc-proxy`. The error must name the command of etcd
+/// to run instead.
 pub async fn proxies(options: &Options) -> Result<()> {
     for proxy in ["gateway", "grpc-proxy"] {
         let mut command = Command::new(&options.subject);

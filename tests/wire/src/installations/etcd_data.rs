@@ -35,7 +35,7 @@ const WRITE_TIME: Duration = Duration::from_secs(2);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How long an election may take.
 const ELECTION_WAIT: Duration = Duration::from_secs(30);
-/// How long a member may take to refuse a directory.
+/// How long a member may take to refuse a data directory of etcd and exit.
 const REFUSAL_WAIT: Duration = Duration::from_secs(20);
 
 /// Kills all members of an etcd cluster during writes and starts Mainstay on their data.
@@ -57,7 +57,7 @@ pub async fn replaced(options: &Options, size: usize, separate_log: bool) -> Res
     }
     round_trip::check_logins(&cluster).await?;
 
-    // Later starts ignore the flag, so the flag can stay in a systemd unit file.
+    // Later starts ignore `--import-etcd-data`, so this flag can stay in a systemd unit file.
     fill::write_more(&cluster).await?;
     let before = Contents::read(&cluster).await?;
     cluster.kill_all()?;
@@ -111,7 +111,8 @@ fn log_dir(cluster: &Cluster, at: usize) -> PathBuf {
 /// The prefix of a client's keys, and the number of its acknowledged writes.
 type Written = (String, usize);
 
-/// Kills members while clients write. The clients use the first killed member and all after it.
+/// Kills members while clients write. The clients connect to the members with the index `killed.start`
+/// or higher.
 async fn kill_during_writes(cluster: &mut Cluster, killed: Range<usize>) -> Result<Vec<Written>> {
     let stop = Arc::new(AtomicBool::new(false));
     let mut clients = JoinSet::new();
@@ -215,7 +216,8 @@ async fn contents_with_etcd(cluster: &mut Cluster, separate_log: bool) -> Result
     Ok(contents)
 }
 
-/// Without the flag no member starts. The error names the flag, and the data is unchanged.
+/// Switches all members to the subject. Without `--import-etcd-data`, each must refuse to start with an error
+/// that names this flag. The callers check later that the data is unchanged.
 async fn check_refused(cluster: &mut Cluster, options: &Options) -> Result<()> {
     cluster.label = "mainstay";
     for peer in &mut cluster.members {
@@ -227,17 +229,17 @@ async fn check_refused(cluster: &mut Cluster, options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// The error of a member that exits at its start with code 1.
+/// Waits until a member that was just started exits with code 1. Returns its error, the last line of its log.
 async fn refusal(peer: &mut Member) -> Result<String> {
     let exited = peer.wait_exit(REFUSAL_WAIT, sleep).await;
-    let status = exited.context("the member starts with the data of etcd")?;
+    let status = exited.context("the member did not exit; it must refuse the data of etcd")?;
     let error = peer.log_tail(1);
     ensure!(status.code() == Some(1), "{status}: {error}");
     Ok(error)
 }
 
-/// If the member's directory is a mounted volume, the import cannot rename it. The error then names
-/// a command and flags that work.
+/// If the directory `<data-dir>/member` is a mounted volume, the import cannot rename it. The error then
+/// suggests a command and flags. The test checks that the import works with them.
 pub async fn volume(options: &Options) -> Result<()> {
     let mut cluster = start_etcd(options, 1, false).await?;
     let expected = Contents::read(&cluster).await?;

@@ -36,7 +36,8 @@ const VOLUMES: &[&str] = &[
     "touch $D; chown 61234 $D",
 ];
 
-/// Prepares a stopped member. `script` creates its directories, and every user may run its binary.
+/// Prepares a stopped member that will run as `USER`, with a binary that every user may run. `script` prepares
+/// its data directory and the parent directory. Returns the cluster and the data directory.
 async fn prepare_member(plan: &Plan, script: &str) -> Result<(Cluster, PathBuf)> {
     let mut cluster = Cluster::start(plan).await?;
     stop(&mut cluster.members[0]).await?;

@@ -1,4 +1,4 @@
-//! Listen and advertise addresses of members.
+//! Tests the addresses on which members listen, and the addresses that they advertise.
 
 mod idle;
 mod scenario;
@@ -16,7 +16,7 @@ use scenario::Scenario;
 
 pub fn cases() -> Vec<Case> {
     vec![
-        compared("0.0.0.0 accepts IPv4 and IPv6", both_versions),
+        compared("0.0.0.0 accepts IPv4 and IPv6", ipv4_and_ipv6),
         compared("listen on 0.0.0.0, advertise [::1]", advertised_over_ipv6),
         compared("0.0.0.0 on a host without IPv6", without_ipv6),
         compared("http and https on one address", plain_and_tls),
@@ -35,7 +35,7 @@ fn compared(name: &str, steps: impl AsyncFn(&mut Scenario) -> Result<()> + Send 
     )
 }
 
-/// Runs the same steps with both servers and compares the records.
+/// Runs the same steps with both servers and compares the results that each `Scenario` has recorded.
 async fn run(options: &Options, steps: impl AsyncFn(&mut Scenario) -> Result<()>) -> Result<()> {
     let record = compare_servers(options, async |binary: &Path, label| {
         let mut scenario = Scenario::new(options, binary, label)?;
@@ -68,7 +68,7 @@ fn single_member(clients: Urls<'_>) -> Result<Vec<String>> {
     Ok(flags("m0", clients, (&peer, &peer), &cluster))
 }
 
-async fn both_versions(scenario: &mut Scenario) -> Result<()> {
+async fn ipv4_and_ipv6(scenario: &mut Scenario) -> Result<()> {
     for wildcard in ["0.0.0.0", "[::]"] {
         let (client, metrics) = (free_port()?, free_port()?);
         let listen = format!("http://{wildcard}:{client}");

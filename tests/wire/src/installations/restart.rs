@@ -50,7 +50,8 @@ pub async fn compare_starts<T: std::fmt::Debug>(
     Ok(())
 }
 
-/// Flags of the second start, separated by spaces. A flag without `=` is removed.
+/// Each entry changes the flags of a member before its restart. Spaces separate the flags. A flag
+/// with `=` is set, and a flag without `=` is removed from the member's command line.
 const CHANGED_FLAGS: &[&str] = &[
     "--initial-cluster=",
     "--initial-cluster=nonsense",
@@ -131,7 +132,7 @@ pub async fn serves(cluster: &mut Cluster) -> Result<bool> {
     bail!("the member neither serves nor exits\n{tail}")
 }
 
-/// Host names for the members of these cases.
+/// The content of the hosts file that `with_hosts` gives to a member.
 const HOSTS: &str = "127.0.0.1 localhost\n127.0.0.1 node-a node-b.example node.1 xn--a\n127.0.0.2 node-c\n::1 node-six\n";
 
 /// Gives a member its own hosts file.

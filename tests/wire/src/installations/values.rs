@@ -118,7 +118,7 @@ const VALUES: &[(&str, &str)] = &[
     ("enable-v2", "true"),
 ];
 
-/// Flags and values that only one of the servers accepts, with the behaviour of etcd.
+/// Flags and values that only one of the servers accepts. The third column says what etcd does.
 const DIFFERENCES: &[(&str, &str, &str)] = &[
     ("bcrypt-cost", "3", "etcd uses 10 instead"),
     ("bcrypt-cost", "32", "etcd uses 10 instead"),

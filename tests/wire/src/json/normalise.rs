@@ -2,7 +2,8 @@ use serde_json::{Value, json};
 
 use crate::normalise::Ids;
 
-/// Prefixes of the servers' JSON errors. The texts come from the JSON parsers and differ.
+/// Prefixes of the errors for invalid JSON. The texts come from the JSON parsers, so they differ
+/// between the servers.
 const PARSER_ERRORS: &[&str] = &[
     "proto:",
     "json:",
@@ -66,7 +67,7 @@ fn number(value: &Value) -> Option<i128> {
     value.as_str()?.parse().ok()
 }
 
-/// Normalises an id of a member or a lease. A number is never both.
+/// Normalises an id of a member or a lease. A member and a lease never have the same id.
 fn id(field: &mut Value, ids: &Ids) {
     let Some(real) = number(field) else {
         return;

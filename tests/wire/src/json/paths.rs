@@ -146,7 +146,7 @@ pub async fn every_path(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Proclaims and resigns with the leader key from the response.
+/// Asks for the leader of the election, then proclaims and resigns with the key of that leader.
 async fn check_leader(gateways: &mut Gateways) -> Result<()> {
     let response = gateways
         .post("/v3/election/leader", &json!({"name": "ZWxlY3Q="}))

@@ -19,7 +19,7 @@ use crate::request::{Op, Request};
 /// Maximum number of seeds. Each has its own clusters.
 const SEEDS: usize = 4;
 
-/// Uses the generator of `diff`, but sends JSON, with a random encoding of each request.
+/// Uses the generator of the suite `diff`, but sends JSON, with a random encoding of each request.
 pub async fn run(options: &Options) -> Result<()> {
     for seed in options.flags.seeds().take(SEEDS) {
         run_seed(options, seed).await?;
@@ -78,8 +78,8 @@ fn path(request: &Request) -> Option<&'static str> {
     })
 }
 
-/// Makes all ranges sort by key, because the order of equal values is not defined; `diff` covers the
-/// other sort targets.
+/// Makes all ranges sort by key. With another sort target, the order of records with equal sort
+/// values is not defined. The suite `diff` covers those sort targets.
 fn sort_ranges_by_key(request: &mut Request) {
     match request {
         Request::Range(range) => sort_by_key(range),
@@ -113,11 +113,11 @@ async fn step(
     let mut responses = Vec::new();
     let mut lease = 0;
     // Both servers get the same encoding.
-    let before = encoding_rng.clone();
+    let initial_rng = encoding_rng.clone();
     for side in &mut gateways.sides {
         let message = with_real_ids(&op.request, &side.ids).message();
         let message = message.context("raw bytes have no JSON")?;
-        *encoding_rng = before.clone();
+        *encoding_rng = initial_rng.clone();
         let body = encoding::write(encoding_rng, &message).to_string();
         let response = side.post_raw(path, &body).await?;
         if let Request::LeaseGrant(grant) = &op.request {

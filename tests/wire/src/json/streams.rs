@@ -99,7 +99,8 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 async fn watch(gateways: &mut Gateways) -> Result<()> {
-    // etcd reads the whole body first. So make the changes now, and then start a watch at a past revision.
+    // etcd reads the whole request body before it responds. So put the key now, and then start a watch
+    // at a past revision.
     for value in ["b25l", "dHdv"] {
         gateways
             .post("/v3/kv/put", &json!({"key": "dw==", "value": value}))
@@ -174,7 +175,7 @@ async fn observe(gateways: &mut Gateways) -> Result<()> {
     gateways.post("/v3/election/campaign", &campaign).await?;
     let name = r#"{"name":"b2Jz"}"#;
     let mut streams = Streams::open(gateways, "/v3/election/observe", &[], &[name]).await?;
-    // The current leader is first.
+    // The first response has the current leader.
     expect(&streams.next_line().await?, "/result/kv/value", "b25l")?;
     // Change the value of the leader on each server.
     for side in &gateways.sides {

@@ -165,7 +165,7 @@ async fn closing(gateways: &Gateways) -> Result<()> {
     if open != before + 5 {
         bail!("{open} watch streams, expected {before} and 5 more");
     }
-    // Half of the sockets are closed with a close frame, the others are dropped.
+    // Every second socket is closed with a close frame, the others are dropped.
     for (at, mut socket) in sockets.into_iter().enumerate() {
         if at % 2 == 0 {
             socket.close(None::<CloseFrame>).await?;

@@ -10,7 +10,8 @@ use super::service::compare;
 use crate::cluster::Cluster;
 use crate::options::Options;
 
-/// How long a line or the exit of a command may take; a lease of two seconds must expire within it.
+/// How long to wait until a command prints a line or exits. It is long enough for a lease of two
+/// seconds to expire.
 const WAIT: Duration = Duration::from_secs(20);
 /// How long to observe a command that must keep waiting.
 const SILENCE: Duration = Duration::from_millis(500);
@@ -70,7 +71,7 @@ impl Etcdctl {
     }
 }
 
-/// The name in a key, without the lease id.
+/// The name of the lock or election in a key of the form `<name>/<lease id>`.
 fn name(key: &str) -> String {
     key.split('/').next().unwrap_or_default().to_owned()
 }

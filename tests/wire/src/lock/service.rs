@@ -168,7 +168,8 @@ async fn without_lease(side: &Side, client: &mut LockClient<Channel>) -> Step {
     let request = pb::LeaseTimeToLiveRequest { id, keys: true };
     let mut client = side.at(0).lease.clone();
     let lease = client.lease_time_to_live(request).await?.into_inner();
-    // The servers choose different lease ids, so the results must not contain the id in the key.
+    // The key contains the lease id, which differs between the servers. So compare only whether the
+    // key has an id.
     let has_id = |key: &Bytes| key.len() > "fresh/".len();
     let keys: Vec<_> = lease.keys.iter().map(has_id).collect();
     Ok(format!("granted {} s, keys {keys:?}", lease.granted_ttl))
@@ -188,7 +189,7 @@ pub async fn election(options: &Options) -> Result<()> {
         steps.push(format!("{first:?}"));
         let first = first.map_err(|text| anyhow::anyhow!(text))?;
         steps.push(text(client.leader(request()).await));
-        // Another value by the same owner, which stays leader.
+        // The leader campaigns again with another value, and stays the leader.
         steps.push(format!("{:?}", campaign(&mut client, 0x200, "two").await));
         let mut second = side.election(0);
         let second = tokio::spawn(async move { campaign(&mut second, 0x201, "three").await });
@@ -259,7 +260,7 @@ async fn campaign(
     }
 }
 
-/// A response without the ids of its cluster.
+/// A response or an error as text, without the cluster id, the member id and the term.
 fn text<T: std::fmt::Debug>(response: Result<tonic::Response<T>, Status>) -> String {
     match response {
         Ok(response) => {
@@ -369,7 +370,7 @@ pub async fn cancellation(options: &Options) -> Result<()> {
         side.wait_for_count("e/", 2).await?;
         second.abort();
         side.wait_for_count("e/", 1).await?;
-        // etcd counts the watches of its lock service differently.
+        // Check only the subject: etcd counts the watches of its lock service differently.
         if side.cluster.label == "subject" {
             let what = "the watches of disconnected clients end";
             wait_async(what, WAIT, tokio::time::sleep, async || {

@@ -36,8 +36,8 @@ async fn start_two(scenario: &mut Scenario) -> Result<()> {
     scenario.record(1, "member list").await
 }
 
-/// Two members find each other with a discovery cluster. A third one is refused, because the list
-/// is full.
+/// Two members find each other through a discovery cluster, which is member 0. A third member is
+/// refused, because the configured cluster size is two.
 pub async fn registry(scenario: &mut Scenario) -> Result<()> {
     let service = scenario.peer(0).client_url();
     let size = format!("put {REGISTRY}/{TOKEN}/_config/size 2");

@@ -20,7 +20,8 @@ fn host(at: usize) -> String {
     format!("m{at}.{DOMAIN}")
 }
 
-/// The SRV records of a member; `kind` is the suffix of `_etcd-server` and `_etcd-client`.
+/// The SRV records of a member. `kind`, for example `-ssl`, is appended to the service names
+/// `_etcd-server` and `_etcd-client`.
 fn services(scenario: &Scenario, at: usize, kind: &str) -> Result<Vec<Record>> {
     let peer = &scenario.cluster.members[at];
     let ports = [("server", peer.peer_port), ("client", peer.client_port)];
@@ -96,7 +97,8 @@ fn prepare_tls_member(
 ) -> Result<Vec<Record>> {
     prepare_member(scenario, "https", &host(at))?;
     let mut records = services(scenario, at, "-ssl")?;
-    // etcdctl expects the domain itself in the certificate of a member that it found by the domain.
+    // If etcdctl finds a member by the SRV records of a domain, the member's certificate must also
+    // contain the name of that domain.
     let mut leaf = Leaf::default();
     leaf.names.extend([host(at), DOMAIN.to_owned()]);
     if at == IMPOSTOR {
@@ -134,7 +136,7 @@ pub async fn over_tls(scenario: &mut Scenario) -> Result<()> {
         let port = scenario.cluster.members[at].client_port;
         with_tls(format!("--endpoints=https://127.0.0.1:{port}"))
     };
-    // A member that answers has published its client URLs.
+    // Wait until each member answers. By then it has published its client URLs.
     for at in 1..IMPOSTOR {
         let flags = endpoint(scenario, at);
         scenario.run_until_success(&flags, "put k v").await?;
@@ -145,7 +147,8 @@ pub async fn over_tls(scenario: &mut Scenario) -> Result<()> {
     scenario.note_lines(&listed);
     let kept = scenario.run_successfully(&found, GET_ALL).await?;
     scenario.note(&kept);
-    // The texts differ between the servers, but both name the expected host.
+    // Member 1 logs that it refuses the impostor's certificate. The servers log different texts, but
+    // both texts contain the expected host name.
     let impostor = host(IMPOSTOR);
     let texts = [impostor.as_str(), "certificate"];
     scenario.wait_for_log(1, &texts).await?;

@@ -19,7 +19,8 @@ const POLL: Duration = Duration::from_millis(100);
 /// Prints all keys. The argument between the two spaces is the empty prefix.
 pub const GET_ALL: &str = "get  --prefix";
 
-/// A cluster with members that are added later, and a record of the output without ids and ports.
+/// A cluster to which a test can add members, and a record of the test's output. In the record,
+/// placeholders replace ids and ports.
 pub struct Scenario {
     pub cluster: Cluster,
     /// The program of the members.
@@ -56,8 +57,8 @@ impl Scenario {
         Ok(scenario)
     }
 
-    /// Replaces the ports of this member with names in the record, because the ports of the servers
-    /// differ.
+    /// Defines the placeholders that the record uses for the ports of this member, because the ports
+    /// differ between the servers.
     fn name_ports(&mut self, at: usize) {
         let peer = &self.cluster.members[at];
         let ports = [
@@ -117,7 +118,7 @@ impl Scenario {
         let mut named = names.fold(text.to_owned(), |text, (real, name)| {
             text.replace(real, name)
         });
-        // etcdctl pads ids to sixteen digits; some ids are shorter.
+        // Remove the spaces with which etcdctl pads an id that has fewer than sixteen digits.
         while named.contains("Member  ") {
             named = named.replace("Member  ", "Member ");
         }
@@ -227,7 +228,8 @@ impl Scenario {
         self.add(through, "").await
     }
 
-    /// Runs `member add` with a free port and starts the process with the printed variables.
+    /// Runs `member add` with a free port. Starts the new member with the environment variables that
+    /// this command prints.
     async fn add(&mut self, through: usize, learner: &str) -> Result<usize> {
         let at = self.add_stopped()?;
         let url = self.peer(at).peer_url();

@@ -59,7 +59,8 @@ pub async fn learner(scenario: &mut Scenario) -> Result<()> {
     scenario.record(0, "member list").await?;
     scenario.record(0, &remove).await?;
     scenario.peer(at).start()?;
-    // etcd exits with 0 or 1 when it starts on the data of a removed member.
+    // The exit code is not recorded: etcd exits with 0 or 1 when it starts on the data of a removed
+    // member.
     scenario.wait_for_exit(at).await?;
     scenario.record(2, GET_ALL).await
 }
@@ -141,7 +142,7 @@ pub async fn not_added(scenario: &mut Scenario) -> Result<()> {
     scenario.record(0, "put still writes").await
 }
 
-/// A follower stops, gets another peer URL, and starts there with its data.
+/// A follower stops and gets another peer URL. Then it starts with its data and listens on that URL.
 pub async fn address(scenario: &mut Scenario) -> Result<()> {
     let leader = scenario.leader().await?;
     let follower = (leader + 1) % 3;
@@ -198,7 +199,8 @@ pub async fn survivor(scenario: &mut Scenario) -> Result<()> {
     scenario.retry(added, "get after").await
 }
 
-/// Three members form a cluster, and one of them starts late. All know its name from the start.
+/// Three members form a cluster, and one of them starts late. The others know its name before it
+/// starts.
 pub async fn not_yet_up(scenario: &mut Scenario) -> Result<()> {
     let late = 3;
     let mut listed = Vec::new();

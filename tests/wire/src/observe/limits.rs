@@ -14,9 +14,9 @@ use crate::options::Options;
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 /// More pings than a server accepts from a client that sends them too fast.
 const PINGS: usize = 10;
-/// The minimum interval that the second half of the test configures, and the interval of a client
-/// that respects it.
+/// Sets the minimum interval between pings, for the second part of the test `pings`.
 const MIN_TIME: &str = "--grpc-keepalive-min-time=100ms";
+/// The interval between the pings of a client that respects `MIN_TIME`.
 const SLOW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The number of pings sent, and code and reason of the GOAWAY frame, if there was one.

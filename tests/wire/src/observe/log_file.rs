@@ -15,7 +15,8 @@ use crate::compare::compare_servers;
 use crate::options::Options;
 
 const MEGABYTE: usize = 1024 * 1024;
-/// Free space in the log file, in bytes; every log line is longer.
+/// The log file starts this many bytes below its maximum size. Every log line is longer, so the
+/// first line causes a rotation.
 const FREE_SPACE: usize = 20;
 const COMPRESSION_WAIT: Duration = Duration::from_secs(10);
 

@@ -16,7 +16,7 @@ use crate::options::Options;
 use crate::target::{Connection, Target};
 use collector::{Collector, attributes};
 
-/// Both exporters send every five seconds.
+/// How long to wait for all spans. Both servers export their spans every five seconds.
 const SPANS_WAIT: Duration = Duration::from_secs(30);
 const SPANS_POLL: Duration = Duration::from_millis(100);
 
@@ -42,7 +42,7 @@ const CALLS: &[(&str, &str)] = &[
     ("refused put", "KV/Put"),
     ("put with an unknown lease", "KV/Put put"),
 ];
-/// A call that its client does not sample.
+/// A call whose `traceparent` header is not marked as sampled.
 const UNSAMPLED: &str = "unsampled put";
 
 /// The compared parts of a span.
@@ -82,7 +82,7 @@ async fn spans_of(plan: Plan) -> Result<BTreeMap<String, Vec<ComparedSpan>>> {
         .flag(format!("--distributed-tracing-address={address}"))
         .flag("--distributed-tracing-service-name=store")
         .flag("--distributed-tracing-instance-id=m0");
-    // The sampling rate stays 0, so only calls that their client samples are traced.
+    // The sampling rate stays 0, so a call is traced only if the client marks it as sampled.
     let cluster = Cluster::start(&plan).await?;
     let target = Target::open(&cluster).await?;
     make_calls(target.at(0)).await.context(label)?;

@@ -187,7 +187,8 @@ async fn every_member_answers(runner: &mut ScriptRunner) -> StepResult {
     runner.send_to_each_member(&[get_at("k", 19)]).await
 }
 
-/// Stream 1 belongs to the second member, stream 2 to the third, and stream 3 to the leader.
+/// Stream 1 is connected to the second member, stream 2 to the third, and stream 3 to the first,
+/// which is the leader.
 async fn watch_on_a_follower(runner: &mut ScriptRunner) -> StepResult {
     for stream in 1..=3 {
         let create = create_with_previous("k", "l");
@@ -294,7 +295,7 @@ async fn updates(runner: &mut ScriptRunner) -> StepResult {
     runner.send(put("after", "1")).await.map(drop)
 }
 
-/// Voters that never start: only two of them may be added to three members, and the cluster keeps
+/// A cluster of three members accepts only two more voters if they never start. The cluster keeps
 /// working.
 async fn unstarted_voters(runner: &mut ScriptRunner) -> StepResult {
     runner.sleep(CONNECTED_TIME).await;
@@ -318,7 +319,7 @@ async fn unstarted_voters(runner: &mut ScriptRunner) -> StepResult {
     runner.send(put("after", "1")).await.map(drop)
 }
 
-/// A single member may add a second one without waiting.
+/// A cluster of one member can add a second member without waiting for `CONNECTED_TIME`.
 async fn single_member_adds_one(runner: &mut ScriptRunner) -> StepResult {
     runner.expect_ok(add_learner(1)).await?;
     runner.send(members(false)).await?;

@@ -82,8 +82,8 @@ async fn tombstone_at_the_revision(runner: &mut ScriptRunner) -> StepResult {
     runner.send_all([hash(4), hash(0)]).await
 }
 
-/// The hashes of all revisions before and after compactions. Some of them come from stored results
-/// of a compaction.
+/// Compares the hashes of all revisions before and after compactions. For some revisions, the server
+/// returns the hash that it stored during a compaction.
 async fn hashes(runner: &mut ScriptRunner) -> StepResult {
     let data = [grant(11, 900), leased_put("leased", 11)];
     runner.send_all(data).await?;
@@ -112,8 +112,8 @@ async fn many_versions(runner: &mut ScriptRunner) -> StepResult {
     runner.send(hash(0)).await.map(drop)
 }
 
-/// Automatic compaction by revision runs every five minutes, so nothing may be compacted during
-/// this script.
+/// Automatic compaction by revision runs every five minutes, so it must not compact anything
+/// during this short script.
 async fn by_revision(runner: &mut ScriptRunner) -> StepResult {
     write_history(runner).await?;
     runner.send(get_at("a", 2)).await.map(drop)

@@ -95,7 +95,7 @@ async fn orders(runner: &mut ScriptRunner) -> StepResult {
         for sort_target in [-1, 0, 1, 2, 3, 4, 5] {
             for limit in [0, 3] {
                 if sort_order == 0 && sort_target != 0 && limit != 0 {
-                    continue; // See `deviations`.
+                    continue; // The two servers differ here: see `deviations.rs`.
                 }
                 let read = pb::RangeRequest {
                     sort_order,
@@ -238,8 +238,8 @@ async fn deletes(runner: &mut ScriptRunner) -> StepResult {
     runner.expect_err(without_key, "key is not provided").await
 }
 
-/// A stream of more keys than fit into one message: all of them, with limits, and at an older
-/// revision.
+/// Uses `RangeStream` to read more keys than fit into one message: without a limit, with several
+/// limits, and at an older revision.
 async fn stream_of_many_keys(runner: &mut ScriptRunner) -> StepResult {
     let value = "v".repeat(3000);
     for batch in 0..20 {

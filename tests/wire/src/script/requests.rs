@@ -57,12 +57,12 @@ pub fn range(key: &str, end: &str) -> pb::RangeRequest {
     }
 }
 
-/// The same range as one response and as a stream.
+/// Two requests that read this range: a `Range` and a `RangeStream`.
 pub fn both_reads(range: pb::RangeRequest) -> [Request; 2] {
     [Request::Range(range.clone()), Request::RangeStream(range)]
 }
 
-/// Like [`both_reads`], and the number of keys in the range.
+/// Like [`both_reads`], with a third request that only counts the keys in the range.
 pub fn reads_and_count(range: pb::RangeRequest) -> [Request; 3] {
     let count = Request::Range(pb::RangeRequest {
         count_only: true,
@@ -143,7 +143,7 @@ pub fn create_with_previous(key: &str, end: &str) -> pb::WatchCreateRequest {
     }
 }
 
-/// Like [`create`], from a revision on.
+/// Like [`create`], but the watch starts at `start_revision`.
 pub fn create_from(start_revision: i64, key: &str, end: &str) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest {
         start_revision,

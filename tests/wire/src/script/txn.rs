@@ -36,8 +36,8 @@ fn then(success: Operations) -> Request {
 }
 
 async fn duplicate_keys(runner: &mut ScriptRunner) -> StepResult {
-    // For a delete, an end of `\0` means all following keys. But etcd's check for duplicate keys treats it as a
-    // normal key, so such a delete never conflicts.
+    // For a delete, an end of `\0` means all following keys. But etcd's check for duplicate keys treats this end
+    // as a normal key, so such a delete never conflicts with a put.
     let refused = [
         vec![put("a"), put("a")],
         vec![put("a"), delete("a", "")],
@@ -88,8 +88,8 @@ async fn operation_limits(runner: &mut ScriptRunner) -> StepResult {
     runner.expect_ok(wide(128)).await?;
     let error = "too many operations in txn request";
     runner.expect_err(wide(129), error).await?;
-    // A nested transaction may use the limit that its parent has left. Each sibling has the same
-    // limit.
+    // The limit of a nested transaction is the limit of its parent minus the parent's own operations.
+    // Siblings do not share this limit: each of them can use all of it.
     for (outer, inner) in [
         (127, 1),
         (126, 2),
@@ -196,7 +196,7 @@ async fn all_or_nothing(runner: &mut ScriptRunner) -> StepResult {
         op(requests::get_at("a", 100)),
         op(leased_put("l", 99)),
         ignore_value(0),
-        // With two errors, the one about the lease is returned.
+        // Neither the key nor the lease exists. The server returns the error about the lease.
         ignore_value(99),
     ] {
         let after_nested_put = nested(vec![put("y"), bad.clone()]);

@@ -42,7 +42,7 @@ async fn ids(runner: &mut ScriptRunner) -> StepResult {
     runner.send(watch(2, create("a", ""))).await?;
     runner.send(put("a", "1")).await?;
     runner.send_all([0, 77, -7, 3, 0].map(cancel)).await?;
-    // Ids that the client cancelled may be used again, but the server does not choose them.
+    // The client can use the id of a cancelled watch again, but the server does not choose such an id.
     runner.send_all([3, -7, 0].map(with_id)).await?;
     runner.send(put("a", "2")).await?;
     runner.send(Request::WatchUnset { stream: 1 }).await?;
@@ -62,7 +62,7 @@ async fn refusals(runner: &mut ScriptRunner) -> StepResult {
         let error = "required revision has been compacted";
         runner.expect_err(past, error).await?;
     }
-    // An empty key means `\0`, and with the end `\0` all keys.
+    // An empty key means the key `\0`. If the range end is `\0` too, the watch covers all keys.
     for end in ["", "\0", "b"] {
         runner.send(watch(2, create("", end))).await?;
     }
@@ -205,8 +205,8 @@ async fn late_events(runner: &mut ScriptRunner) -> StepResult {
     Ok(())
 }
 
-/// With `progress_notify`, an idle watch reports the revision under its own id. Other watches do
-/// not.
+/// An idle watch with `progress_notify` gets progress responses with its own watch id and the current
+/// revision. A watch without this option gets none, nor does a watch that starts at a future revision.
 async fn automatic_progress(runner: &mut ScriptRunner) -> StepResult {
     let notified = pb::WatchCreateRequest {
         progress_notify: true,

@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::outcome::excerpt;
 use crate::target::Connection;
 
-/// Number of revisions before the latest that are compared separately.
+/// The comparison also covers the keys and the hash at each of this many revisions before the latest one.
 const PAST_REVISIONS: i64 = 24;
 
 /// The contents of a store, as a client sees them.
@@ -92,7 +92,7 @@ impl Contents {
         Ok(())
     }
 
-    /// Fails if the cluster has other contents. `moment` is for the error.
+    /// Fails if the cluster has different contents. `moment` names the step of the test in the error message.
     pub async fn compare_with(&self, cluster: &Cluster, moment: &'static str) -> Result<()> {
         let contents = Contents::read(cluster).await.context(moment)?;
         self.compare(&contents).context(moment)

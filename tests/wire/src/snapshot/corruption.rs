@@ -1,5 +1,5 @@
-//! The corruption checks must find a member with different data. To create one, two members restore
-//! the same backup, and the third member restores another backup.
+//! The corruption checks must find a member with different data. To get such a member, two members
+//! restore the same backup, and the third member restores a different backup.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ const ALARM_WAIT: Duration = Duration::from_secs(30);
 const DIFFERENT_MEMBER: usize = 2;
 const DIFFERENT_NAME: &str = "m2";
 
-/// The leader compares all keys every second. The member that differs must not start again.
+/// Every second, the leader compares the hashes of all members. For Mainstay, this case also checks that the
+/// member with different data refuses to start with `InitialCorruptCheck`.
 pub async fn found_periodically(tools: &Tools) -> Result<()> {
     for product in [Product::Etcd, Product::Mainstay] {
         let flags = ["--corrupt-check-time=1s"];
@@ -50,7 +51,7 @@ pub async fn found_after_compaction(tools: &Tools) -> Result<()> {
     Ok(())
 }
 
-/// Starts three members. The last one has another value of one key.
+/// Starts three members. On the last one, the key `k` has a different value.
 async fn start_with_difference(tools: &Tools, product: Product, flags: &[&str]) -> Result<Cluster> {
     let dir = tempfile::tempdir()?;
     let (usual, different) = (dir.path().join("usual.db"), dir.path().join("different.db"));
@@ -73,8 +74,8 @@ async fn start_with_difference(tools: &Tools, product: Product, flags: &[&str]) 
     Cluster::start_prepared(&plan, restore).await
 }
 
-/// Waits for the alarm, which must refuse writes but not reads. Returns the name of the member with
-/// the alarm.
+/// Waits for the alarm CORRUPT. Then the cluster must refuse writes, but still serve reads. Returns the
+/// name of the member with the alarm.
 async fn wait_for_alarm(cluster: &Cluster) -> Result<String> {
     let mut maintenance = cluster.connect(0).await?.maintenance;
     let mut alarms = Vec::new();
@@ -102,7 +103,7 @@ async fn wait_for_alarm(cluster: &Cluster) -> Result<String> {
     Ok(named.name().to_owned())
 }
 
-/// With the corruption check at the start, the member that differs must exit with a reason.
+/// Restarts the member with different data, with `InitialCorruptCheck`. It must log the reason and exit.
 async fn check_start_refused(cluster: &mut Cluster) -> Result<()> {
     let restart_with_check = |peer: &mut Member| {
         peer.kill()?;

@@ -71,10 +71,11 @@ fn damages(output: &CommandOutput) -> usize {
     output.stdout.matches("DAMAGED").count()
 }
 
-/// Changes one bit in the middle of the log.
+/// Changes one bit in a record of the log, and later one in the segment header. `before` is the output of
+/// `inspect wal` for the intact log.
 async fn check_damaged_log(tools: &Tools, dir: &Path, before: &str) -> Result<()> {
     let file = open_newest(&dir.join("member/wal"), "wal")?;
-    // A record of the second batch, whose records begin at byte 40 of its page.
+    // This offset is inside a record: the second batch begins at `2 * PAGE`, and its records begin 40 bytes later.
     flip_bit(&file, 2 * PAGE + 60)?;
     let damaged = tools.inspect("wal", dir).await?;
     let is_reported = damaged.code() == Some(1) && damages(&damaged) == 1;
@@ -82,7 +83,7 @@ async fn check_damaged_log(tools: &Tools, dir: &Path, before: &str) -> Result<()
     let lost = before.lines().count() - damaged.stdout.lines().count();
     ensure!(lost < 10, "{lost} lines are missing");
     flip_bit(&file, 2 * PAGE + 60)?;
-    // The header of a segment is not needed, because each batch repeats the content of this header.
+    // `inspect` needs only the generation from the segment header, and each batch has a copy of the generation.
     flip_bit(&file, 9)?;
     let without_header = tools.inspect("wal", dir).await?;
     let entries = |text: &str| text.matches("entry ").count();
@@ -119,7 +120,7 @@ async fn check_damaged_manifest(tools: &Tools, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Changes one bit in a table of the store.
+/// Changes one bit in an SST file of the store. `inspect` must report the damage.
 async fn check_damaged_store(tools: &Tools, dir: &Path) -> Result<()> {
     let table = open_newest(&dir.join("member/store/db-000001"), "sst")?;
     flip_bit(&table, 100)?;

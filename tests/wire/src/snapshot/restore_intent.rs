@@ -18,13 +18,13 @@ use crate::disk::Disk;
 use crate::plain_http;
 
 const WAIT: Duration = Duration::from_secs(30);
-/// The free space next to the snapshot, which is too little for a store.
+/// The small volume is this much larger than the snapshot. That is too little for the restored store.
 const TOO_LITTLE_BYTES: u64 = 16 << 10;
 const ENOUGH_BYTES: u64 = 512 << 20;
 
 /// The files that an operator provides for a member.
 struct Files {
-    /// The backup.
+    /// The intact backup. The test copies it to `snapshot`.
     backup: PathBuf,
     /// The path of the snapshot in the intent.
     snapshot: PathBuf,
@@ -115,13 +115,13 @@ pub async fn on_small_volume(tools: &Tools) -> Result<()> {
     expected.compare_with(&second, "restored").await
 }
 
-/// What the offline command restores from the backup.
+/// The contents that `mainstay snapshot restore` creates from the backup, with `BUMP_FLAGS`.
 async fn restored_contents(tools: &Tools, backup: &Path) -> Result<Contents> {
     let cluster = start_restored(tools, Product::Mainstay, 1, backup, &BUMP_FLAGS).await?;
     Contents::read(&cluster).await
 }
 
-/// A member that follows the intent, and serves probes at this port.
+/// The plan for one member that reads the intent file and serves probes at `port`.
 fn plan(tools: &Tools, files: &Files, port: u16) -> Plan {
     let plan = Product::Mainstay.plan(tools, 1);
     let plan = plan.flag(format!("--listen-metrics-urls=http://127.0.0.1:{port}"));
@@ -129,7 +129,7 @@ fn plan(tools: &Tools, files: &Files, port: u16) -> Plan {
     plan.flag(format!("--membership-intent-file={file}"))
 }
 
-/// Waits until the member is alive and not ready for a reason that contains this text.
+/// Waits until `/readyz` fails with a text that contains `reason`. Then checks that `/livez` succeeds.
 async fn wait_until_not_ready(port: u16, reason: &str) -> Result<()> {
     let mut response = None;
     let waited = wait_async("not ready", WAIT, tokio::time::sleep, async || {

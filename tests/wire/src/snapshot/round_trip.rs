@@ -61,8 +61,8 @@ pub async fn create_users(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Checks that every user can log in with the right password only. Then disables authentication
-/// again, so that the contents can be compared.
+/// Enables authentication and checks that every user can log in with the right password, but not with a
+/// wrong one. Then disables authentication again, so that the contents can be compared.
 pub async fn check_logins(cluster: &Cluster) -> Result<()> {
     connect(cluster, None).await?.auth_enable().await?;
     for (name, password) in USERS {

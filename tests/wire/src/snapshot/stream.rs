@@ -1,4 +1,4 @@
-//! The messages of a snapshot stream, with the same rules for both servers.
+//! Checks the messages of a snapshot stream. Both servers must follow the same rules.
 
 use anyhow::{Context, Result, ensure};
 use mainstay_proto::etcdserverpb as pb;
@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 
 /// Number of bytes of the database in one message. The last message with data may have fewer.
 const BLOB_BYTES: usize = 32 * 1024;
-/// Size of the checksum, which has its own last message.
+/// Size of the checksum. The last message of the stream contains the checksum and no data.
 const CHECKSUM_BYTES: usize = 32;
 
 pub async fn run(tools: &Tools) -> Result<()> {

@@ -47,8 +47,8 @@ impl Tools {
         Ok(())
     }
 
-    /// Checks that `snapshot status` prints the same with both tools, and that the hash from etcdutl is equal
-    /// to that of the server.
+    /// Checks that `snapshot status` prints the same with `etcdutl` and `mainstay`, and that `etcdutl hashkv`
+    /// prints the hash in `contents`, which is from the server.
     pub async fn compare_status(&self, file: &Path, contents: &Contents) -> Result<()> {
         let path = text(file)?;
         for form in ["simple", "json", "table"] {
@@ -57,7 +57,7 @@ impl Tools {
             let found = output(&self.mainstay, &line).await?;
             ensure!(expected == found, "{form}: {found}\nexpected {expected}");
         }
-        // etcdutl opens the file for writing and changes it.
+        // `etcdutl hashkv` opens the file for writing and changes it, so it gets a copy.
         let copy = format!("{path}.copy");
         std::fs::copy(file, &copy)?;
         let found = output(&self.etcdutl, &["hashkv", &copy]).await?;

@@ -27,7 +27,7 @@ const CLIENTS_NAME: &str = "localhost";
 
 /// Serial number of the client certificate that the rotation test revokes.
 pub const LATER_REVOKED_SERIAL: u64 = 99;
-/// Serial number that is revoked from the start.
+/// Serial number that is already in the revocation list when the members start.
 pub const REVOKED_SERIAL: u64 = 13;
 
 /// Three members with TLS on all listeners, and their certificates.
@@ -55,7 +55,8 @@ impl TlsCluster {
     }
 
     /// Like [`Self::start`], but the members accept every client certificate of their CA: they have no
-    /// allowed host name and no revocation list. etcd expects that list in another format.
+    /// allowed host name and no revocation list. So `binary` can also be etcd, which expects that list in a
+    /// different format.
     pub async fn start_for_any_client(binary: &Path) -> Result<TlsCluster> {
         TlsCluster::start_with(binary, false).await
     }

@@ -14,7 +14,7 @@ const CONNECTIONS: usize = 2000;
 /// How long it may take until all idle connections are closed. The handshake timeout is much
 /// shorter.
 const CLOSE_WAIT: Duration = Duration::from_secs(60);
-/// How long a valid client may wait meanwhile.
+/// The time limit for a valid client to connect and put a key while the idle connections are open.
 const SERVE_WAIT: Duration = Duration::from_secs(5);
 
 /// Raises the soft limit of open files to the hard limit, because these tests need many.

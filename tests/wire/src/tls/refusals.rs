@@ -104,7 +104,8 @@ fn attempts(cluster: &TlsCluster, listener: &Listener) -> Result<Vec<(&'static s
         ("not_tls", plain_http),
     ];
     // Only the client listeners have a revocation list and a list of allowed names. A peer must
-    // connect from the address in its certificate, and peers use their own protocol.
+    // connect from the address in its certificate. The attempt with a wrong ALPN protocol is only for
+    // the client listeners, because peers use their own protocol.
     if listener.side == "peer" {
         let client = Attempt::Certificate(Some(cluster.client.clone()));
         attempts.push(issue("wrong_name", authority, &other_host)?);
@@ -187,7 +188,7 @@ pub async fn without_alpn(_: &Options, cluster: &mut TlsCluster) -> Result<()> {
     let request = b"GET /health HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n";
     stream.write_all(request).await?;
     let mut response = String::new();
-    // The server, like Go's, may close the connection without close_notify.
+    // Ignore an error: like a server written in Go, ours may close the connection without TLS's `close_notify`.
     let _ = stream.read_to_string(&mut response).await;
     ensure!(response.starts_with("HTTP/1.1 200"), "{response:?}");
     Ok(())

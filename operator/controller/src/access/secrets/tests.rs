@@ -36,12 +36,14 @@ fn secret() -> Value {
         "metadata": {
             "name": "shop-tls", "namespace": "n", "uid": "s", "resourceVersion": "1",
             "labels": {MANAGED_BY: OPERATOR, USER: "shop"}, "ownerReferences": [owner],
+            "annotations": {"added-by": "others"},
         },
         "data": {"tls.key": "a2V5"},
     })
 }
 
-/// Like an API server on OpenShift, it refuses a new owner if the operator may not delete Secrets.
+/// A fake API server. As on OpenShift, it refuses to change the owner references of a Secret if the operator has no permission
+/// to delete Secrets.
 fn api_server(may_delete: bool) -> (kube::Client, Requests) {
     fake_api::client(move |method, uri| match uri.path().contains("/secrets/") {
         true if *method == Method::PUT && !may_delete => {
@@ -82,6 +84,7 @@ async fn a_retained_secret_loses_its_owner_before_the_user_is_deleted() {
     };
     assert!(secret.starts_with("PUT /api/v1/namespaces/n/secrets/shop-tls"));
     assert!(secret.contains("a2V5"), "{secret}");
+    assert!(secret.contains("added-by"), "{secret}");
     assert!(!secret.contains("MainstayUser"), "{secret}");
     assert!(user.contains(r#""finalizers":[]"#), "{user}");
 }
@@ -95,8 +98,8 @@ async fn a_user_stays_until_its_secrets_can_be_retained() {
     assert!(!has_change_with("finalizers"), "{changes:?}");
 }
 
-/// strimzi/strimzi-kafka-operator#5690: Argo CD deleted the Secret of a user that had the same name as an application.
-/// Because of the label `app.kubernetes.io/instance`, it treated the Secret as a part of the application.
+/// strimzi/strimzi-kafka-operator#5690: Argo CD deleted the Secret of a user whose name was also the name of an application.
+/// Because of the label `app.kubernetes.io/instance`, Argo CD treated the Secret as a part of the application.
 #[test]
 fn argo_cd_does_not_delete_secrets_of_users() {
     let labels = labels_of("shop");

@@ -1,6 +1,6 @@
 //! Amazon S3, and stores with the same API.
 //!
-//! The name of the bucket is in the path, not in the host, because all stores accept that.
+//! The name of the bucket is in the path of the URL, not in the host name, because all stores accept it in the path.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ const IDENTITY: &[(&str, Key)] = &[
         Key::ContainerAuthorizationTokenFile,
     ),
 ];
-/// The environment variable with the region of the Kubernetes cluster. AWS sets it in the same pods.
+/// The environment variable with the region of the Kubernetes cluster. AWS sets it in pods that have an identity.
 const REGION: &str = "AWS_REGION";
 const DEFAULT_REGION: &str = "us-east-1";
 

@@ -12,13 +12,13 @@ use crate::backups::job::{self, JobContext};
 use crate::backups::progress::{self, Progress};
 
 impl BackupReconciler<'_> {
-    /// A job deletes the file, then the finalizer is removed.
+    /// Reconciles a backup that is being deleted: a job deletes its file, and then this function removes the finalizer.
     pub async fn delete(&self) -> Result<Option<Duration>, Error> {
         let mut finalizers = self.backup.finalizers().iter();
         if !finalizers.any(|known| known == FINALIZER) {
             return Ok(None);
         }
-        // A failed backup may still have stored its file.
+        // Every backup that has started can have a file, even a failed one.
         let status = self.backup.status.as_ref();
         let has_started = status.is_some_and(|status| status.started_at.is_some());
         let image = self.context.settings.operator_image.as_ref();
@@ -90,7 +90,8 @@ impl BackupReconciler<'_> {
         }
     }
 
-    /// Reports why the job cannot run or has failed. Deletes a failed job, so that the next reconcile creates another one.
+    /// Reports why the job that deletes the file cannot run or has failed. Deletes a failed job, so that the next reconcile
+    /// creates another one.
     async fn follow_erase(&self, job: &Job) -> Result<(), Error> {
         match progress::follow(self.context, self.namespace, job).await? {
             Progress::Failed(reason) => {

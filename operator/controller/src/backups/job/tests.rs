@@ -1,4 +1,4 @@
-//! Tests the pods for a backup with its cluster and destination.
+//! Tests the jobs of a backup: what their pods get from the spec of the cluster and from the destination.
 
 use serde_json::{Value, json};
 
@@ -82,7 +82,7 @@ fn a_job_has_the_pull_secrets_scheduling_and_limits_of_its_cluster() {
         for container in pod.containers.iter().chain(&init_containers) {
             let limits = container.resources.clone().unwrap().limits.unwrap();
             assert_eq!(limits["memory"].0, "1Gi", "{}", container.name);
-            // For this limit, Kubernetes also counts the data in the scratch directory.
+            // For the limit `ephemeral-storage`, Kubernetes also counts the data in the scratch directory.
             let has_scratch = pod
                 .volumes
                 .iter()
@@ -126,7 +126,7 @@ fn backups_of_a_deleted_cluster_can_be_deleted_and_restored() {
     }
 }
 
-/// Finished pods stay as long as their job. Without a time limit for the job, each backup would keep a volume.
+/// Finished pods stay as long as their job. Without `ttlSecondsAfterFinished`, each backup would keep a volume.
 #[test]
 fn only_jobs_with_a_temporary_volume_are_deleted_soon() {
     let backup = backup("nightly", json!({"volume": {"claimName": "c"}}));
@@ -166,7 +166,7 @@ fn a_stored_snapshot_is_restored_to_verify_it() {
             );
             let verify = &pod.containers[0];
             assert_eq!(verify.image.as_deref(), Some("server:1"));
-            // It restores the file that was read back from the destination.
+            // The container `verify` restores the file that the agent has read back from the destination.
             let file = "/scratch/snapshot.db".to_owned();
             let arguments = agent.args.clone().unwrap();
             assert!(arguments.contains(&format!("--file={file}")));

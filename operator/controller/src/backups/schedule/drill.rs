@@ -24,9 +24,9 @@ use crate::context::Context;
 use crate::reconcile_common::condition;
 use mainstay_operator_plan::Calendar;
 
-/// The condition of a schedule with the result of the last drill.
+/// The type of the condition in which a schedule reports the result of its last drill.
 pub const RESTORABLE: &str = "Restorable";
-/// The annotation of a drill's job with the name of the backup that it restores.
+/// An annotation on the job of a drill. It contains the name of the backup that the job restores.
 const BACKUP: &str = "mainstay.dev/backup";
 /// A failed drill is repeated after this time.
 const RETRY_FAILED: SignedDuration = SignedDuration::from_hours(6);
@@ -42,7 +42,7 @@ pub struct Drills<'a> {
 /// The result of reconciling the drills.
 #[derive(Default)]
 pub struct DrillOutcome {
-    /// The result of a finished drill. Without one, the condition does not change.
+    /// The result of a finished drill. If it is `None`, the condition `Restorable` does not change.
     pub result: Option<Result<String, String>>,
     /// The time until the next reconcile.
     pub requeue_after: Option<Duration>,
@@ -261,7 +261,7 @@ fn due(calendar: &Calendar, schedule: &MainstayBackupSchedule) -> Option<Timesta
         .min()
 }
 
-/// Checks that the restored data equals the backup.
+/// Checks that the drill has found the same checksum, revision and number of keys as the status of the backup reports.
 fn compare(known: &MainstayBackupStatus, found: &RestoredSnapshot) -> Result<(), String> {
     let restored = found.restored;
     let number = |number: i64| number.to_string();

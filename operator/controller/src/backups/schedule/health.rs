@@ -9,8 +9,8 @@ use super::drill::RESTORABLE;
 use crate::metrics::BackupHealth;
 use mainstay_operator_plan::Calendar;
 
-/// `calendar` is `None` if `spec.schedule` cannot be parsed. Then no backup ever starts, so the next one is overdue
-/// immediately. While the cluster is `hibernated`, no backup is due, but restore drills continue.
+/// `calendar` is `None` if `spec.schedule` cannot be parsed. Then no backup ever starts, so the next backup counts as
+/// overdue immediately. While the cluster is `hibernated`, no backup is due, but restore drills continue.
 pub fn health(
     schedule: &MainstayBackupSchedule,
     status: &MainstayBackupScheduleStatus,

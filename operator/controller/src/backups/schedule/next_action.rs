@@ -79,7 +79,7 @@ mod tests {
             next_action("2026-01-01T01:00:00Z", false),
             ScheduleAction::Start(due)
         );
-        // Six backups have been due since the last one, but only one is started. The next one is due after the current time.
+        // Six backups have been due since the last one, but only one is started. The next one is due at the next full hour.
         let late = "2026-01-01T06:30:00Z";
         assert_eq!(next_action(late, false), ScheduleAction::Start(due));
         let next = super::next_action(&hourly, at(late), at(late), false);

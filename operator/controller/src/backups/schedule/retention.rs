@@ -17,8 +17,8 @@ pub fn is_finished(backup: &MainstayBackup) -> bool {
 
 /// The names of the backups to delete. `existing` is ordered, newest first.
 ///
-/// Keeps `keep` complete backups, and the same number of failed ones so that users can see the errors. Running backups are
-/// ignored.
+/// Keeps the newest `keep` complete backups. Also keeps the newest `keep` failed ones, so that users can see the errors.
+/// Unfinished backups are neither counted nor deleted.
 pub fn surplus(existing: &[MainstayBackup], keep: u32) -> Vec<String> {
     let keep = usize::try_from(keep).unwrap_or(usize::MAX);
     let excess = |kind| {

@@ -1,5 +1,5 @@
-//! Limits the memory for key sets, because all tenants share one operator. There is a limit for one set, for the sets of one
-//! namespace, and for all sets.
+//! Limits the memory for key sets, because all tenants share one operator. There are three limits: for one set, for the sets
+//! of one namespace, and for all sets.
 //!
 //! A [`Reservation`] counts what a set reads and renders, before the memory is allocated. Afterwards [`RenderedValues`]
 //! caches the values, so that a drift can be corrected without rendering. If all sets together need too much memory, the
@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 
 use super::DesiredKeys;
 
-/// Bytes for the sets of all namespaces. The chart gives the whole process 128 MiB. 24 MiB are enough for four sets of the
-/// largest size. Four is the default number of concurrent reconciles.
+/// The limit for the sets of all namespaces together, in bytes. The Helm chart gives the whole process 128 MiB. By default,
+/// four reconciles run at the same time, and this limit is enough for four sets of the largest size.
 const ALL_BYTES_MAX: usize = 24 * 1024 * 1024;
 /// Bytes that the maps need for each key or entry, besides its name and value.
 pub const ENTRY_OVERHEAD: usize = 128;
@@ -58,8 +58,8 @@ pub struct Budget {
 /// The usage, in bytes.
 #[derive(Debug, Default)]
 struct Usage {
-    /// The keys and values of each namespace. Dropped values count too, so that the limit of a namespace does not depend on
-    /// other namespaces.
+    /// The size of the keys and values of each namespace. Values that were dropped from memory count too. So whether a
+    /// namespace exceeds its limit does not depend on other namespaces.
     namespaces: HashMap<String, usize>,
     in_memory: usize,
     rendered: Vec<Weak<RenderedValues>>,
@@ -93,7 +93,7 @@ impl Budget {
         }
     }
 
-    /// Counts bytes in memory. If there are too many, drops values that are not in use.
+    /// Adds `bytes` to the usage of all sets. If that would exceed the limit, first drops cached values that are not in use.
     fn allocate(&self, bytes: usize) -> Result<(), BudgetExceeded> {
         if self.usage.lock().allocate(bytes, self.limits.all) {
             return Ok(());

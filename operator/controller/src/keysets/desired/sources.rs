@@ -35,7 +35,7 @@ pub fn references(set: &MainstayKeySet, object_name: &ObjectName) -> HashSet<Ref
     sources.chain(users).chain([cluster]).collect()
 }
 
-/// Reads the sources. Also returns a digest of their versions and the generation of the set.
+/// Reads the sources. Also returns one digest, which covers their versions and the generation of the set.
 pub async fn read(
     context: &Context,
     set: &MainstayKeySet,

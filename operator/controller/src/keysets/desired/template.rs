@@ -25,14 +25,14 @@ pub struct Renderer<'a> {
 pub enum TemplateError {
     /// The source of a variable is missing. `DesiredKeys::missing` has the message.
     SourceMissing,
-    /// The message. It contains no values, because a variable may come from a Secret.
+    /// The template has an error. The message contains no values of variables, because a variable may come from a Secret.
     Invalid(String),
     /// The set exceeds a memory limit.
     BudgetExceeded(BudgetExceeded),
 }
 
 impl<'a> Renderer<'a> {
-    /// `None` is a declared variable whose source is missing.
+    /// In `variables`, `None` marks a declared variable that has no value, for example because its source is missing.
     pub fn new(variables: BTreeMap<&'a str, Option<Value>>) -> Renderer<'a> {
         let mut environment = Environment::new();
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
@@ -110,7 +110,7 @@ impl Write for Output<'_> {
     }
 }
 
-/// Includes the details only if they cannot contain a value.
+/// The message for an error. It includes minijinja's details only if they cannot contain the value of a variable.
 fn describe(error: &minijinja::Error) -> String {
     let line = error.line().map(|line| format!(" in line {line}"));
     let line = line.unwrap_or_default();

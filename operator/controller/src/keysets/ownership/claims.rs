@@ -1,12 +1,12 @@
 //! Finds out which of several key sets owns a key. If two sets claim the same key, the older one owns it. A set with
-//! `prune: true` claims all keys under its prefix. Only sets in the namespace of a cluster can declare its keys.
+//! `prune: true` claims all keys under its prefix. A set can only declare keys in a cluster of its own namespace.
 
 use std::collections::BTreeSet;
 
 use kube::ResourceExt;
 use mainstay_operator_api::MainstayKeySet;
 
-/// Which other set claims a key.
+/// Which other set claims a key. "This set" is the one for which the [`Claims`] were collected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim<'a> {
     /// No other set claims the key.
@@ -40,7 +40,7 @@ fn age(set: &MainstayKeySet) -> (i64, String) {
     (created, set.name_any())
 }
 
-/// Whether two sets may declare the same key.
+/// Whether two sets could have a key in common: they have the same cluster, and one prefix starts with the other.
 pub fn overlap(one: &MainstayKeySet, other: &MainstayKeySet) -> bool {
     let (one, other) = (&one.spec, &other.spec);
     one.cluster == other.cluster
@@ -76,15 +76,15 @@ impl Claims {
         Claims(claimants)
     }
 
-    /// Whether an older set has this key in its status. Then that set will delete it if necessary.
+    /// Whether an older set has this key in its status. Then that set will delete the key if necessary.
     pub fn is_managed_by_older(&self, key: &[u8]) -> bool {
         let text = std::str::from_utf8(key).unwrap_or_default();
         let mut older = self.0.iter().filter(|claimant| claimant.is_older);
         older.any(|claimant| claimant.managed_keys.contains(text))
     }
 
-    /// Whether a younger set could delete this key before it learns that an older set owns the key. This is possible if the
-    /// younger set claims the whole prefix, or has written the key itself.
+    /// Whether a younger set could delete this key before it learns that an older set owns the key. The deletion is
+    /// possible if the younger set claims the whole prefix, or has the key in its `status.managed`.
     pub fn may_be_deleted_by_younger(&self, key: &[u8]) -> bool {
         let text = std::str::from_utf8(key).unwrap_or_default();
         let mut younger = self.0.iter().filter(|claimant| !claimant.is_older);

@@ -1,8 +1,8 @@
 //! All key sets that the operator manages, to find out which keys they claim.
 //!
-//! The watch of the API server reports changes late. So each reconcile also records the status that it has written, before it
-//! writes a key. When another reconcile reads this key, the registry already has the claim on it. So a reconcile must read the
-//! keys first and the claims afterwards: then it knows which set has written each key.
+//! The watch of the API server reports changes late. So before a reconcile writes a key, it also records here the status that
+//! it has written. When another reconcile reads this key from the cluster, the registry already has the claim on the key. So a
+//! reconcile must read the keys first and the claims afterwards: then it knows which set has written each key.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -19,12 +19,12 @@ pub struct Registry {
     lists: u64,
 }
 
-/// The known states of the sets with one name.
+/// What is known about the set with one name: its last state from the watch, and the state that a reconcile has last written.
 #[derive(Debug, Default)]
 struct Entry {
     watched: Option<Arc<MainstayKeySet>>,
     written: Option<WrittenSet>,
-    /// The newest state from `watched` and `written`. Has two sets if a set was deleted and a new one has its name.
+    /// The newest state from `watched` and `written`. Contains two sets if a set was deleted and a new one has its name.
     current: Vec<Arc<MainstayKeySet>>,
 }
 
@@ -90,7 +90,7 @@ impl Registry {
         self.lists += 1;
     }
 
-    /// The known sets that are not in the list, except those that were written after the list began.
+    /// The known sets that the watch has not listed, except those whose status was recorded after the watch began to list.
     pub fn missing(&self, listed: &HashSet<ObjectName>) -> Vec<Arc<MainstayKeySet>> {
         let missing = self
             .entries

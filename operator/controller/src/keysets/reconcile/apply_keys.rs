@@ -68,14 +68,14 @@ impl Reconciler<'_> {
         let drifts = self
             .count_drifts(memory, &difference, &written, triggers)
             .await;
-        let after = self.finish(memory, desired, &difference, (written, &managed), drifts);
-        let after = after.await?;
-        // Continue soon with the undeclared keys that this reconcile did not list.
+        let next_delay = self.finish(memory, desired, &difference, (written, &managed), drifts);
+        let next_delay = next_delay.await?;
+        // The read returned only some of the keys to prune. Reconcile again soon to delete the rest.
         let has_more = read.partial && !difference.changes.is_empty();
         Ok(if has_more {
             Some(CONFLICT_RETRY)
         } else {
-            after
+            next_delay
         })
     }
 
@@ -113,9 +113,9 @@ impl Reconciler<'_> {
         Claims::of(self.set, others.iter().map(|set| &**set))
     }
 
-    /// Decides what to write, and announces new keys in the status. The keys in `read` must have been read before the claims.
-    /// Otherwise the claims may not contain the owner of such a key. After an announcement, this function compares again with
-    /// the new claims, because another set may have announced the same key.
+    /// Decides what to write, and announces new keys in the status. The keys in `read` must be read first, and the claims
+    /// afterwards. Otherwise `read` could contain a key whose owner is not in the claims yet. After an announcement, this
+    /// function compares again with the new claims, because another set may have announced the same key.
     async fn decide(
         &self,
         memory: &mut Memory,
@@ -211,11 +211,11 @@ impl Reconciler<'_> {
         written: &WriteResult,
         triggers: Triggers,
     ) -> i64 {
-        let before = memory
+        let previous_version = memory
             .applied_version
             .as_ref()
             .or(memory.status.applied.as_ref());
-        if before != Some(&memory.version) {
+        if previous_version != Some(&memory.version) {
             // The desired keys have changed, so a difference is not a drift.
             return 0;
         }
@@ -256,7 +256,7 @@ impl Reconciler<'_> {
         memory: &mut Memory,
         desired: &DesiredKeys,
         difference: &Difference,
-        (written, before): (WriteResult, &BTreeSet<String>),
+        (written, managed_before): (WriteResult, &BTreeSet<String>),
         drifts: i64,
     ) -> Result<Option<Duration>, Error> {
         let puts = difference
@@ -272,7 +272,8 @@ impl Reconciler<'_> {
         status.in_sync = as_i64(difference.in_sync + put);
         let managed = compare::managed_after(difference, &written.done).into_iter();
         // Remove keys that were announced but never written: the set must not delete them.
-        let managed = managed.filter(|key| before.contains(key) || !written.is_unwritten(key));
+        let managed =
+            managed.filter(|key| managed_before.contains(key) || !written.is_unwritten(key));
         status.managed = managed.collect();
         memory
             .unwritten

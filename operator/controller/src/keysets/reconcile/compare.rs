@@ -1,5 +1,5 @@
-//! Compares the desired keys with the keys in the cluster. The result says which keys to write or delete, which belong to
-//! other sets, and what `status.managed` must contain before the first write. Pure: no I/O.
+//! Compares the desired keys with the keys in the cluster. The result says which keys to write or delete, which keys
+//! belong to other sets, and what `status.managed` must contain before the first write. Pure: no I/O.
 //!
 //! The tests check two guarantees with a simulated store and crashes between any two steps:
 //! - A key that a set has written and no longer declares is deleted.
@@ -36,7 +36,7 @@ pub struct Comparison<'a> {
     pub unwritten: &'a BTreeSet<String>,
     /// Whether to delete keys that neither this set nor an older set declares.
     pub prune: bool,
-    /// Must be newer than `store`, so that the set that wrote each key is known.
+    /// Must be read after `store`, so that the set that wrote each key is known.
     pub claims: &'a Claims,
     /// Keys whose correction is paused.
     pub contested: &'a BTreeSet<Bytes>,
@@ -54,7 +54,8 @@ pub struct Change {
     pub value: Option<Bytes>,
     /// The key's `mod_revision` when it was read; 0 if it did not exist.
     pub expected_revision: i64,
-    /// Whether another client caused the difference. Only valid if the desired keys have not changed.
+    /// Whether another client caused the difference. Only valid if the desired keys are the same as in the last
+    /// reconcile that applied them.
     pub is_drift: bool,
 }
 
@@ -92,7 +93,7 @@ pub fn compare(input: &Comparison<'_>) -> Difference {
         .difference(&input.desired.keys().cloned().collect())
     {
         if !input.complete {
-            // A missing source may declare the key.
+            // Keep the key: it may still be declared, for example in a source that is missing now.
             difference.managed.insert(key.clone());
         } else if matches!(input.claim(key.as_bytes()), Claim::Older(_)) {
             input.leave_to_older(key, &mut difference);
@@ -114,7 +115,7 @@ impl Comparison<'_> {
     }
 
     /// Leaves a key to an older set. The key stays in `managed` until the older set has it in its own status. The older set may
-    /// stop declaring the key before that, and then this set must delete it.
+    /// stop declaring the key before that, and then this set must delete the key.
     fn leave_to_older(&self, key: &str, difference: &mut Difference) {
         let full_key = format!("{}{key}", self.prefix);
         if self.managed.contains(key) && !self.claims.is_managed_by_older(full_key.as_bytes()) {
@@ -132,7 +133,7 @@ impl Comparison<'_> {
         let is_correct = stored.is_some_and(|stored| stored.value == *value && !stored.has_lease);
         let in_sync = is_correct && !needs_new_revision;
         if !in_sync && self.refused.contains(key.as_bytes()) && !self.managed.contains(key) {
-            // A key that cannot be written does not become managed.
+            // The cluster has refused to write this new key, so do not add it to `managed`.
             let key = Bytes::copy_from_slice(key.as_bytes());
             difference.refused.insert(key);
             return;

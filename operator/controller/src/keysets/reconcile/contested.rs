@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-/// With more corrections of one key within [`PERIOD`], the key is contested.
+/// A key is contested if it has more than this many corrections within [`PERIOD`].
 const CORRECTIONS_MAX: usize = 10;
 const PERIOD: Duration = Duration::from_secs(60);
 /// How long a contested key is not corrected.
@@ -40,13 +40,16 @@ impl ContestedKeys {
         true
     }
 
-    /// The keys that are contested now.
+    /// The keys that are contested now. Also forgets keys without a recent correction.
     pub fn active(&mut self, now: Instant) -> BTreeSet<Bytes> {
+        let is_recent = |time: &Instant| now.duration_since(*time) < PERIOD;
+        self.corrected
+            .retain(|_, times| times.back().is_some_and(is_recent));
         self.paused.retain(|_, until| *until > now);
         self.paused.keys().cloned().collect()
     }
 
-    /// The time until the first pause ends.
+    /// The time until the next end of a pause.
     pub fn next_end(&self, now: Instant) -> Option<Duration> {
         let first = self.paused.values().min()?;
         Some(first.saturating_duration_since(now))
@@ -71,6 +74,15 @@ mod tests {
         assert_eq!(contested.next_end(now), Some(PAUSE));
         assert!(contested.active(now + PAUSE).is_empty());
         assert_eq!(contested.next_end(now + PAUSE), None);
+    }
+
+    #[test]
+    fn keys_without_a_recent_correction_are_forgotten() {
+        let (mut contested, start) = (ContestedKeys::default(), Instant::now());
+        contested.record_correction(&Bytes::from_static(b"old"), start);
+        contested.record_correction(&Bytes::from_static(b"new"), start + PERIOD);
+        contested.active(start + PERIOD);
+        assert_eq!(Vec::from_iter(contested.corrected.keys()), ["new"]);
     }
 
     #[test]

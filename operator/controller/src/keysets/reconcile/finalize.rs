@@ -1,8 +1,8 @@
 //! Deletes the keys of a deleted set from the cluster, unless `whenDeleted` is `Retain`.
 //!
-//! If the cluster is unavailable, the set waits for it. In two cases the operator removes the finalizer without deleting the
-//! keys. The first is that the cluster no longer exists. The second is that the set's user still does not exist one minute after
-//! the set was deleted; a warning event reports this.
+//! If the cluster is unavailable, the deletion of the set waits. In two cases the operator removes the finalizer without
+//! deleting the keys. The first is that the cluster no longer exists or is being deleted. The second is that the `MainstayUser`
+//! of the set is missing one minute after the set was deleted; a warning event reports this case.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::keysets::{Error, store};
 
 /// Delays the deletion of a set until its keys are deleted.
 const FINALIZER: &str = "mainstay.dev/keyset";
-/// How long a deleted set waits for its missing user, in seconds.
+/// If the `MainstayUser` of a deleted set is missing, the operator waits this many seconds for it to appear.
 const USER_WAIT_SECONDS: i64 = 60;
 
 pub async fn run(
@@ -85,7 +85,7 @@ impl Reconciler<'_> {
     /// Adds or removes the finalizer. Every set has it, so that the operator always notices a deletion.
     pub async fn set_finalizer(&self, present: bool) -> Result<(), Error> {
         match finalizer::set(&self.api(), self.set, FINALIZER, present).await {
-            // The set has changed, which triggers another reconcile.
+            // The set has changed or was deleted in the meantime. A change triggers another reconcile.
             Err(kube::Error::Api(response)) if matches!(response.code, 404 | 409) => Ok(()),
             other => other.map_err(Error::api("the finalizer cannot be written")),
         }

@@ -13,7 +13,7 @@ use super::compare::Difference;
 use crate::keysets::desired::DesiredKeys;
 use crate::reconcile_common::condition;
 
-/// The largest number of names in a message.
+/// A message lists at most this many items, such as keys or errors.
 const ITEMS_MAX: usize = 5;
 /// A longer key is cut in a message.
 const KEY_CHARACTERS_MAX: usize = 128;
@@ -53,8 +53,8 @@ impl ReadyState {
         refused: &BTreeMap<Bytes, StoreError>,
         set: &MainstayKeySet,
     ) -> Option<ReadyState> {
-        let is_last = |error: &StoreError| reason(error) != KeySetReason::PermissionDenied;
-        let first = refused.values().min_by_key(|error| is_last(error))?;
+        let sorts_last = |error: &StoreError| reason(error) != KeySetReason::PermissionDenied;
+        let first = refused.values().min_by_key(|error| sorts_last(error))?;
         let mut ready_state = ReadyState::of_error(first, set);
         let has_same_reason = |error: &StoreError| reason(error) == reason(first);
         let (same_reason, others): (Vec<_>, Vec<_>) = refused
@@ -69,7 +69,8 @@ impl ReadyState {
         Some(ready_state)
     }
 
-    /// The state after the cluster has answered.
+    /// The state if the cluster has answered and has refused nothing. `outdated` is the number of keys that another client
+    /// changed between the read and the write.
     pub fn of_difference(
         desired: &DesiredKeys,
         difference: &Difference,
@@ -78,7 +79,7 @@ impl ReadyState {
         let conflicts = &difference.conflicts;
         if difference.contested > 0 {
             let message = format!(
-                "another client reverts the correction of {} keys, so the operator pauses it. Find the client that \
+                "another client reverts the correction of {} keys, so the operator pauses their correction. Find the client that \
                  writes under this prefix",
                 difference.contested
             );
@@ -121,7 +122,7 @@ impl ReadyState {
         }
     }
 
-    /// `lastTransitionTime` stays the same while the status stays the same.
+    /// `lastTransitionTime` changes only when the condition changes between `True` and `False`.
     pub fn condition(&self, before: &MainstayKeySetStatus, set: &MainstayKeySet) -> Condition {
         let status = if self.ready { "True" } else { "False" };
         let message = self.message.clone();

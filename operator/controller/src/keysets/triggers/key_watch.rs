@@ -18,7 +18,7 @@ use crate::keysets::set_state::SetState;
 pub struct ExpectedKeys {
     /// The keys that the set owns, without the prefix, and the digests of their values.
     pub desired: BTreeMap<Bytes, Digest>,
-    /// Whether an undeclared key is a drift too.
+    /// Whether the write of an undeclared key is a drift too.
     pub prune: bool,
 }
 

@@ -123,8 +123,8 @@ pub fn users(
     )
 }
 
-/// Triggers the sets that refer to a changed object. If an object is missing in the list after an interrupted watch, it was
-/// deleted meanwhile.
+/// Triggers the sets that refer to a changed object. After an interruption, the watch lists all objects again. An object that
+/// is missing in this list was deleted in the meantime.
 fn triggers_for<K: Send + 'static>(
     states: Arc<SetStates>,
     events: impl Stream<Item = watcher::Result<Event<K>>> + Send,

@@ -25,7 +25,8 @@ pub fn check_certificates(source: TlsSource) -> Result<()> {
     }
 }
 
-/// Removes or replaces everything that belongs to the copied cluster `model`. Returns a note for each removed field.
+/// Removes or replaces everything in `spec` that belongs to the original cluster `model`. `name` is the restored cluster.
+/// Returns a note for each removed field.
 pub fn separate(spec: &mut MainstayClusterSpec, model: &str, name: &str) -> Vec<String> {
     let mut notes = Vec::new();
     if spec.services != ServicesSpec::default() {
@@ -78,7 +79,7 @@ fn replace_cluster_name(selector: &mut LabelSelector, model: &str, name: &str) {
     let labels = selector.match_labels.as_ref();
     let product = labels.and_then(|labels| labels.get(NAME));
     if product.is_some_and(|product| product != PRODUCT) {
-        // This selects the pods of another application, whose instance has the same name.
+        // The selector is for the pods of another application. Leave it unchanged, even if its instance is also named `model`.
         return;
     }
     let labels = selector.match_labels.as_mut();

@@ -1,12 +1,13 @@
-//! Commands that help the user, by the reason of a condition. The reasons are explained in `operator/README.md`.
+//! For each reason of a condition, the commands that help the user. The reasons are explained in `operator/README.md`.
 
 use kube::ResourceExt;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::quantity::Bytes;
 use mainstay_operator_api::{MainstayCluster, MainstayClusterStatus};
 
-/// The purpose of a command, and the command. `NAMESPACE`, `CLUSTER`, `VERSION` (the running version) and `QUOTA` (twice the
-/// current quota) are replaced. A command with `MEMBER` is repeated for each member that does not serve.
+/// The purpose of a command, and the command. [`fill`] replaces the placeholders `NAMESPACE`, `CLUSTER`, `NEW-CLUSTER`,
+/// `VERSION` (the running version) and `QUOTA` (twice the current quota). A command with `MEMBER` is repeated for each member
+/// that is not ready.
 type Row = (&'static str, &'static str);
 
 const PODS: Row = (
@@ -219,7 +220,7 @@ pub struct Advice {
     pub command: String,
 }
 
-/// Whether a known reason needs no action by the user. A newer operator may have reasons that are not known here.
+/// Whether a reason needs no action by the user. False for an unknown reason, which can come from a newer operator.
 pub fn needs_no_action(reason: &str) -> bool {
     let has_name = |known: &Reason| known.to_string() == reason;
     Reason::ALL.iter().any(has_name) && !ADVICE.iter().any(|(known, _)| has_name(known))

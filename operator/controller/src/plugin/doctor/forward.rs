@@ -55,7 +55,7 @@ async fn listen(
         while let Ok((stream, _)) = listener.accept().await {
             let (api, pod) = (api.clone(), pod.clone());
             connections.spawn(async move {
-                // The client of the connection reports the error.
+                // A debug line is enough: the code that opened this connection sees it fail, and reports that.
                 if let Err(error) = forward(&api, &pod, port, stream).await {
                     tracing::debug!(pod, port, %error, "cannot forward a connection");
                 }

@@ -19,7 +19,11 @@ use crate::reconcile::{self, Reader};
 pub async fn run(target: &Target, cluster: &MainstayCluster) -> Result<(Observed, Plan)> {
     let missing = rights::missing(target, cluster.spec.tls.source).await?;
     if !missing.is_empty() {
-        bail!("you may not {} in {}", missing.join(", "), target.namespace);
+        bail!(
+            "you are not allowed to {} in {}",
+            missing.join(", "),
+            target.namespace
+        );
     }
     let name = cluster.name_any();
     let forwards = forward::open(target, &name).await?;

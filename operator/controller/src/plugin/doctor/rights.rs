@@ -11,7 +11,7 @@ use mainstay_operator_api::tls::TlsSource;
 
 use crate::plugin::Target;
 
-/// Group, resource and verb. The Secrets contain the client certificate for the members.
+/// The API group, resource and verb of each right. One of the Secrets has the client certificate for connecting to the members.
 const NEEDED: &[(&str, &str, &str)] = &[
     ("", "secrets", "get"),
     ("", "secrets", "list"),

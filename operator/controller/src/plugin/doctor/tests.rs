@@ -107,7 +107,7 @@ fn a_lost_quorum_is_reported_with_commands_and_the_source() {
     }));
     let text = text(
         &cluster,
-        &diagnose_from_status(&cluster, "you may not get secrets in prod"),
+        &diagnose_from_status(&cluster, "you are not allowed to get secrets in prod"),
     );
     assert!(
         text.starts_with("prod/db: QuorumLost, 1/3 members ready\n"),
@@ -118,7 +118,7 @@ fn a_lost_quorum_is_reported_with_commands_and_the_source() {
         text.contains("  kubectl mainstay -n prod recover db\n"),
         "{text}"
     );
-    let source = "The planner could not run here: you may not get secrets in prod.\n";
+    let source = "The planner could not run here: you are not allowed to get secrets in prod.\n";
     assert!(text.ends_with(source), "{text}");
 }
 

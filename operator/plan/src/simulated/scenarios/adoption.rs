@@ -23,7 +23,7 @@ fn applied_entries(world: &World) -> Vec<u64> {
 #[test]
 fn retained_volumes_are_adopted_with_their_data() {
     let mut world = running_cluster(3);
-    // The members have different incarnations.
+    // Replace one member, so that the members have different incarnations.
     world.lose_volume(1);
     world.settle();
     let (former, written) = (cluster_id(&world), applied_entries(&world));
@@ -34,7 +34,7 @@ fn retained_volumes_are_adopted_with_their_data() {
     assert!(applied_entries(&world).iter().min() >= written.iter().min());
     let added = steps.iter().any(|step| step.starts_with("add learner"));
     assert!(!added, "no member is added again: {steps:#?}");
-    // The members do not wait until the kubelet updates their files by itself.
+    // The operator refreshes the pods, so the members need not wait until the kubelet updates their files by itself.
     let refresh = "refresh pods [0, 1, 2]".to_owned();
     assert!(steps.contains(&refresh), "{steps:#?}");
 }
@@ -99,7 +99,7 @@ fn volumes_of_removed_members_are_not_adopted() {
     assert_ready(&world);
     assert_eq!(world.raft.as_ref().unwrap().list.len(), 3);
     assert_eq!((world.volumes.len(), world.pods.len()), (5, 3));
-    // Their ordinals can be used again: the data on these volumes has an old incarnation.
+    // The ordinals of the removed members can be used again: the data on their volumes has an old incarnation.
     world.spec.replicas = 5;
     world.settle();
     assert_ready(&world);
@@ -227,7 +227,7 @@ fn a_lost_record_is_rebuilt_from_the_members() {
     assert_eq!(after.cluster_id, before.cluster_id);
 }
 
-/// An annotation that has requested a recovery before must not start another one.
+/// The annotation that requested an earlier recovery is still there. It must not start another recovery.
 #[test]
 fn a_rebuilt_record_keeps_the_number_of_recoveries() {
     let mut world = running_cluster(3);

@@ -1,4 +1,5 @@
-//! The alarms NOSPACE and CORRUPT. As in etcd, an alarm stays active when its member is removed, and backups contain it.
+//! The alarms NOSPACE and CORRUPT. As in etcd, an alarm stays active when its member is removed, and backups contain
+//! the active alarms.
 
 use crate::observed::{Alarm, AlarmKind, RestoreView};
 use mainstay_operator_api::MainstayClusterSpec;
@@ -41,7 +42,7 @@ fn a_full_store_is_reported_after_its_member_was_removed() {
     assert_accepts_writes(&world);
 }
 
-/// Members refuse to compact the history while one of them is corrupt.
+/// A compaction cannot come first: members refuse to compact the history while one of them is corrupt.
 #[test]
 fn a_full_store_does_not_delay_the_replacement_of_a_corrupt_member() {
     let mut world = running_cluster(3);

@@ -54,7 +54,7 @@ fn authentication_is_disabled_if_the_spec_disables_or_omits_it() {
             ..auth()
         };
         // The API server refuses to remove `auth` while it is enabled, so a user disables it first and then removes it. But the
-        // operator may see both changes at the same time.
+        // operator may see only the result of both changes: a spec without `auth`.
         world.spec.auth = (!is_removed).then_some(off);
         assert_eq!(world.reconcile().step, Some(Step::DisableAuth));
         assert_eq!(world.condition("Ready"), "False WaitingForMembers");

@@ -1,4 +1,5 @@
-//! A new CA for clients. The operator does not see which files clients have loaded, so it gives them time.
+//! A new CA for clients. The operator does not see which files clients have loaded, so it gives clients time to load
+//! the new ones.
 
 use mainstay_operator_api::annotation;
 

@@ -30,7 +30,7 @@ fn a_protected_cluster_continues_with_its_volumes() {
     world.spec.deletion_protection = true;
     let former = world.raft.as_ref().unwrap().cluster;
     begin_foreground_deletion(&mut world);
-    // Kubernetes would delete new objects too.
+    // The operator creates nothing during the foreground deletion, because Kubernetes would delete new objects too.
     assert_steps(&mut world, &[]);
     assert!(world.pods.is_empty() && world.workload.is_none());
     assert_eq!(world.condition("Reconciling"), "True DeletionRefused");

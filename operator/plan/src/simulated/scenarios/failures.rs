@@ -31,7 +31,7 @@ fn a_member_without_its_volume_is_replaced() {
             "record 0 1:Replacing 2",
             "remove the member",
             "record 0 1:Adding 2",
-            // The pod still has the intent of the old incarnation. The record names this pod before it is deleted.
+            // The pod still has the intent of the old incarnation. The operator records the uid of this pod, then deletes it.
             "record 0 1:Adding 2",
             "delete pod db-1",
             "add learner db-1",
@@ -329,7 +329,7 @@ fn the_status_says_what_to_do_about_a_silent_node() {
             .message("Degraded")
             .contains("kubectl delete node far")
     );
-    // The same applies after a person has requested a replacement.
+    // The status also gives this advice after a person has requested a replacement.
     world.annotate(annotation::REPLACE_MEMBER, "2:1");
     world.settle();
     let message = world.message("Reconciling");

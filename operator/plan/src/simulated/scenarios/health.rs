@@ -29,6 +29,7 @@ fn assert_argocd_agrees(world: &World) {
 
 /// Flux uses `sigs.k8s.io/cli-utils/pkg/kstatus`. These are its rules for custom resources, in the same order.
 fn kstatus(world: &World) -> Health {
+    // Until the operator writes a status, the API server shows the default status, with the observed generation -1.
     let Some(status) = &world.status else {
         return Health::InProgress;
     };
@@ -44,7 +45,8 @@ fn kstatus(world: &World) -> Health {
     }
 }
 
-/// The changes of the health during 200 ticks. That is enough to complete any change in these tests.
+/// The sequence of health values during 200 ticks, without repetitions. In these tests, the operator
+/// finishes its work within this time.
 fn history(world: &mut World) -> Vec<Health> {
     let mut history = vec![kstatus(world)];
     for _ in 0..200 {
@@ -109,8 +111,8 @@ fn hibernated_and_paused_clusters_match_their_spec() {
     }
 }
 
-/// The operator makes the survivor of a recovery load its intent, and records that volumes have grown. The status does not
-/// report these steps.
+/// Tests two steps that the status does not show: the operator makes the survivor of a recovery load its intent, and the
+/// operator records that volumes have grown.
 #[test]
 fn a_formed_cluster_is_never_reported_as_not_formed() {
     let mut hibernated = running_cluster(3);

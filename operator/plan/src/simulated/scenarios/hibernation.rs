@@ -39,7 +39,7 @@ fn a_cluster_can_be_created_hibernated() {
     assert_ready(&world);
 }
 
-/// The operator has written the record of the hibernation, but has not stopped the pods yet.
+/// The operator has written the hibernation into its record, but has not stopped the pods yet.
 #[test]
 fn a_claim_that_is_deleted_just_before_the_pods_stop_loses_no_data() {
     let mut world = running_cluster(3);
@@ -69,7 +69,7 @@ fn the_only_member_keeps_running_if_its_claim_is_deleted_just_before_hibernation
 }
 
 /// Makes the StatefulSet an owner of all claims, as Kubernetes did for older versions of the operator.
-fn own_claims(world: &mut World) {
+fn make_stateful_set_own_claims(world: &mut World) {
     let uid = world.workload.clone().unwrap().uid;
     for volume in world.volumes.values_mut() {
         volume.owners.insert(uid.clone());
@@ -87,7 +87,7 @@ fn the_volumes_of_a_hibernated_cluster_are_not_deleted_with_its_statefulset() {
     let mut world = running_cluster(3);
     world.spec.hibernated = true;
     world.settle();
-    own_claims(&mut world);
+    make_stateful_set_own_claims(&mut world);
     let steps = ["recreate the StatefulSet", "apply the StatefulSet"];
     assert_steps(&mut world, &steps);
     assert_eq!(world.condition("Ready"), "True Hibernated");
@@ -106,7 +106,7 @@ fn the_volumes_of_removed_members_are_not_deleted_with_the_statefulset() {
     world.spec.storage.when_scaled = Retention::Retain;
     world.spec.replicas = 3;
     world.settle();
-    own_claims(&mut world);
+    make_stateful_set_own_claims(&mut world);
     let steps = ["recreate the StatefulSet", "apply the StatefulSet"];
     assert_steps(&mut world, &steps);
     delete_stateful_set(&mut world);

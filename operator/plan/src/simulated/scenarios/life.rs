@@ -98,8 +98,8 @@ fn a_deleted_cluster_keeps_its_volumes() {
     assert_eq!(world.volumes.len(), 3);
 }
 
-/// For `RecordLost`, the README advises to delete the resource with `whenDeleted: Retain`. Without a record, the operator
-/// cannot update the StatefulSet.
+/// For the reason `RecordLost`, the README advises to delete the cluster with `whenDeleted: Retain`. The volumes must
+/// stay, although the operator cannot update the StatefulSet without a record.
 #[test]
 fn volumes_stay_if_retain_is_set_after_the_record_was_lost() {
     let mut world = running_cluster(3);

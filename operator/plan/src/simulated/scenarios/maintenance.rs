@@ -65,7 +65,8 @@ fn repairs_and_scaling_do_not_wait() {
 fn pods_are_replaced_immediately_after_the_store_was_full() {
     let mut world = with_window();
     fill_store(&mut world, 1);
-    // Real members restart to get a larger quota. Simulated members have no quota, so here a new version is the reason.
+    // Real members restart to get a larger quota. Simulated members have no quota, so this test uses a new version
+    // as the reason for the restart.
     world.spec.version = "0.2.0".to_owned();
     let steps = world.settle();
     let replaced = steps.iter().filter(|step| step.starts_with("delete pod"));

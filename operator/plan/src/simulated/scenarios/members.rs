@@ -70,12 +70,12 @@ fn condition_while_joining(world: &mut World, change: fn(&mut World)) -> String 
 #[test]
 fn the_status_says_whether_a_member_is_added_or_replaced() {
     let mut world = running_cluster(3);
-    // This is the first of two additional members.
+    // The member that joins is the first of two additional members.
     let added = condition_while_joining(&mut world, |world| world.spec.replicas = 5);
     assert_eq!(added, "True ScalingUp");
     world.spec.replicas = 3;
     world.settle();
-    // The ordinal had a member before.
+    // Ordinal 3 had a member before, but its new member is not a replacement.
     let added = condition_while_joining(&mut world, |world| world.spec.replicas = 4);
     assert_eq!(added, "True ScalingUp");
     let replaced = condition_while_joining(&mut world, |world| world.lose_volume(3));
@@ -93,7 +93,7 @@ fn the_leader_moves_before_its_member_is_removed() {
     assert_steps(&mut world, &expected);
 }
 
-/// Two equal commands of `kubectl mainstay move-leader`, with a rollout between them.
+/// A person runs the same `kubectl mainstay move-leader` command twice. In between, a rollout has moved the leadership back.
 #[test]
 fn the_leadership_moves_again_if_the_same_member_is_requested_again() {
     let mut world = running_cluster(3);

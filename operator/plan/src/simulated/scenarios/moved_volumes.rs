@@ -30,14 +30,14 @@ fn claims_without_labels_are_adopted() {
     assert!(world.volumes.values().all(|volume| volume.unlabelled));
 
     world.spec.bootstrap = bootstrap;
-    // The former cluster had more members than the spec.
+    // The former cluster had more members than the new spec requests.
     world.spec.replicas = 3;
     world.settle();
     assert_ready(&world);
     assert_eq!(identity(&world), before);
 }
 
-/// `data-db-1` of a Helm release that was uninstalled may have the only copy of its data.
+/// The claim `data-db-1` may be left from an uninstalled Helm release, and may have the only copy of that release's data.
 #[test]
 fn claims_of_other_applications_are_not_adopted() {
     let mut world = running_cluster(3);
@@ -91,7 +91,7 @@ fn free_names(world: &mut World, foreign_ordinals: &[u32]) {
     world.settle();
 }
 
-/// `data-etcd-0` of a deleted StatefulSet of etcd has no label that names an application.
+/// A deleted StatefulSet of etcd can leave a claim such as `data-etcd-0`, with no label that says which application it is for.
 #[test]
 fn no_cluster_is_formed_on_volumes_with_other_data() {
     let foreign_ordinals = [0, 1, 2];
@@ -193,7 +193,7 @@ fn only_the_newest_of_several_copies_is_used() {
     let survivor = |logs: [u64; 3]| {
         let mut world = running_cluster(3);
         world.create_again();
-        // This request was meant for the former cluster.
+        // This request for a recovery was meant for the former cluster, so it must not choose the survivor.
         world.annotate(annotation::RECOVER_QUORUM, "0:0");
         for (volume, applied) in world.volumes.values_mut().zip(logs) {
             volume.copied = true;

@@ -1,4 +1,4 @@
-//! Objects that prevent a new cluster, and changes by others to a running one.
+//! Objects that prevent the creation of a cluster, and changes that others make to a running cluster.
 
 use crate::observed::{Member, Workload};
 use mainstay_operator_api::MainstayClusterSpec;
@@ -39,7 +39,7 @@ fn volumes_of_a_former_cluster_prevent_a_new_one() {
     assert_ready(&world);
 }
 
-/// `helm uninstall etcd` leaves `data-etcd-0`, which has the name of a member's claim.
+/// `helm uninstall etcd` leaves the claim `data-etcd-0`. A member of a new cluster `etcd` needs this name for its own claim.
 #[test]
 fn a_volume_of_others_prevents_a_new_cluster() {
     let mut world = World::new(MainstayClusterSpec::default());

@@ -176,7 +176,7 @@ fn a_cluster_is_upgraded_by_one_minor_version_at_a_time() {
     assert_eq!(world.condition("Degraded"), "True VersionRefused");
 }
 
-/// Each of the changes makes the operator render the whole StatefulSet.
+/// Each change in this test makes the operator render the whole StatefulSet.
 #[test]
 fn a_refused_version_is_not_rolled_out_by_other_changes() {
     let mut world = running_cluster(3);
@@ -207,7 +207,7 @@ fn a_refused_version_is_not_rolled_out_by_other_changes() {
     assert_ready(&world);
 }
 
-/// An upgrade of the operator restarted the pods of all clusters at the same time (CrunchyData/postgres-operator#3428).
+/// CrunchyData/postgres-operator#3428: an upgrade of the operator restarted the pods of all clusters at the same time.
 #[test]
 fn after_an_upgrade_of_the_operator_one_cluster_after_another_replaces_its_pods() {
     let mut world = running_cluster(3);
@@ -220,7 +220,7 @@ fn after_an_upgrade_of_the_operator_one_cluster_after_another_replaces_its_pods(
             .message("Reconciling")
             .contains("after those of prod/other")
     );
-    // Changes by the user do not wait, and also apply the new template.
+    // A change by the user does not wait for the other cluster. With it, the operator also applies its new template.
     let mut changed = world.clone();
     changed.spec.version = "0.1.9".to_owned();
     changed.cluster.generation += 1;
@@ -263,14 +263,14 @@ fn a_running_pod_is_not_stopped_because_of_an_old_cache() {
     world.tick();
     world.tick();
     assert!(world.pods[&0].ready);
-    // Now another member fails, while the cache still shows the first one as waiting.
+    // Now another member fails, while the cache still shows the pod of db-0 as waiting.
     world.lose_volume(1);
     world.tick();
     let plan = world.reconcile_with_cache(&cache, true);
     assert_eq!(plan.step, None, "{}", world.message("Reconciling"));
 }
 
-/// The disk or the network was slow. The member still votes.
+/// The member answers the operator too late, because its disk or the network is slow. But it still votes.
 #[test]
 fn a_member_that_does_not_answer_in_time_keeps_running() {
     let mut world = running_cluster(3);
@@ -287,7 +287,7 @@ fn a_member_that_does_not_answer_in_time_keeps_running() {
     assert_ready(&world);
 }
 
-/// The spec had a flag that the server does not know, or too little memory.
+/// All pods crash, for example because the spec sets a flag that the server does not know, or gives them too little memory.
 #[test]
 fn a_corrected_spec_reaches_pods_that_crash_without_a_quorum() {
     for replicas in [1, 3] {

@@ -149,7 +149,7 @@ fn a_member_without_data_cannot_be_the_survivor() {
     assert_ready(&world);
 }
 
-/// Two of five members have their data. The first survivor loses it before it has formed a cluster.
+/// Two of five members have their data. The first survivor loses its data before it has formed a cluster.
 #[test]
 fn a_person_can_name_another_survivor_during_a_recovery() {
     let mut world = running_cluster(5);
@@ -211,7 +211,7 @@ fn recovering_cluster(mut world: World) -> World {
     world
 }
 
-/// The image registry was lost together with the nodes.
+/// The image registry was lost together with the nodes, so a person must change the image in the spec.
 #[test]
 fn a_corrected_spec_reaches_the_pods_during_a_recovery() {
     let mut world = running_cluster(3);

@@ -90,7 +90,7 @@ fn members_are_replaced_while_certificates_are_refused() {
         leaf.not_after = soon;
     }
     assert_member_is_replaced(&mut world);
-    // The certificates of the other CA are renewed.
+    // Only the Secrets of the plane `Client` are refused, so the certificate of the plane `Peer` is renewed.
     let expiry = |world: &World, leaf: Leaf| world.tls.leaves[&leaf].not_after;
     assert_eq!(expiry(&world, Leaf::Server), soon);
     assert!(expiry(&world, Leaf::Peer) > soon);
@@ -114,7 +114,7 @@ fn a_new_cluster_gets_the_certificates_that_were_refused_at_first() {
     assert_ready(&world);
 }
 
-/// The spec has a name that is never found in the certificate.
+/// The spec requests a name for the certificate, but the operator never finds it there, even after it issues a new one.
 #[test]
 fn members_are_replaced_while_a_certificate_lacks_a_name() {
     let mut world = running_cluster(3);
@@ -139,8 +139,8 @@ fn members_are_replaced_while_another_controller_changes_an_object_back() {
     assert_ready(&world);
 }
 
-/// After an upgrade of the operator, one cluster at a time replaces its pods. The others must not wait for a template that
-/// something else changes back.
+/// After an upgrade of the operator, one cluster at a time replaces its pods. The other clusters must not wait for a
+/// cluster whose template another controller keeps changing back.
 #[test]
 fn a_template_that_another_controller_changes_back_does_not_count_as_a_rollout() {
     let mut world = running_cluster(3);

@@ -20,7 +20,7 @@ fn a_restored_cluster_starts_with_one_member_and_grows() {
             "record 0:Bootstrapping",
             "apply the StatefulSet",
             "record 0",
-            // Afterwards no pod needs the backup to start, and none may read it.
+            // The restore is done. With the new template, pods do not need the backup to start, and are not allowed to read it.
             "apply the StatefulSet",
             "delete pod db-0",
             "record 0",

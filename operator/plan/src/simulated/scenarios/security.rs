@@ -181,7 +181,7 @@ fn the_ca_of_a_hibernated_cluster_is_replaced() {
     assert_ready(&world);
 }
 
-/// A cluster whose certificates cert-manager issues.
+/// A cluster that gets its certificates from cert-manager, signed by `ca`.
 fn issued_by(ca: &str) -> World {
     let mut spec = MainstayClusterSpec::default();
     spec.tls.source = TlsSource::CertManager;
@@ -209,7 +209,7 @@ fn members_trust_each_other_while_an_issuer_changes_its_ca() {
     delay_file_updates(&mut world);
     world.issue_by("new");
     let mut steps = world.run_for(60);
-    // The files in the pods of clients may not contain the new CA yet.
+    // The files in the pods of clients might not contain the new CA yet.
     let used = &world.tls.leaves;
     assert_eq!(used[&Leaf::Server].issuer, "old");
     assert!(used[&Leaf::Client].bundle.contains("new"));
@@ -235,7 +235,8 @@ fn members_trust_each_other_while_an_issuer_changes_its_ca() {
     assert_ready(&world);
 }
 
-/// The changes of both CAs, for clients and for members, wait for the crashing member. They must not prevent its replacement.
+/// The issuers change both CAs, for clients and for members. These changes wait for the crashing member, but they must not
+/// prevent the replacement of that member.
 #[test]
 fn a_crashing_member_is_replaced_while_issuers_change_their_cas() {
     let mut world = issued_by("old");
@@ -272,7 +273,8 @@ fn members_trust_each_other_while_the_source_of_certificates_changes() {
         match source {
             TlsSource::Operator => {
                 world.tls.issued.clear();
-                // Certificates that the operator issues need more names than external ones, so the old ones lack some.
+                // Certificates that the operator issues need more names than external certificates. So the external
+                // certificates that are still in use now lack some names.
                 let used = world.tls.leaves.values_mut();
                 used.for_each(|certificate| certificate.missing_names = true);
             }

@@ -1,5 +1,5 @@
 //! Members that do not run because of their volume, or because their node does not respond. Other work continues, or the
-//! status says what it waits for.
+//! status says what the operator waits for.
 
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::recovery::Repair;
@@ -66,8 +66,8 @@ fn failed_members_do_not_wait_for_a_learner_on_a_silent_node() {
     assert_eq!(world.condition("Reconciling"), "False MemberUnavailable");
     let message = world.message("Reconciling");
     assert!(message.contains("kubectl delete node far"), "{message}");
-    // Now the learner is removed for a while. It would be added again after its old pod has stopped, but the pod does not stop
-    // while its node is silent.
+    // To replace the members that fail now, the operator first removes the learner. It would add the learner again after its
+    // old pod has stopped, but the pod does not stop while its node is silent.
     for ordinal in [3, 2] {
         world.lose_volume(ordinal);
         world.run_for(300);
@@ -132,7 +132,7 @@ fn the_status_says_which_node_prevents_the_hibernation() {
     assert_eq!(world.condition("Ready"), "True Hibernated");
 }
 
-/// The pod on the silent node may still run, next to the new cluster.
+/// The pod on the silent node may still run. Its member would then run at the same time as the recovered cluster.
 #[test]
 fn a_recovery_waits_for_a_member_on_a_silent_node() {
     let mut world = running_cluster(3);

@@ -140,7 +140,7 @@ fn a_member_that_has_not_started_again_does_not_enlarge_the_volumes_twice() {
     assert!(have_size(&world, 16));
 }
 
-/// The member stopped before somebody has enlarged the volumes, and has not started again yet.
+/// The member stopped on a full disk. Then somebody raised the size in the spec. The member has not started again yet.
 #[test]
 fn volumes_that_the_spec_has_enlarged_are_not_enlarged_again() {
     let mut world = running_cluster(3);
@@ -151,7 +151,8 @@ fn volumes_that_the_spec_has_enlarged_are_not_enlarged_again() {
     assert!(have_size(&world, 16));
 }
 
-/// A cloud may allow no further change on the same day, or the driver enlarges only volumes that no pod uses.
+/// A volume may stay small for a long time: a cloud provider may refuse a second change on the same day, or the storage
+/// driver may enlarge only volumes that no pod uses.
 #[test]
 fn a_full_volume_is_reported_while_it_is_not_enlarged() {
     let mut world = with_used_space(19, 20, Some("64Gi"));
@@ -173,7 +174,7 @@ fn a_full_volume_is_reported_while_it_is_not_enlarged() {
 fn a_full_volume_at_its_limit_is_reported() {
     for (max_size, advice) in [
         (None, "set storage.maxSize"),
-        (Some("8Gi"), "storage.maxSize: raise it"),
+        (Some("8Gi"), "storage.maxSize: raise"),
     ] {
         let mut world = with_used_space(19, 20, max_size);
         assert_steps(&mut world, &[]);

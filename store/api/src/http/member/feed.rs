@@ -7,11 +7,11 @@ use tokio::sync::watch;
 
 use crate::metrics::RefusalCounters;
 
-/// The maximum number of streams. The operator needs one, and a few are for people. Above the
-/// limit, the address with the most streams loses one.
+/// The maximum number of streams. The operator needs one, and people may open a few more. Above the
+/// limit, one stream of the client address with the most streams is closed.
 const STREAMS_MAX: usize = 64;
 
-/// The streams and their current line.
+/// The open streams, and the line of JSON that describes the member to them.
 pub struct MemberFeed {
     pub(super) limiter: ConnectionLimiter,
     /// The current line, or `None` when the member has stopped.

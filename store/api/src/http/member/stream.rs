@@ -15,7 +15,7 @@ use super::{describe, line};
 use crate::context::Context;
 use crate::logins::credentials::ClientAddress;
 
-/// How often the task checks for a silent leader, which raft does not report.
+/// How often the task checks whether the leader has stopped responding. Raft reports no change in that case.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The line is sent again after this time without a change, so that both sides notice a broken

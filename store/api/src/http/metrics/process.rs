@@ -64,7 +64,7 @@ fn times(stat: &Stat, text: &mut MetricsText) {
     }
 }
 
-/// The kernel counts per network namespace. A container has its own.
+/// The kernel counts these bytes per network namespace, not per process. A container has its own namespace.
 fn network(netstat: &str, text: &mut MetricsText) {
     let mut lines = netstat.lines().filter(|line| line.starts_with("IpExt:"));
     let (Some(names), Some(counts)) = (lines.next(), lines.next()) else {

@@ -100,7 +100,7 @@ fn pauses(context: &Context, text: &mut MetricsText) {
         "mainstay_raft_core_delay_max_seconds",
         "Longest time that the raft task took to answer a query since the last scrape.",
     )
-    .value(longest.core.as_secs_f64());
+    .value(longest.raft_task.as_secs_f64());
 }
 
 fn identity(context: &Context, text: &mut MetricsText) {
@@ -109,7 +109,7 @@ fn identity(context: &Context, text: &mut MetricsText) {
         "Which version is running. 1 for 'server_version' label with current version.",
     )
     .labelled(&[("server_version", SERVER_VERSION)], 1);
-    // Tests and dashboards of etcd query this. This server is not written in Go.
+    // This server is not written in Go. It has this metric because tests and dashboards of etcd query it.
     text.gauge(
         "etcd_server_go_version",
         "Which Go version server is running with.",

@@ -68,8 +68,8 @@ fn public_key(method: &Method, der: &[u8]) -> Option<VerifyingKey> {
     method.verifying_key(der).or_else(from_certificate)
 }
 
-/// The first key in a PEM file. The labels are ignored: openssl writes `EC PARAMETERS` before the
-/// key, and tools use different names.
+/// The first key in a PEM file. Tries every section and ignores its label: openssl writes a section
+/// `EC PARAMETERS` before the key, and tools use different labels for keys.
 fn first_key<K>(pem: &[u8], read: impl Fn(&[u8]) -> Option<K>) -> Option<K> {
     let sections = pem::parse_many(pem).ok()?;
     sections

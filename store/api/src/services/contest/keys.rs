@@ -17,7 +17,7 @@ use crate::context::Context;
 use crate::metadata::RequestMetadata;
 use crate::services::kv;
 
-/// The prefix of the keys: the name and a slash, so that no name is a prefix of another.
+/// The prefix of the keys: the name and a slash, so that the prefix for `a` does not match the keys for `ab`.
 pub fn prefix(name: &[u8]) -> Bytes {
     [name, b"/"].concat().into()
 }
@@ -32,7 +32,7 @@ fn end(prefix: &[u8]) -> Bytes {
     end.into()
 }
 
-/// The key for a lease: its id in hexadecimal, as Go prints it.
+/// The key of the contender with this lease: the prefix, then the lease id in hexadecimal, as Go prints it.
 pub fn key(prefix: &[u8], lease: i64) -> Bytes {
     let sign = if lease < 0 { "-" } else { "" };
     let number = format!("{sign}{:x}", lease.unsigned_abs());

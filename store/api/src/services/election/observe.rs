@@ -80,7 +80,8 @@ async fn current_or_next_leader(
         if event.r#type() == EventType::Put
             && let Some(kv) = event.kv
         {
-            // The response can contain later revisions. The next watch must start after this event.
+            // The header of the watch response can have a later revision than this event. Return the
+            // revision of the event, because the next watch must start directly after it.
             let revision = kv.mod_revision;
             return Ok(Some((ResponseHeader { revision, ..header }, kv)));
         }

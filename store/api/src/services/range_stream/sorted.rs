@@ -1,8 +1,9 @@
-//! Sorts a stream with a sort target and no order: ascending, like a Range request in etcd.
+//! Sorts the records of a stream whose request has a sort target but no sort order. The order is then
+//! ascending, as for a Range request in etcd.
 //!
 //! Sorting needs all records at the same time. If they do not fit into one message, they are sent
-//! in the order of keys. etcd sorts each chunk and continues after its last key, which sends some
-//! records twice and others never.
+//! in the order of keys. etcd instead sorts each chunk and continues after the last key of the sorted
+//! chunk, so it sends some records twice and others never.
 
 use bytes::Bytes;
 use mainstay_mvcc::PinnedRead;
@@ -24,8 +25,8 @@ pub fn target(request: &RangeRequest) -> Option<SortTarget> {
     (unordered && target != SortTarget::Key).then_some(target)
 }
 
-/// Returns the first `limit` of `count` records, sorted. Returns `None` if they are larger than
-/// `bytes_max`.
+/// Returns the first `limit` of `count` records, sorted. Returns `None` if together they are larger
+/// than `bytes_max`.
 pub fn read(
     pinned: &PinnedRead,
     request: &RangeRequest,
@@ -33,7 +34,7 @@ pub fn read(
     (limit, count): (usize, usize),
     bytes_max: usize,
 ) -> Result<Option<Vec<KeyValue>>, Status> {
-    // etcd sorts one record more than requested, and then drops it.
+    // etcd reads one record more than requested, sorts all of them, and then drops the last one.
     let all = limit.saturating_add(1).min(count);
     let without_values = request.keys_only && by != SortTarget::Value;
     let (mut found, mut size) = (Vec::new(), 0_usize);

@@ -1,6 +1,6 @@
 //! Chooses where a backup is stored while it is sent: on the disk of the data directory, or in
-//! memory if the disk is full and the backup is small. A member stops if its log finds no disk
-//! space, so a backup never uses the last free space.
+//! memory if the disk is full and the backup is small. A member stops if there is no disk space
+//! for its raft log, so a backup never uses the last free space.
 
 use std::fs::File;
 use std::io;
@@ -33,7 +33,7 @@ pub struct ReservedSpace {
 }
 
 impl ReservedSpace {
-    /// Reserves space for a store with this size.
+    /// Reserves space for the backup of a store that has `record_bytes` of records.
     pub fn new(total: &Arc<AtomicU64>, record_bytes: u64) -> ReservedSpace {
         let bytes = file_bytes(record_bytes);
         ReservedSpace {
@@ -56,14 +56,14 @@ impl Drop for ReservedSpace {
     }
 }
 
-/// The maximum size of the file for a store with this size. The file can be twice as large as the
-/// records, if each value needs a little more than half a page.
+/// The maximum size of the backup file for `record_bytes` of records. The file can be twice as large
+/// as the records, if each value needs a little more than half a page.
 fn file_bytes(record_bytes: u64) -> u64 {
     record_bytes.saturating_mul(2).saturating_add(OTHER_BYTES)
 }
 
-/// Chooses the storage for a store with this size. `free_bytes` is `None` if the free space is
-/// unknown. Returns `None` if there is no space.
+/// Chooses the storage for the backup of a store that has `record_bytes` of records. `free_bytes` is
+/// `None` if the free space is unknown. Returns `None` if the backup fits neither on disk nor in memory.
 pub fn choose(record_bytes: u64, free_bytes: Option<u64>) -> Option<BackupStorage> {
     let file_bytes = file_bytes(record_bytes);
     match free_bytes {

@@ -1,4 +1,4 @@
-//! Runs the loop with messages from the tests, which also decide when each reconcile ends.
+//! Tests of the controller's loop. Each test sends the messages of the sources, and decides when each reconcile ends.
 
 use futures::FutureExt;
 use futures::stream::{BoxStream, SelectAll, select_all};

@@ -11,7 +11,7 @@ type MakeTombstone<'a> = dyn FnMut(&[u8], &Latest) -> (Latest, ControlFlow<()>) 
 
 impl Tree {
     /// Deletes the existing keys in `from..end` in order, at most `limit` of them.
-    /// `make_tombstone` creates the new state of each. Returns the last key if the limit was reached.
+    /// `make_tombstone` creates the new state of each. Returns the last deleted key if the limit was reached.
     pub fn delete_range(
         &mut self,
         from: &[u8],

@@ -63,8 +63,8 @@ pub(super) fn encode_outcome(outcome: ChangeOutcome) -> peer::change_response::K
             MembershipRefusal::NotLearner => Kind::NotLearner,
             MembershipRefusal::NotReady => Kind::NotReady,
             MembershipRefusal::TooManyLearners => Kind::TooManyLearners,
-            // A leader never returns `Unhealthy`: only the member that takes the request checks its
-            // connections.
+            // A leader never returns `Unhealthy`: only the member that received the client's request
+            // checks its connections, before it asks the leader.
             MembershipRefusal::NotEnoughStarted | MembershipRefusal::Unhealthy => {
                 Kind::NotEnoughStarted
             }

@@ -18,9 +18,9 @@ use crate::codec;
 use crate::members::{NoopObserver, cluster, store_options};
 use crate::types::{AppendRequest, LogId, Membership, Snapshot, Vote};
 
-/// Term of the first leader; the second one has [`TERM`]. It is this high because the members may
-/// have elected several leaders before the test begins, and a snapshot never ends with an older
-/// term than the log.
+/// Term of the first leader; the second one has [`TERM`]. Both terms are high because the members may
+/// have elected several leaders before the test begins, and the last entry of a snapshot must not have
+/// an older term than the follower's log.
 const FIRST_TERM: u64 = TERM - 1;
 
 /// Stores an applied position and the members.
@@ -73,7 +73,7 @@ fn a_snapshot_waits_until_the_previous_one_is_installed() {
         let lease_lock = follower.leases.begin_update();
         let mut first = Box::pin(install(raft, vote, first));
         assert!(poll!(&mut first).is_pending());
-        // Two entries of the first leader. The second leader sends them again, one at a time. The
+        // The first leader sends two entries. The second leader sends them again, one at a time. The
         // follower already has them, but for each append raft still records that the new leader has
         // the same entry.
         let before = LogId::new_term_index(FIRST_TERM, 500);

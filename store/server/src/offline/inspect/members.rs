@@ -52,7 +52,7 @@ fn print_stored<W: Write>(store: &Store, out: &mut Output<W>) -> Result<()> {
     print_members(store, out)
 }
 
-/// Prints the last membership entry in the log, which may not be committed.
+/// Prints the last membership entry in the log. That entry is possibly not committed.
 fn print_logged<W: Write>(dir: &Path, out: &mut Output<W>) -> Result<()> {
     let (mut last, mut damage) = (None, Vec::new());
     let read = mainstay_wal::inspect(dir, |found| match found {

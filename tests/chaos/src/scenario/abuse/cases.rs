@@ -61,8 +61,8 @@ where
 }
 
 /// A case of authenticated clients. `in_flight` is how many bytes they send or request at the same time
-/// through one member. The budget includes them twice, because the member holds them once as received and once
-/// decoded.
+/// through one member. The budget includes these bytes twice, because the member holds them once as received
+/// and once decoded.
 fn heavy<F>(name: &'static str, in_flight: usize, run: fn(Target) -> F) -> Case
 where
     F: Future<Output = anyhow::Result<usize>> + Send + 'static,
@@ -106,7 +106,7 @@ const JSON_PUTS: usize = 3 * json::CONCURRENCY * (2 << 20);
 
 pub fn all() -> Vec<Case> {
     vec![
-        // The baseline of this machine.
+        // The ordinary client runs alone. Compare the results of the other cases with this one.
         unauthenticated("no other client", idle::baseline).counting("clients"),
         unauthenticated("gzip bombs on open streams", bombs::send_on_open_streams)
             .counting("streams"),

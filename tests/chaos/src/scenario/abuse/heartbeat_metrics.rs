@@ -4,7 +4,7 @@ use std::{net::Ipv4Addr, time::Duration};
 
 use super::pages;
 
-/// The longest delays between two readings of the metrics.
+/// The longest delays that a member has had since an earlier reading of its metrics.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Delays {
     /// The longest time between two messages from the leader. `None` if the server has no such metric.
@@ -45,9 +45,9 @@ impl HeartbeatMetrics {
         metrics
     }
 
-    /// The longest delays since an earlier reading. Every read of the page resets the maximum, even if
-    /// another client reads it. So the maximum may miss a gap, and the histogram is used too: a gap is
-    /// longer than the lower bound of its bucket.
+    /// The longest delays since an earlier reading. Every request for `/metrics` resets the maximum, also
+    /// a request of another client, so the maximum can miss a gap. Therefore the histogram is used too: if a
+    /// bucket has counted a new gap, the longest gap is at least the lower bound of that bucket.
     pub fn since(&self, earlier: &HeartbeatMetrics) -> Delays {
         let (mut longest, mut lower_bound, mut counted) = (self.max_gap, 0.0, 0);
         for (at, (bound, count)) in self.gaps.iter().enumerate() {

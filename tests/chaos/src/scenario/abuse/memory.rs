@@ -28,7 +28,7 @@ impl MemberMemory {
 
     /// Updates the peak. Must be called every few milliseconds.
     pub fn sample(&mut self) {
-        // Ignore a member that has exited: its clients report it.
+        // Ignore a member that has exited: requests to it fail, and the clients report these failures.
         let bytes = process::resident(self.pid).unwrap_or(0);
         self.peak_bytes = self.peak_bytes.max(bytes);
         if bytes > KILL_ABOVE_BYTES {

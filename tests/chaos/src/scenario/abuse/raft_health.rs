@@ -24,7 +24,7 @@ pub const ELECTION_MILLIS: u64 = 1000;
 #[derive(Clone, Copy)]
 pub struct Heartbeats {
     pub interval: Duration,
-    /// The longest accepted time between two heartbeats.
+    /// A case fails if the time between two heartbeats is longer than this.
     pub max_gap: Duration,
 }
 
@@ -64,7 +64,7 @@ pub async fn observe(target: Target, stop: watch::Receiver<bool>) -> anyhow::Res
         members.spawn(async move {
             let before = HeartbeatMetrics::read(port).await?;
             let mut health = observe_member(target, connection, stop).await;
-            // Fails if the member has exited.
+            // The metrics cannot be read if the member has exited. Then `health` stays as it is.
             if let Ok(Ok(after)) = timeout(METRICS_TIMEOUT, HeartbeatMetrics::read(port)).await {
                 let delays = after.since(&before);
                 health.heartbeat_gap = delays.heartbeat_gap.unwrap_or(health.heartbeat_gap);

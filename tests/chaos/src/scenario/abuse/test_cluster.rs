@@ -105,7 +105,7 @@ impl Drop for TestCluster {
 }
 
 impl TestCluster {
-    /// Starts the members with their data in this folder, and enables authentication.
+    /// Starts the members with their data in `folder` below `options.directory`, and enables authentication.
     pub async fn start(options: &Options, folder: &str) -> anyhow::Result<TestCluster> {
         let directory = options.directory.join(folder);
         fs::create_dir_all(&directory)?;
@@ -244,7 +244,7 @@ fn configure(member: &mut Member, heartbeats: Heartbeats) {
         format!("--heartbeat-interval={}", heartbeats.interval.as_millis()),
         format!("--election-timeout={ELECTION_MILLIS}"),
         format!("--listen-metrics-urls={}", url("http", METRICS_ADDRESS)),
-        // With `--long`, the clients write more than the default of 2 GiB.
+        // With `--long`, the clients write more than the default quota of 2 GiB.
         format!("--quota-backend-bytes={QUOTA_BYTES}"),
     ]);
 }
@@ -268,7 +268,7 @@ fn drop_page_cache(directory: &Path) -> anyhow::Result<()> {
             drop_page_cache(&path)?;
         } else {
             let file = fs::File::open(&path)?;
-            // The kernel keeps pages that are not on the disk yet.
+            // Sync first: the kernel does not drop pages that are not on the disk yet.
             file.sync_all()?;
             fadvise(&file, 0, None, Advice::DontNeed)?;
         }

@@ -55,7 +55,8 @@ const METHODS: [&str; 22] = [
 /// Random messages to these methods crash etcd.
 const CRASHES_ETCD: [&str; 2] = ["Maintenance/Alarm", "Cluster/MemberUpdate"];
 
-/// Opens connections and sends random bytes, some of them after a valid beginning. Errors are expected.
+/// Opens connections and sends random bytes. On some connections the valid beginning of a protocol comes first.
+/// Errors are expected.
 pub async fn send_random_bytes(port: u16, connections: u32, random: &mut StdRng) {
     for number in 0..connections {
         let Ok(mut stream) = TcpStream::connect(("127.0.0.1", port)).await else {

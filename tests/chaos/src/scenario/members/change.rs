@@ -14,7 +14,8 @@ use crate::{
     connection::Connection,
 };
 
-/// How long a change is retried. Members accept changes only after they were connected for five seconds.
+/// How long a change is retried. Members accept changes only after they have been connected to each other for
+/// five seconds.
 const RETRY_MAX: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(100);
 /// The time limit for one response.
@@ -209,7 +210,7 @@ fn start_joining(
     member.start()
 }
 
-/// Checks that all members report the same member list, and that all members in it are started voters.
+/// Checks that all members report the same member list, and that each member in it is a voter and has started.
 pub async fn check_member_lists(cluster: &Cluster) -> anyhow::Result<()> {
     let first = list(cluster, 0).await?.0;
     let is_started_voter = |listed: &pb::Member| !listed.is_learner && !listed.name.is_empty();

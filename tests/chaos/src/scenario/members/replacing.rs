@@ -1,6 +1,7 @@
 //! Replaces one member after the other under load, like etcd's own fault tests: the member is removed, its
 //! data is deleted, it is added again with the same name and URL, and starts with the cluster state
-//! `existing`. In every third round the replaced member is the leader. Half of the clusters use TCP relays.
+//! `existing`. In every third round the replaced member is the leader. In half of the clusters, the members
+//! connect to each other through TCP proxies.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::{cluster::Setup, load::LoadConfig, options::Options, session::Session
 
 /// At most this many rounds use the same cluster, because checking a long history takes long.
 const ROUNDS_OF_CLUSTER: u64 = 10;
-/// The longest accepted time between two successful writes.
+/// The test fails if the time between two successful writes is longer than this.
 const WRITE_GAP_MAX: Duration = Duration::from_secs(2);
 /// A new member must serve requests within this time after its start.
 const READY_MAX: Duration = Duration::from_secs(10);

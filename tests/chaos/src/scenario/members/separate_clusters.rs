@@ -23,13 +23,14 @@ use crate::{
     tally::Tally,
 };
 
-/// Members accept membership changes only after they were connected for five seconds.
+/// Members accept membership changes only after they have been connected to each other for five seconds.
+/// The tests wait a second longer.
 pub const STABLE_TIME: Duration = Duration::from_secs(6);
-/// The time limit of a put. Without a quorum it fails.
+/// The time limit of a put. Without a quorum, the put fails.
 const PUT_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a failed leadership transfer, the leader must accept writes again within this time.
 const TRANSFER_RECOVERY_MAX: Duration = Duration::from_secs(2);
-/// A member that must not serve is checked after this time.
+/// The test waits this long before it checks that a member does not serve requests.
 const REFUSAL_WAIT: Duration = Duration::from_secs(4);
 /// A member reads a changed intent file within this time. It checks the file every second.
 const INTENT_READ_MAX: Duration = Duration::from_secs(3);
@@ -171,8 +172,8 @@ async fn check_foreign_data(options: &Options) -> anyhow::Result<()> {
 }
 
 /// One of three members has the flag `--membership-intent-file`. The process of this member must stay alive
-/// all the time: while the file does not exist, while it is a member, after the member was removed, when it
-/// joins again with the next incarnation, and in the mode `hold`.
+/// all the time: while the file does not exist, while the member is in the cluster, after the member was
+/// removed, when it joins again with the next incarnation, and in the mode `hold`.
 async fn check_intent_file(options: &Options) -> anyhow::Result<()> {
     let directory = options.directory.join("intent");
     let mut cluster = Cluster::prepare(options, &Setup::without_mounts(3), &directory)?;

@@ -20,12 +20,12 @@ use crate::{
 const ROUNDS: usize = 12;
 /// Many writers, so that many old append responses wait for the paused leader.
 const WRITERS: usize = 24;
-/// Keep-alives are repeated for this long. The former leader hears of the new term after one or two
-/// heartbeats.
+/// How long keep-alives are repeated after the former leader resumes. That member hears of the new term
+/// after one or two heartbeats.
 const REPEAT_TIME: Duration = Duration::from_millis(300);
 /// The time to live in seconds, longer than one round.
 const TTL: i64 = 60;
-/// The time limit for a response. It may have to wait for the new leader.
+/// The time limit for a response. A request may have to wait until there is a new leader.
 const RESPONSE_MAX: Duration = Duration::from_secs(9);
 
 /// # Errors

@@ -29,7 +29,8 @@ impl Run {
         self.check_no_loss(&steady_writers).await
     }
 
-    /// The index of the last deleted log entry of each member, from the members' log files.
+    /// For each member, the index of the last entry that it has deleted from its raft log. The index is read
+    /// from the messages that the member has logged.
     fn compacted_entries(&self, members: &[usize]) -> Vec<u64> {
         let index = |member: &usize| {
             let member = &self.cluster.members[*member];
@@ -53,7 +54,7 @@ impl Run {
         .map(drop)
     }
 
-    /// Waits until all members have deleted the log entry, except the member that will get the snapshot.
+    /// Waits until the two members other than the receiver have deleted the log entry `index`.
     pub(super) async fn wait_compacted(&self, index: u64) -> anyhow::Result<()> {
         let what = format!("all logs have deleted entry {index}");
         wait_async(&what, HEAL_TIMEOUT, sleep, async || {

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::{POLL, Run};
 
 impl Run {
-    /// How many times the receiver began to install a snapshot, from its log file.
+    /// Counts in the receiver's log file how many times it began to install a snapshot.
     pub(super) fn count_installs(&self) -> usize {
         let member = &self.cluster.members[self.receiver];
         let installs = member.log_lines(|line| line.contains("installing a snapshot"));
@@ -26,6 +26,7 @@ impl Run {
     }
 
     /// Waits until the receiver installs a snapshot or serves requests. Returns true if it installs one.
+    /// `before` is the result of `count_installs` before the receiver started.
     async fn wait_install_or_serving(&mut self, before: usize) -> anyhow::Result<bool> {
         let deadline = Instant::now() + self.timeout;
         while self.count_installs() <= before {
@@ -56,8 +57,8 @@ impl Run {
 
     /// Kills the receiver twice while it receives files, and twice while it installs them.
     pub(super) async fn kill_while_receiving(&mut self, megabytes: u64) -> anyhow::Result<()> {
-        // Wait only for a small part of the written data, because the compacted store is much
-        // smaller.
+        // Wait until the receiver has only a small part of `megabytes`: the snapshot contains the compacted
+        // store, which is much smaller than the data that was written.
         for divisor in [32, 8] {
             let min_bytes = (megabytes << 20) / divisor;
             self.cluster.members[self.receiver].start()?;
@@ -77,7 +78,8 @@ impl Run {
             let before = self.count_installs();
             self.cluster.members[self.receiver].start()?;
             let installs = self.wait_install_or_serving(before).await?;
-            // On a fast machine the first installation may finish before the kill.
+            // On a fast machine the first installation may finish before the kill. Then the receiver needs no
+            // snapshot after its second start.
             if !installs && !is_second {
                 bail!("the receiver serves requests without a snapshot");
             }

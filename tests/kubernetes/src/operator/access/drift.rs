@@ -16,12 +16,12 @@ use crate::operator::etcdctl::Etcdctl;
 use crate::operator::install::Metrics;
 use crate::operator::times;
 
-/// The number of keys. Each is changed once and deleted once.
+/// The number of keys in the key set `many`. For the measurements, each is changed once and deleted once.
 const KEYS: usize = 60;
 /// After this many corrections of a key within a minute, the operator pauses the correction of this key.
 const CORRECTIONS_BEFORE_PAUSE: usize = 11;
 
-/// A client with the administrator's certificate. It connects to the cluster through the relay that
+/// A client with the administrator's certificate. It connects to the cluster through the TCP proxy that
 /// `Etcdctl` runs.
 fn client(cluster: &Cluster, etcdctl: &Etcdctl) -> Result<Client> {
     let secret = cluster.administrator_secret();
@@ -43,7 +43,7 @@ fn create_set(set: &Resource<'_>, keys: usize) -> Result<()> {
     set.apply_and_wait(spec).map(drop)
 }
 
-/// Waits until the operator has written the declared value of the key after `revision`.
+/// Waits until the operator has written the key's declared value in a revision later than `revision`.
 async fn wait_value_restored(watch: &mut Watch, key: &str, revision: i64) -> Result<()> {
     let wait = async {
         while let Some(update) = watch.next().await {
@@ -85,7 +85,8 @@ async fn measure(client: &Client, delete: bool) -> Result<Vec<Duration>> {
     Ok(durations)
 }
 
-/// The operator corrects all changes and deletions, and counts them in the status and the metrics.
+/// Another client changes and deletes keys. The operator corrects all of them, and counts the corrections
+/// in the status and the metrics.
 pub fn check_corrections(cluster: &Cluster) -> Result<()> {
     let etcdctl = Etcdctl::open(cluster)?;
     let many = cluster.key_set("many");

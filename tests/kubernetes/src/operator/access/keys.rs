@@ -1,5 +1,5 @@
-//! Tests of MainstayKeySet, on a cluster with three members without authentication. The cases about
-//! permissions use the cluster with authentication.
+//! Tests of MainstayKeySet. Most cases run on a cluster that has three members and no authentication. The
+//! cases about invalid specs and permissions use the cluster of `access.rs`, which has authentication.
 
 mod conflicts;
 mod permissions;

@@ -21,7 +21,7 @@ fn scale_operator(kubectl: &Kubectl, replicas: &str) -> Result<()> {
         let result = kubectl.wait_field(DEPLOYMENT, path, |found| found == expected);
         return result.map(drop);
     }
-    // The status does not count a terminating pod, but the operator still runs in that pod.
+    // The Deployment's status does not count a terminating pod, but the operator still runs in that pod.
     let pods = format!("get pods --namespace={NAMESPACE} -o=name");
     let are_deleted = |names: &str| !names.contains("mainstay-operator");
     let result = kubectl.wait_until("the operator has stopped", &pods, are_deleted);

@@ -38,7 +38,7 @@ impl Cluster {
 }
 
 impl Resource<'_> {
-    /// Creates or changes the resource. Unless `spec` names a cluster, it belongs to `self.cluster`.
+    /// Creates or changes the resource. The resource belongs to `self.cluster`, unless `spec` names a cluster.
     pub fn apply(&self, mut spec: Value) -> Result<()> {
         if spec["cluster"].is_null() {
             spec["cluster"] = json!(self.cluster.name);

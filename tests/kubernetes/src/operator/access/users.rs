@@ -72,18 +72,20 @@ fn orders_spec() -> Value {
     ]})
 }
 
-/// While authentication is disabled, a user is created, but reports that it has no effect yet.
+/// While authentication is disabled, the operator creates a user. The MainstayUser reports that it has no
+/// effect yet.
 pub fn create_user_before_auth(cluster: &Cluster) -> Result<()> {
     let first = cluster.user("first");
     let password = password("first-password", true);
     first.apply(json!({"password": password, "certificate": certificate("first-tls")}))?;
-    first.wait_not_ready("AuthDisabled", "set its spec.auth")?;
+    first.wait_not_ready("AuthDisabled", "enable it in spec.auth")?;
     Etcdctl::open(cluster)?.run(&["user", "get", "first"])?;
     let etcdctl = Etcdctl::with_secret(cluster, "first-tls")?;
     etcdctl.put("anything", "by anybody")
 }
 
-/// After authentication is enabled, the permissions of the same user apply.
+/// After authentication is enabled, the cluster checks the permissions of the user that
+/// [`create_user_before_auth`] has created.
 pub fn check_user_after_auth(cluster: &Cluster) -> Result<()> {
     let first = cluster.user("first");
     first.wait_ready()?;
@@ -318,7 +320,8 @@ fn check_conflict(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// A user without a password cannot log in with one. It gets a password, and then loses it again.
+/// A user that has only a certificate cannot log in with a password. Then the test gives the user a
+/// password, and removes it again.
 fn add_and_remove_password(cluster: &Cluster) -> Result<()> {
     let successor = cluster.user("successor");
     let shop = Etcdctl::with_secret(cluster, "shop-tls")?;

@@ -1,5 +1,5 @@
-//! The sample for cert-manager, with the controllers of cert-manager. They renew certificates, and
-//! later the issuers use another CA, while clients write and read.
+//! Tests the sample for cert-manager with the real controllers of cert-manager. While clients write and
+//! read, these controllers renew certificates, and later the issuers change to another CA.
 
 mod trust;
 
@@ -30,9 +30,9 @@ const CRDS: &[&str] = &[
     "issuers",
 ];
 
-/// The CAs in the sample. cert-manager issues them too.
+/// The CAs in the sample. Like the other certificates, they are issued by cert-manager.
 const CAS: &[&str] = &["mainstay-client-ca", "mainstay-peer-ca"];
-/// The certificates that the operator requests.
+/// This and [`OTHER_CERTIFICATES`] are the certificates that the operator requests for the cluster `issued`.
 const SERVER_CERTIFICATE: &str = "issued-server-issued";
 const OTHER_CERTIFICATES: &[&str] = &[
     "issued-peer-issued",
@@ -93,7 +93,7 @@ fn check_renewal(cluster: &Cluster) -> Result<()> {
 }
 
 /// cert-manager does not renew certificates when the CA of their issuer changes. So for a while, some
-/// certificates are of the old CA and some of the new one. A member that starts during this time must
+/// certificates are from the old CA and some from the new one. A member that starts during this time must
 /// trust both CAs.
 fn change_ca(cluster: &Cluster) -> Result<()> {
     let mut trust = TrustMonitor::open(cluster)?;

@@ -1,4 +1,4 @@
-//! Members load new certificates without a restart, both from the operator and from the user.
+//! Members load new certificates without a restart, whether the operator or the user has issued them.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -19,7 +19,7 @@ use crate::{image, objects};
 const LEAVES: &[&str] = &["server-tls", "peer-tls", "client-tls", "operator-tls"];
 const AUTHORITIES: &[&str] = &["ca", "peer-ca"];
 
-/// Requests new leaf certificates with an annotation. No pod may restart.
+/// Sets an annotation that requests new leaf certificates. No pod may restart.
 pub fn rotate_leaves(cluster: &Cluster) -> Result<()> {
     rotate(cluster, "rotate-certificates", LEAVES)
 }
@@ -115,8 +115,8 @@ impl Issuer {
         })
     }
 
-    /// The three Secrets for a cluster, and one with a certificate that belongs to no user. The
-    /// cluster trusts this issuer and those in `trusted`.
+    /// The three Secrets for a cluster, and a fourth with a certificate that belongs to no user. With
+    /// these Secrets, the cluster trusts this issuer and those in `trusted`.
     pub fn secrets(&self, cluster: &Cluster, days: i64, trusted: &[&Issuer]) -> Result<Vec<Value>> {
         let (name, namespace) = (cluster.name, &cluster.namespace);
         let peers = format!("*.{name}-peer.{namespace}.svc");

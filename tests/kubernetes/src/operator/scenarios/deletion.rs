@@ -18,7 +18,8 @@ fn when_deleted(policy: &str) -> Value {
 }
 
 /// The volume of a deleted cluster is retained. A later cluster with the same name does not use it. With
-/// `whenDeleted: Delete`, the volume is deleted, also if Kubernetes deletes the objects of the cluster first.
+/// `whenDeleted: Delete`, the volume is deleted, even if Kubernetes deletes the objects of the cluster before the
+/// MainstayCluster itself (`--cascade=foreground`).
 pub fn retain_volume(kubectl: &Kubectl) -> Result<()> {
     let cluster = Cluster::new(kubectl, "kept");
     let spec = when_deleted("Retain");
@@ -46,11 +47,12 @@ pub fn retain_volume(kubectl: &Kubectl) -> Result<()> {
     cluster.wait_deleted()
 }
 
-/// A new cluster adopts the volumes of a deleted one and has the same keys and revisions. The first cluster
-/// starts with `whenDeleted: Delete`. A single change pauses it and sets `Retain`. When this cluster is then
-/// deleted, its volumes must stay. Two claims lack the labels of the operator, like claims that a user has
-/// created for volumes from another Kubernetes cluster. Then the operator's record is deleted, and the operator
-/// writes it again without restarting the members.
+/// A new cluster adopts the volumes of a deleted one and has the same keys and revisions.
+///
+/// The old cluster starts with `whenDeleted: Delete`. One patch both pauses it and sets `Retain`. When the old
+/// cluster is then deleted, its volumes must stay. The test removes the operator's labels from two claims, so that
+/// they look like claims that a user has created for volumes from another Kubernetes cluster. After the adoption,
+/// the test deletes the operator's record, and the operator writes it again without restarting the members.
 pub fn adopt_volumes(kubectl: &Kubectl) -> Result<()> {
     let cluster = Cluster::new(kubectl, "adopted");
     let kubectl = &cluster.kubectl;

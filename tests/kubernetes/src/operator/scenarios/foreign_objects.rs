@@ -1,5 +1,5 @@
-//! Things that the operator must not change: objects of other owners that have the names of a
-//! cluster's objects, and the version of members after the operator has rejected a new version.
+//! Two things that the operator must not change. One is an object of another owner, even if a cluster
+//! needs its name. The other is the version of the members, after the operator has rejected a new version.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -55,8 +55,8 @@ fn read_objects(kubectl: &Kubectl, names: &[&str]) -> Result<Vec<Value>> {
     names.iter().map(read).collect()
 }
 
-/// Creating and deleting the cluster does not change the objects. After the user deletes the Secret and the Service, the
-/// cluster is formed, and the status reports that it has no PodDisruptionBudget of its own.
+/// Creating and deleting the cluster does not change the foreign [`OBJECTS`]. After the user deletes the Secret and the
+/// Service, the cluster is formed, and the status reports that the cluster has no PodDisruptionBudget of its own.
 pub fn check(kubectl: &Kubectl) -> Result<()> {
     let cluster = Cluster::new(kubectl, CLUSTER);
     let kubectl = &cluster.kubectl;
@@ -86,8 +86,8 @@ pub fn check(kubectl: &Kubectl) -> Result<()> {
     cluster.wait_ready(3).map(drop)
 }
 
-/// The operator rejects a version, but applies other changes of the spec. Each of them updates the
-/// StatefulSet, and none may change its image.
+/// The operator rejects a version, but applies other changes of the spec. Each of these changes updates
+/// the StatefulSet, and none may change its image.
 pub fn reject_version(kubectl: &Kubectl) -> Result<()> {
     let cluster = Cluster::new(kubectl, CLUSTER);
     let kubectl = &cluster.kubectl;

@@ -15,8 +15,8 @@ use crate::{cgroup, objects, provisioner};
 
 const NAMESPACE: &str = "crowd";
 const CLUSTERS: usize = 50;
-/// The clusters with the lowest numbers run, with one member each. The next one is misconfigured, and
-/// all others are hibernated.
+/// How many clusters run. They have the lowest numbers, and one member each. The cluster with the next
+/// number is misconfigured, and all others are hibernated.
 const RUNNING: usize = 4;
 /// How many bytes of memory the operator may use in this test. The limit of its container is 128 MiB.
 const MEMORY_LIMIT: u64 = 100 << 20;
@@ -78,7 +78,7 @@ fn has_expected_state(object: &Value) -> bool {
 }
 
 /// Waits until the operator reconciles nothing for a while. Running and misconfigured clusters are
-/// reconciled regularly, so one reconcile of each does not count.
+/// reconciled regularly, so the wait allows one reconcile for each of these clusters.
 fn wait_queue_empty(kubectl: &Kubectl) -> Result<()> {
     let (mut idle_since, mut last_total) = (Instant::now(), 0.0);
     let regular_reconciles = (RUNNING + 1) as f64;

@@ -54,8 +54,8 @@ pub fn lose_volume(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The volume of a follower is on the disk of a node that was deleted. The operator replaces the member after the time in
-/// the spec.
+/// The volume of a follower is on the disk of a node that was deleted. The operator replaces the member after
+/// `recovery.replaceAfterSeconds`.
 pub fn lose_disk(cluster: &Cluster) -> Result<()> {
     cluster.patch(&json!({"recovery": {"replaceAfterSeconds": 60}}))?;
     let took = replace_follower(cluster, |pod, _| {
@@ -141,8 +141,8 @@ pub fn hibernate(cluster: &Cluster) -> Result<()> {
 }
 
 /// Older versions of the operator let Kubernetes delete the volumes together with the StatefulSet. The test
-/// adds the same owner references to the claims. When the user has set `Retain`, the volumes of a hibernated
-/// cluster must stay if somebody deletes the StatefulSet.
+/// imitates this: it makes the StatefulSet the owner of the claims. When the user has set `Retain`, the volumes of
+/// a hibernated cluster must stay even if somebody deletes the StatefulSet.
 fn delete_stateful_set(cluster: &Cluster) -> Result<()> {
     let (kubectl, name) = (&cluster.kubectl, cluster.name);
     let owner = json!({

@@ -19,7 +19,7 @@ const NAMESPACE: &str = "misconfigured";
 /// A StorageClass that does not exist at first.
 const CLASS: &str = "absent";
 
-/// The API server rejects each change of the spec with the message next to it.
+/// The API server rejects invalid changes of the spec. Each case is a change and a part of the expected message.
 pub fn check_invalid_changes(cluster: &Cluster) -> Result<()> {
     let cases = json!([
         [{"storage": {"size": "1Mi"}}, "storage.size cannot shrink"],
@@ -71,7 +71,7 @@ fn prepare_cluster_without_pod_quota(kubectl: &Kubectl) -> Result<Cluster> {
     let cluster = Cluster::in_namespace(kubectl, NAME, "over-quota");
     kubectl.apply(&[objects::namespace(NAME)])?;
     cluster.kubectl.apply(&[quota])?;
-    // The API server enforces the quota only after its controller has set the status.
+    // The API server enforces the quota only after a controller has written the quota's status.
     let path = "{.status.hard.pods}";
     let result = cluster
         .kubectl

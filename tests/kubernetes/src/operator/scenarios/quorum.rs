@@ -1,6 +1,6 @@
 //! A cluster loses its quorum. If the volumes still exist, the operator changes nothing and the
-//! cluster recovers when its pods run again. If they are lost, a user can start a recovery from a
-//! surviving member.
+//! cluster recovers when its pods run again. If the volumes are lost, a user can start a recovery
+//! from a surviving member.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,10 @@ fn read_state(cluster: &Cluster) -> Result<Vec<Value>> {
     let record = format!("configmap {}-members", cluster.name);
     let mut state = vec![cluster.kubectl.json(&record)?["data"].take()];
     let objects = cluster.kubectl.json(&cluster.all("statefulset,pvc"))?;
-    for object in objects["items"].as_array().context("kubectl has no list")? {
+    for object in objects["items"]
+        .as_array()
+        .context("the output of kubectl has no items")?
+    {
         state.push(json!([object["metadata"]["uid"], object["spec"]]));
     }
     Ok(state)
@@ -40,8 +43,8 @@ fn kill(cluster: &Cluster, pods: &[String]) -> Result<()> {
     cluster.kubectl.run(&delete)
 }
 
-/// Two of three pods are deleted and cannot be scheduled. The operator does not apply changes of the
-/// spec meanwhile. When the node is available again, the cluster recovers.
+/// Two of three pods are deleted, and their replacements cannot be scheduled because the node is cordoned.
+/// The operator does not apply changes of the spec meanwhile. When the node is uncordoned, the cluster recovers.
 pub fn lose_pods(cluster: &Cluster) -> Result<()> {
     let etcdctl = Etcdctl::open(cluster)?;
     etcdctl.put("kept", "through the loss of pods")?;

@@ -1,5 +1,5 @@
-//! The API server refuses the StatefulSet that a spec describes. The cluster keeps its former template, and the
-//! operator does its other work.
+//! The API server refuses the StatefulSet that a spec describes. The cluster keeps its former pod template, and
+//! the operator still does its other work for this cluster.
 
 use anyhow::Result;
 use serde_json::json;
@@ -7,11 +7,12 @@ use serde_json::json;
 use crate::kubectl::Kubectl;
 use crate::operator::cluster::Cluster;
 
-/// The pods can stop and start, and the cluster is ready after the user has corrected the spec.
+/// The cluster can hibernate while its pod template is refused. After the user has corrected the spec and ended
+/// the hibernation, the cluster is ready.
 pub fn hibernate(kubectl: &Kubectl) -> Result<()> {
     let cluster = Cluster::new(kubectl, "refused");
     cluster.apply_and_wait(1, &json!({}))?;
-    // Only the StatefulSet has a rule for the names of annotations.
+    // The API server accepts this annotation name in the MainstayCluster, but refuses it in the StatefulSet.
     let annotations = json!({"not valid": "x"});
     cluster.patch(&json!({"podTemplate": {"annotations": annotations}}))?;
     let expected = ["StatefulSet refused", "not valid"];

@@ -13,9 +13,9 @@ use crate::operator::times;
 /// The namespace that the operator manages while it is installed for a single one.
 const TEAM: &str = "team";
 
-/// Clusters continue to work without the operator. Installed for one namespace, it manages clusters
-/// there and has no permissions elsewhere. Installed for all namespaces, it continues to manage the
-/// existing clusters without restarting their pods.
+/// Clusters continue to work without the operator. When the operator is installed for one namespace,
+/// it manages clusters there and has no permissions elsewhere. When it is installed for all namespaces
+/// again, it continues to manage the existing clusters without restarting their pods.
 pub fn reinstall(cluster: &Cluster, release: &Release) -> Result<()> {
     let kubectl = &cluster.kubectl;
     let deleted = Cluster::new(kubectl, "deleted");

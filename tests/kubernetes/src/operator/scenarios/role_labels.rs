@@ -11,8 +11,8 @@ use crate::operator::members::{LeaderChange, Members, leader};
 use crate::operator::times;
 
 /// The time limit after a transfer of leadership. Members send their role when it changes, and repeat it
-/// every ten seconds. The limit is shorter, so the operator must react to the first message and not wait for a
-/// repetition.
+/// every ten seconds. The limit is shorter than ten seconds, so the operator must react to the first message and
+/// not wait for a repetition.
 const TRANSFER_LIMIT: Duration = Duration::from_secs(8);
 /// The time limit after the leader was killed. It includes the election timeout.
 const KILL_LIMIT: Duration = Duration::from_secs(20);

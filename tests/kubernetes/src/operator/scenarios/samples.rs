@@ -28,7 +28,8 @@ pub fn objects(kubectl: &Kubectl, checkout: &Path, name: &str) -> Result<Vec<Val
 }
 
 /// Applies the minimal sample, its network policy and the production sample. The production sample
-/// needs five nodes, and two CPUs and 8 GiB for each member, so these requirements are reduced first.
+/// needs five nodes, and each of its members needs two CPUs and 8 GiB. The test reduces these requirements
+/// before it applies that sample.
 pub fn check_ready(kubectl: &Kubectl, checkout: &Path) -> Result<()> {
     kubectl.apply(&[restricted_namespace(NAMESPACE)])?;
     let namespaced = kubectl.in_namespace(NAMESPACE);

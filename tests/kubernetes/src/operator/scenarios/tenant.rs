@@ -1,4 +1,4 @@
-//! A user who may only create Mainstay's resources in one namespace.
+//! Tests with a tenant: a Kubernetes user who has permissions only for Mainstay's resources, and only in one namespace.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -16,8 +16,8 @@ const OTHER_NAMESPACE: &str = "neighbour";
 /// The user name of the tenant, as a flag of kubectl.
 const ACCOUNT: &str = "--as=system:serviceaccount:tenant:dev";
 
-/// Clusters of the tenant. Each of them needs a name that one of [`objects_of_others`] already has. The
-/// second text is a part of the condition that reports this.
+/// Clusters of the tenant. Each of them needs an object name that one of [`objects_of_others`] already has.
+/// Each pair has the name of the cluster, and a part of the condition message that reports the conflict.
 const CLUSTERS: [(&str, &str); 5] = [
     ("a", "Secret a-ca exists"),
     ("b", "ConfigMap b-members exists"),
@@ -93,8 +93,8 @@ fn check_foreign_objects_unchanged(kubectl: &Kubectl, tenant_kubectl: &Kubectl) 
     expect_unchanged()
 }
 
-/// The API server rejects references to objects that the tenant may not use. The tenant may name the
-/// Secret for a certificate, but the operator does not overwrite a Secret of others.
+/// The API server rejects references to objects that the tenant may not use. The tenant may choose any
+/// Secret name for a user's certificate, but the operator does not overwrite a Secret of others.
 fn refer_to_objects(tenant_kubectl: &Kubectl) -> Result<()> {
     let password = json!({"secret": {"name": "a-ca"}, "generate": true});
     let with_password = json!({"cluster": "mine", "password": password});
@@ -181,7 +181,7 @@ fn read_objects(kubectl: &Kubectl) -> Result<Vec<Value>> {
 }
 
 /// A Role and a RoleBinding for the tenant. Like the chart's role for editors, the Role does not allow changes of the
-/// status: see `SECURITY.md`. In addition, the tenant may create users.
+/// status: see `SECURITY.md`. Unlike the chart's role, it allows the tenant to create MainstayUsers.
 fn permissions() -> [Value; 2] {
     let resources = json!([
         "mainstayclusters",

@@ -13,13 +13,13 @@ use crate::operator::etcdctl::Etcdctl;
 use crate::operator::{content, plugin, times};
 use crate::provisioner;
 
-/// Larger than the default size of `Cluster::apply`.
+/// A volume size that is larger than the default of `Cluster::apply`.
 const LARGER: &str = "512Mi";
 const LARGER_BYTES: u64 = 512 << 20;
-/// How many MiB the test tries to write: more than the default size of `Cluster::apply`.
+/// How many MiB the test tries to write: more than the default volume size of `Cluster::apply`.
 const MEBIBYTES: u32 = 300;
 
-/// All claims grow while the pods run, and later members get volumes of the same size.
+/// All claims grow while the pods run, and members that are added later get volumes of the new size.
 pub fn grow(cluster: &Cluster) -> Result<()> {
     let before = cluster.pods()?;
     let since = Instant::now();
@@ -38,7 +38,7 @@ pub fn fill_volume(kubectl: &Kubectl) -> Result<()> {
     cluster.apply_and_wait(1, &json!({"storage": storage}))?;
     plugin::check_healthy(&cluster)?;
     content::put(&cluster, "first", "written before the disk was full")?;
-    // The value is random, because the database compresses regular text. With such text, the quota
+    // The value is random, because the database compresses repetitive text. With such text, the quota
     // would be exceeded before the volume is full.
     let value = Alphanumeric.sample_string(&mut rand::rng(), 1 << 20);
     let written = content::with_connection(&cluster, async |connection| {

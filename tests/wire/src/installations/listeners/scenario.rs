@@ -120,7 +120,7 @@ impl Scenario {
         Ok(())
     }
 
-    /// Whether a command `succeeds` or `fails`.
+    /// Runs etcdctl and returns the word "succeeds" or "fails".
     pub async fn outcome(&self, url: &str, line: &str) -> Result<&'static str> {
         let (succeeded, _) = self.run(url, line).await?;
         Ok(if succeeded { "succeeds" } else { "fails" })
@@ -136,7 +136,7 @@ impl Scenario {
         Ok(())
     }
 
-    /// Runs etcdctl with a member. Spaces separate the arguments in `line`.
+    /// Runs etcdctl against the member at `url`. Spaces separate the arguments in `line`.
     async fn run(&self, url: &str, line: &str) -> Result<(bool, String)> {
         let mut command = Command::new(&self.etcdctl);
         command
@@ -163,7 +163,8 @@ impl Scenario {
         Ok(())
     }
 
-    /// Whether a member with these flags `serves` clients at this URL or `exits`.
+    /// Starts a member with these flags. Returns "serves" if it serves clients at `url`, and "exits"
+    /// if it exits.
     pub async fn start_outcome(&mut self, flags: Vec<String>, url: &str) -> Result<&'static str> {
         self.start("m0", flags)?;
         let mut peer = self.members.pop().context("the member was started above")?;

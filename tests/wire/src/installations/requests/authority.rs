@@ -31,8 +31,9 @@ const AUTHORITIES: &[&str] = &[
 
 /// `:method: POST` and `:scheme: http` as indices into HPACK's static table.
 const METHOD_AND_SCHEME: [u8; 2] = [0x83, 0x86];
-/// The prefix of an `:authority` that is added to the dynamic table, and its index there.
+/// The first byte of an `:authority` field that the server must add to HPACK's dynamic table.
 const INDEXED_AUTHORITY: u8 = 0x41;
+/// A field that refers to the newest entry of the dynamic table.
 const DYNAMIC_INDEX: u8 = 0x80 | 62;
 
 /// The code of a RST_STREAM frame, or 0 for a response.
@@ -107,7 +108,7 @@ async fn response_to(client: &mut Client, stream: u32) -> Result<ResetCode> {
     }
 }
 
-/// Sends the same values with etcd's Go client.
+/// Like [`frames`], but with etcd's Go client. Its values of `:authority` are in `clients/go/authority.go`.
 pub async fn go_client(options: &Options) -> Result<()> {
     let program = options.clients.join("go/clients");
     let read = compare_members(options, &[], async |cluster| {

@@ -67,8 +67,7 @@ async fn send(
 
 const GRPC: (&str, &str) = ("content-type", "application/grpc");
 
-/// Headers of requests that are served, and of requests that are refused. The latter have no body,
-/// because etcd may reset the stream of a client that is still sending one.
+/// Headers of requests that are served.
 const SERVED: &[(&str, &str)] = &[
     ("te", "trailers"),
     ("content-type", "application/grpc+proto"),
@@ -76,6 +75,8 @@ const SERVED: &[(&str, &str)] = &[
     ("grpc-encoding", "identity"),
     ("grpc-timeout", "5S"),
 ];
+/// Methods and headers of requests that are refused. These requests have no body, because etcd may
+/// reset the stream of a client that is still sending one.
 const REFUSED: &[(Method, &str, &str)] = &[
     (Method::POST, "content-type", "application/grpc-web"),
     (Method::POST, "content-type", "application/grpc-web+proto"),

@@ -37,8 +37,9 @@ pub async fn no_grpc(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// etcd accepts writes from a form on any site, so refusals are checked only for Mainstay. Both
-/// must accept requests from programs, which send no `Origin` header.
+/// Mainstay must refuse a write from an HTML form on a site that `--cors` does not allow. etcd accepts
+/// such writes, so only Mainstay gets them. Both servers must accept writes from an allowed site, and
+/// from programs, which send no `Origin` header.
 pub async fn cross_site(options: &Options) -> Result<()> {
     let flags = ["--cors=http://a.example:80"];
     let results = compare_members(options, &flags, async |cluster| {

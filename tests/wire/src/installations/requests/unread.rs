@@ -13,8 +13,8 @@ use crate::options::Options;
 /// An unknown method, which is refused before the message arrives.
 const UNKNOWN: &str = "/etcdserverpb.KV/Unknown";
 
-/// The number of concurrent refused requests, and of rounds on one connection. By default, the `h2`
-/// crate tolerates 50 concurrent refused requests, and 1,024 in total.
+/// The number of concurrent refused requests, and of rounds on one connection. They exceed the
+/// default limits of the `h2` crate: 50 concurrent refused requests, and 1,024 in total.
 const CONCURRENT: u32 = 100;
 const ROUNDS: u32 = 25;
 

@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::agent::bucket::connector::Connector;
 use crate::agent::bucket::{Access, connect};
 
-/// A part of the first line of a request, and the body of the response to it.
+/// A text to look for in the first line of a request, and the body of the response to a request that has this text.
 type Answer = (&'static str, &'static str);
 
 pub struct Cloud {

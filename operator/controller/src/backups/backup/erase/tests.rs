@@ -22,14 +22,15 @@ fn backup() -> Value {
     })
 }
 
-/// The condition of each job. `None` if the job does not exist.
+/// For each job, the type of its only condition. `None` if the job does not exist. The tests use `Suspended` for a job that has
+/// not ended.
 #[derive(Default)]
 struct Jobs {
     take: Option<&'static str>,
     erase: Option<&'static str>,
 }
 
-/// Reconciles the backup once, and returns all changes. `pod` is the status of the pods of all jobs.
+/// Reconciles the backup once, and returns the requests that change something. Each job has one pod with the status `pod`.
 async fn reconcile_once(jobs: Jobs, pod: Value) -> Vec<String> {
     let job = |name: &str, condition: Option<&str>| match condition {
         None => fake_api::failure(404, "NotFound", ""),

@@ -104,7 +104,7 @@ fn a_difference_from_the_backup_is_a_failed_drill() {
         let reason = compare(&known, &found).unwrap_err();
         assert!(reason.contains(part), "{reason}");
     }
-    // If the log cannot be read, only the checksum is compared.
+    // If the log of the container that restores cannot be read, only the checksum is compared.
     found.restored = None;
     assert_eq!(compare(&known("ab", Some(8), None), &found), Ok(()));
     assert!(compare(&known("cd", None, None), &found).is_err());

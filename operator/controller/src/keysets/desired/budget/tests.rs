@@ -26,7 +26,7 @@ fn sources(size: usize) -> Sources {
     [(source, Some(Arc::new(data.into())))].into()
 }
 
-/// Renders a set like a reconcile.
+/// Renders a set in the same way as a reconcile does.
 fn render(
     budget: &Arc<Budget>,
     namespace: &str,

@@ -115,9 +115,9 @@ const VALUE: Bytes = Bytes::from_static(b"v");
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Changes the entries of a set's ConfigMap.
+    /// Changes the entries of a set's ConfigMap. The array says which of `KEYS` it contains.
     Entries(usize, [bool; 3]),
-    /// The three parts of a reconcile. Other steps can happen between them.
+    /// `Read`, `Decide` and `Write` are the three parts of a reconcile. Other steps can happen between them.
     Read(usize),
     Decide(usize),
     Write(usize),
@@ -348,7 +348,7 @@ proptest! {
     }
 }
 
-/// A former bug: the younger set saw a key that the older one had just written, and deleted it.
+/// A former bug: the younger set saw a key that the older set had just written, and the younger set deleted it.
 #[test]
 fn a_younger_set_does_not_delete_a_new_key_of_an_older_one() {
     let mut simulation = Simulation::new();

@@ -165,7 +165,7 @@ const SETS: usize = 3;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// A set declares these keys. Each value contains the index of the set and `version`.
+    /// A set declares those of `KEYS` for which `keys` is true. Each value contains `version` and the index of the set.
     Declare {
         set: usize,
         keys: Vec<bool>,
@@ -175,7 +175,7 @@ enum Step {
     Complete { set: usize, complete: bool },
     /// Another client writes or deletes a key.
     Other { key: usize, put: bool },
-    /// A reconcile of a set, in which the operator crashes after this number of changes.
+    /// A reconcile of a set, in which the operator crashes after it has written `changes` changes.
     Reconcile { set: usize, changes: usize },
 }
 

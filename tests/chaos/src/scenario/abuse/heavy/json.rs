@@ -1,4 +1,4 @@
-//! Puts as JSON with the largest allowed values.
+//! Sends put requests as JSON, with values of nearly the maximum size.
 
 use anyhow::bail;
 use bytes::Bytes;
@@ -18,7 +18,7 @@ pub const CONCURRENCY: usize = 10;
 
 pub async fn run(target: Target) -> anyhow::Result<usize> {
     let rounds = target.scale(3, 30);
-    // The key is "json", and the value consists of zeros.
+    // Both fields are in base64. Decoded, the key is "json", and the value consists of zero bytes.
     let value = "A".repeat(BASE64_BYTES);
     let text = Bytes::from(format!("{{\"key\":\"anNvbg==\",\"value\":\"{value}\"}}"));
     let mut clients = JoinSet::new();

@@ -62,7 +62,7 @@ pub async fn leave_unread(target: Target) -> anyhow::Result<usize> {
     Ok(held.len())
 }
 
-/// Deletes 100 MiB with `prev_kv`.
+/// Deletes 100 MiB in one request with `prev_kv`, so that the response contains all deleted values.
 pub async fn delete(target: Target) -> anyhow::Result<usize> {
     let (key, range_end) = range_of(PREFIX);
     let request = pb::DeleteRangeRequest {

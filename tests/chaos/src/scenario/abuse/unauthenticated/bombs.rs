@@ -13,7 +13,8 @@ use crate::scenario::abuse::{
     wire::{GRPC, GZIP, TRAILERS, grpc_message},
 };
 
-/// An empty operation of a transaction: field 2 without content. Decoded it needs more than 100 bytes.
+/// An empty operation of a transaction: field 2 without content. After decoding, it needs more than
+/// 100 bytes of memory.
 const EMPTY_OPERATION: [u8; 2] = [0x12, 0];
 
 /// This many operations give a message of the maximum size, 2 MiB.
@@ -31,7 +32,8 @@ fn txn() -> anyhow::Result<(Endpoint, Bytes)> {
     compressed("KV/Txn", &EMPTY_OPERATION.repeat(OPERATIONS))
 }
 
-/// A login is the only request that a member must decode for unauthenticated clients.
+/// A compressed login with a huge user name. A login is the only request that a member must decode for
+/// unauthenticated clients.
 fn log_in() -> anyhow::Result<(Endpoint, Bytes)> {
     let (name, password) = ("a".repeat(NAME_BYTES), "wrong".into());
     let request = pb::AuthenticateRequest { name, password };

@@ -26,8 +26,8 @@ const CONNECTIONS: usize = 4;
 /// The number of frames in each write.
 const BATCH_FRAMES: u32 = 200;
 
-/// The number of copies of [`INDEXED_FIELD`] in each request. Each needs one byte on the wire, but counts
-/// as 60 bytes in the decoded header list.
+/// The number of copies of [`INDEXED_FIELD`] in each request. Each copy needs one byte on the wire, but
+/// counts as 60 bytes in the decoded header list.
 const FIELDS: usize = 1_900;
 /// `accept-encoding: gzip, deflate` in HPACK's static table.
 const INDEXED_FIELD: u8 = 0x80 | 16;

@@ -32,8 +32,8 @@ pub async fn baseline(target: Target) -> anyhow::Result<usize> {
     Ok(1)
 }
 
-/// Opens all connections to one member: a third each to its client port, its TLS port and its metrics
-/// port.
+/// Opens many idle connections, all to the same member. They are divided equally between its client port, its
+/// TLS port and its metrics port.
 pub async fn run(target: Target) -> anyhow::Result<usize> {
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let files = usize::try_from(files.saturating_sub(SPARE_FILES))?;

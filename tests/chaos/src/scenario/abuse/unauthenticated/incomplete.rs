@@ -1,4 +1,4 @@
-//! Incomplete messages and headers of nearly the maximum size.
+//! Sends messages and headers but never completes them. Most have nearly the maximum size.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -18,7 +18,7 @@ const JSON_BYTES: usize = 8_388_608;
 /// How many of these bytes are sent.
 const JSON_PART: usize = 8_000_000;
 
-/// The size of incomplete JSON that a member reads before it checks the client.
+/// The size of a short, incomplete JSON request: just below the 16 KiB that a member reads from an unauthenticated client.
 const SHORT_JSON_PART: usize = 16_000;
 
 /// The size of incomplete headers, below the server's limit.

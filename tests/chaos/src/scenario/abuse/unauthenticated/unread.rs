@@ -19,7 +19,7 @@ const PAGES: [&str; 4] = ["/metrics", "/debug/vars", "/member?watch=true", "/hea
 /// gRPC reflection requests: list all services, and describe `etcdserverpb.KV`.
 const REFLECTION_REQUESTS: [&[u8]; 2] = [b"\x3a\x01*", b"\x22\x0fetcdserverpb.KV"];
 
-/// Requests pages on streams with a flow-control window of zero, so that the member cannot send them.
+/// Requests pages on streams with a flow-control window of zero, so that the member cannot send the pages.
 pub async fn request_pages(target: Target) -> anyhow::Result<usize> {
     let streams = target.scale(200, 1000);
     let mut clients = JoinSet::new();

@@ -50,7 +50,7 @@ pub fn check_conflict(cluster: &Cluster) -> Result<()> {
 }
 
 /// A set with `prune` does not delete the keys of an older set with the same prefix. The names of
-/// these keys come from a ConfigMap, so they are not part of the older set's spec.
+/// these keys come from a ConfigMap, so the older set's spec does not list them.
 pub fn check_older_set(cluster: &Cluster) -> Result<()> {
     let etcdctl = Etcdctl::open(cluster)?;
     let apply_entries = |count: usize| {

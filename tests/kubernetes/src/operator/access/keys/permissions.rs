@@ -50,8 +50,8 @@ pub fn check(cluster: &Cluster) -> Result<()> {
     root.wait_value("tenant/b/stray", None)?;
     denied.delete()?;
     root.wait_value("tenant/b/x", None)?;
-    // Without its user a set cannot delete its keys. After a while the operator deletes only the
-    // resource, and an event says that the keys remain.
+    // A set whose user was deleted cannot delete its keys. After a while the operator deletes only the
+    // MainstayKeySet, and an event says that the keys remain.
     user.delete()?;
     cluster.kubectl.run("delete mks scoped --timeout=180s")?;
     root.expect_value("tenant/a/x", "declared")?;

@@ -35,7 +35,7 @@ fn apply_config_map(cluster: &Cluster, name: &str, data: Value) -> Result<()> {
     cluster.kubectl.apply(&[map])
 }
 
-/// Returns the status of the set `web` if it has this number of keys and no drift.
+/// Returns the status of the set `web`. Returns an error unless the set has `keys` keys and no drift.
 fn check_status(cluster: &Cluster, keys: usize) -> Result<Value> {
     let web = cluster.key_set("web");
     let status = web.get()?["status"].clone();
@@ -102,7 +102,7 @@ pub fn check_suspended_set(cluster: &Cluster) -> Result<()> {
     let mut spec = web_spec();
     spec["suspend"] = json!(true);
     web.apply(spec)?;
-    // A suspended set is ready, so Flux and `kubectl wait` do not wait for it.
+    // A suspended set reports that it is ready, so Flux and `kubectl wait` do not block on it.
     web.wait_until("the set is suspended", |object| {
         let ready = condition(object, "Ready");
         ready["status"] == "True" && ready["reason"] == "Suspended"

@@ -14,7 +14,7 @@ use super::certificates::{all_members_use, fingerprints, loaded_certificate};
 use crate::operator::cluster::{Cluster, LIMIT};
 use crate::operator::members::{CertificatesByPod, Members};
 
-/// The certificates of a cluster, each with its side: `client` for connections of clients, `peer` for
+/// The certificates of a cluster, each with its plane: `client` for connections of clients, `peer` for
 /// connections between members.
 const LEAVES: [(&str, &str); 4] = [
     ("server", "client"),
@@ -31,7 +31,7 @@ pub struct TrustMonitor<'a> {
     issuers: BTreeMap<String, String>,
     /// The CAs that were in use when this value was created.
     old_cas: BTreeSet<String>,
-    /// The last observation.
+    /// The certificates that the members used when they were last asked.
     previous: CertificatesByPod,
 }
 
@@ -50,7 +50,7 @@ impl<'a> TrustMonitor<'a> {
     }
 
     /// Waits until `count` members use the latest certificates of cert-manager and trust exactly the
-    /// CAs of these certificates. Returns an error if members do not trust each other before that.
+    /// CAs of these certificates. Returns an error if, during the wait, a member does not trust another one.
     pub fn wait_replaced(&mut self, count: usize) -> Result<()> {
         wait_until("members use the latest certificates", LIMIT, || {
             let expected = self.read_secrets()?;
@@ -69,25 +69,27 @@ impl<'a> TrustMonitor<'a> {
         members.any(|loaded| loaded.role == "trusted" && self.old_cas.contains(&loaded.fingerprint))
     }
 
-    /// Returns what the members must use, or `None` while the operator has not copied all
-    /// certificates of cert-manager.
+    /// Returns the certificates and CAs that the members must use, or `None` while the operator has not
+    /// copied all certificates from cert-manager's Secrets into its own.
     fn read_secrets(&mut self) -> Result<Option<BTreeSet<LoadedCertificate>>> {
         let secrets = self.cluster.all("secrets");
         let list = self.cluster.kubectl.json(&secrets)?;
-        let secrets = list["items"].as_array().context("kubectl has no list")?;
+        let secrets = list["items"]
+            .as_array()
+            .context("the output of kubectl has no items")?;
         let mut expected = BTreeSet::new();
         let mut are_copied = true;
         let name = self.cluster.name;
-        for (leaf, side) in LEAVES {
+        for (leaf, plane) in LEAVES {
             let (issued, trusted) = read_certificates(secrets, &format!("{name}-{leaf}-issued"))?;
             let (used, _) = read_certificates(secrets, &format!("{name}-{leaf}-tls"))?;
             are_copied &= issued == used;
             if matches!(leaf, "server" | "peer") {
-                expected.insert(loaded_certificate(side, "listening", issued.clone()));
+                expected.insert(loaded_certificate(plane, "listening", issued.clone()));
             }
             for ca in trusted {
                 self.issuers.insert(issued.clone(), ca.clone());
-                expected.insert(loaded_certificate(side, "trusted", ca));
+                expected.insert(loaded_certificate(plane, "trusted", ca));
             }
         }
         Ok(are_copied.then_some(expected))
@@ -124,7 +126,7 @@ fn expect_trusted(loaded: &CertificatesByPod, ca: &str) -> Result<()> {
     for (pod, certificates) in loaded {
         let mut certificates = certificates.iter();
         if !certificates.any(|loaded| loaded.role == "trusted" && loaded.fingerprint == ca) {
-            bail!("{pod} does not trust the CA {ca}, but another member uses its certificate");
+            bail!("{pod} does not trust the CA {ca}, but a member uses a certificate from this CA");
         }
     }
     Ok(())
