@@ -2,16 +2,27 @@
 //! has changed them meanwhile.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use mainstay_operator_api::owner::owns;
 
 /// Returns `own`, with the resource version, labels, annotations and finalizers of the `existing` object.
 ///
 /// Other programs rely on what they have added. For example, an annotation can tell a controller to copy a Secret to
 /// other namespaces. If both have a label with the same key, the value of `own` is used.
-pub fn metadata(own: ObjectMeta, existing: &ObjectMeta) -> ObjectMeta {
+///
+/// If the resource with the uid `owner` does not own the object, only the resource version is kept. Anybody could have
+/// created such an object, and could use that annotation to get a copy of the private key that the operator writes.
+pub fn metadata(own: ObjectMeta, existing: &ObjectMeta, owner: &str) -> ObjectMeta {
+    let resource_version = existing.resource_version.clone();
+    if !owns(owner, existing) {
+        return ObjectMeta {
+            resource_version,
+            ..own
+        };
+    }
     let mut labels = existing.labels.clone().unwrap_or_default();
     labels.extend(own.labels.clone().unwrap_or_default());
     ObjectMeta {
-        resource_version: existing.resource_version.clone(),
+        resource_version,
         labels: Some(labels),
         annotations: existing.annotations.clone(),
         finalizers: existing.finalizers.clone(),
@@ -25,17 +36,29 @@ mod tests {
 
     use super::*;
 
+    /// Replaces an object that belongs to the resource with the uid `ours`.
+    fn replace(owner: &str) -> serde_json::Value {
+        let existing = json!({
+            "resourceVersion": "7", "labels": {"app": "changed", "team": "shop"},
+            "annotations": {"copy-to": "shop"}, "finalizers": ["example.com/copies"],
+            "ownerReferences": [{"apiVersion": "v1", "kind": "Any", "name": "db", "uid": "ours"}],
+        });
+        let own = from_value(json!({"labels": {"app": "db"}})).unwrap();
+        json!(metadata(own, &from_value(existing).unwrap(), owner))
+    }
+
     #[test]
     fn what_others_have_added_stays() {
-        let existing = json!({
-            "resourceVersion": "7", "labels": {"ours": "changed", "team": "shop"},
+        let expected = json!({
+            "resourceVersion": "7", "labels": {"app": "db", "team": "shop"},
             "annotations": {"copy-to": "shop"}, "finalizers": ["example.com/copies"],
         });
-        let own = json!({"name": "db-client-tls", "labels": {"ours": "right"}});
-        let mut expected = existing.clone();
-        expected["name"] = json!("db-client-tls");
-        expected["labels"]["ours"] = json!("right");
-        let merged = metadata(from_value(own).unwrap(), &from_value(existing).unwrap());
-        assert_eq!(json!(merged), expected);
+        assert_eq!(replace("ours"), expected);
+    }
+
+    #[test]
+    fn an_object_that_is_taken_over_loses_its_metadata() {
+        let expected = json!({"resourceVersion": "7", "labels": {"app": "db"}});
+        assert_eq!(replace("another"), expected);
     }
 }

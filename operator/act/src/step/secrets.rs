@@ -329,7 +329,8 @@ impl Executor<'_> {
         let stored = match found {
             None => api.create(&params, &secret).await,
             Some(found) => {
-                secret.metadata = crate::replace::metadata(secret.metadata, &found.metadata);
+                secret.metadata =
+                    crate::replace::metadata(secret.metadata, &found.metadata, self.info.uid);
                 // The type of a Secret cannot be changed.
                 secret.type_ = found.type_.clone();
                 api.replace(name, &params, &secret).await

@@ -90,7 +90,8 @@ impl Reconciler<'_, MainstayUser> {
         let stored = match found {
             None => api.create(&params, &secret).await,
             Some(found) => {
-                secret.metadata = replace::metadata(secret.metadata, &found.metadata);
+                let owner = self.object.uid().unwrap_or_default();
+                secret.metadata = replace::metadata(secret.metadata, &found.metadata, &owner);
                 // The type of a Secret cannot be changed.
                 secret.type_ = found.type_.clone();
                 api.replace(name, &params, &secret).await
