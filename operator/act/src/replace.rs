@@ -4,6 +4,8 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use mainstay_operator_api::owner::owns;
 
+use crate::render::meta::merge_labels;
+
 /// Returns `own`, with the resource version, labels, annotations and finalizers of the `existing` object.
 ///
 /// Other programs rely on what they have added. For example, an annotation can tell a controller to copy a Secret to
@@ -19,8 +21,8 @@ pub fn metadata(own: ObjectMeta, existing: &ObjectMeta, owner: &str) -> ObjectMe
             ..own
         };
     }
-    let mut labels = existing.labels.clone().unwrap_or_default();
-    labels.extend(own.labels.clone().unwrap_or_default());
+    let existing_labels = existing.labels.clone().unwrap_or_default();
+    let labels = merge_labels(&existing_labels, own.labels.clone().unwrap_or_default());
     ObjectMeta {
         resource_version,
         labels: Some(labels),

@@ -264,6 +264,10 @@ mod tests {
                 vec!["snap/db".into(), segment("wal")],
                 "move the directories snap and wal into",
             ),
+            (
+                vec!["snap/db".into(), segment("wal")],
+                "and start with --import-etcd-data",
+            ),
             (vec![segment("member/wal")], "a log without its database"),
             (
                 vec![format!("member/snap/{SNAPSHOT}")],

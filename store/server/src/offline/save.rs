@@ -12,6 +12,7 @@ use mainstay_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use mainstay_snapshot::trailer;
 
 use super::connect::Server;
+use crate::data_dir;
 
 /// Timeout for the next message of the stream. It is long, because the member writes the whole backup to disk before it
 /// sends the first byte.
@@ -36,8 +37,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let saved = runtime.block_on(save(server, &part)).and_then(|version| {
         fs::rename(&part, &arguments.file)?;
         // Without this, a power cut could undo the rename.
-        let path = std::path::absolute(&arguments.file)?;
-        File::open(path.parent().unwrap_or(&path))?.sync_all()?;
+        data_dir::sync(data_dir::parent(&arguments.file))?;
         Ok(version)
     });
     if saved.is_err() {

@@ -75,7 +75,7 @@ impl Call {
 #[derive(Debug)]
 pub struct CallResponse {
     pub result: CallResult,
-    /// The first message of the response; empty if there is none.
+    /// The first message that the server sent. Empty if the server sent no message.
     pub body: Bytes,
 }
 

@@ -174,7 +174,7 @@ fn a_full_volume_is_reported_while_it_is_not_enlarged() {
 fn a_full_volume_at_its_limit_is_reported() {
     for (max_size, advice) in [
         (None, "set storage.maxSize"),
-        (Some("8Gi"), "storage.maxSize: raise"),
+        (Some("8Gi"), "storage.maxSize: raise storage.maxSize"),
     ] {
         let mut world = with_used_space(19, 20, max_size);
         assert_steps(&mut world, &[]);
