@@ -2,6 +2,7 @@
 //! entries, and closes everything when the member stops.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use mainstay_api::{NotReady, RefusalCounters};
@@ -13,6 +14,7 @@ use mainstay_raft::{
 };
 use mainstay_wal::Wal;
 use mainstay_watch::Hub;
+use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::components::{self, Components, PeerWiring};
@@ -127,7 +129,10 @@ pub async fn run(
         dialler,
         removal: removal.clone(),
     };
-    let components = components::open(settings, &dir, wiring)?;
+    let dir = Arc::new(dir);
+    let opening = open_components(settings.clone(), dir.clone(), wiring);
+    let probes = serve_not_ready(&listeners, watched_intent, "the member is opening its data");
+    let components = not_ready::during_step(opening, probes).await?;
     let running = RunningMember {
         settings,
         dir: &dir,
@@ -138,6 +143,15 @@ pub async fn run(
         refusals,
     };
     running.run(components, listeners, removal, signals).await
+}
+
+/// Opens the components on another thread, because it takes long to read a large store.
+async fn open_components(
+    settings: Settings,
+    dir: Arc<DataDir>,
+    wiring: PeerWiring,
+) -> Result<Components> {
+    spawn_blocking(move || components::open(&settings, &dir, wiring)).await?
 }
 
 /// Saves the incarnation of the intent, if the member belongs to the cluster that the intent names. Otherwise returns an
@@ -312,7 +326,7 @@ impl RunningMember<'_> {
         &self,
         node: &Node,
         listeners: ClientListeners,
-        context: &std::sync::Arc<mainstay_api::Context>,
+        context: &Arc<mainstay_api::Context>,
         auth: &Auth,
     ) -> Result<()> {
         let settings = self.settings;
@@ -333,7 +347,9 @@ impl RunningMember<'_> {
         // The applied log entries may contain logins whose tokens have expired.
         auth.forget_tokens();
         if settings.corruption.at_start {
-            corruption::check_at_start(node).await?;
+            let reason = "the member is comparing its data with that of the other members";
+            let probes = serve_not_ready(&listeners, self.watched_intent, reason);
+            not_ready::during_step(corruption::check_at_start(node), probes).await?;
         }
         let clients = listeners::serve(listeners, context);
         let applied_state = context.applied_state.clone();
@@ -391,7 +407,7 @@ async fn close(node: &Node, hub: &Hub, store: Store, wal: Wal, healthy: bool) {
     hub.close();
     node.stop().await;
     if healthy {
-        let flushed = tokio::task::spawn_blocking(move || store.flush()).await;
+        let flushed = spawn_blocking(move || store.flush()).await;
         if let Ok(Err(error)) = flushed {
             tracing::warn!(%error, "cannot flush the store; the next start will apply more log entries");
         }

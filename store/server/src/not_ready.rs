@@ -1,10 +1,14 @@
 //! Serves the client ports while no member is running in this process. Probes learn that the process is alive but not
 //! ready, and why.
+//!
+//! With `--membership-intent-file`, `/livez` must succeed during every slow step of the start. The operator's pods have no
+//! startup probe, so without a response the liveness probe would restart the member, and the step would never end.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::io;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use mainstay_api::{NotReady, RefusalCounters};
 use mainstay_transport::{RemoteAddress, Socket};
@@ -12,6 +16,26 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::listeners::{self, ACCEPT_PAUSE, BoundListener, ClientStream, OpenTimeouts, Security};
+
+/// A step of the start is slow if it takes longer than this. Probes wait five seconds for a response.
+const SLOW_STEP: Duration = Duration::from_secs(1);
+
+/// Runs one step of the start, which must not block this thread. If the step is slow, also runs `serve_probes` until the
+/// step ends.
+pub async fn during_step<T>(
+    step: impl Future<Output = T>,
+    serve_probes: impl Future<Output = ()>,
+) -> T {
+    let serve_if_slow = async {
+        sleep(SLOW_STEP).await;
+        serve_probes.await;
+        pending().await
+    };
+    tokio::select! {
+        result = step => result,
+        never = serve_if_slow => never,
+    }
+}
 
 /// Serves these listeners. Never returns; dropping the future closes the connections.
 pub async fn serve(listeners: &[&BoundListener], state: NotReady) {

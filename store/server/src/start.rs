@@ -57,7 +57,7 @@ async fn follow_intent(
         let read = intent::read(file);
         let conditions = restoration::Conditions::read(&settings.data_dir, read.as_ref().ok());
         let mut decision = match &read {
-            Ok(intent) => prepare_and_decide(&settings, intent)?,
+            Ok(intent) => check_data_directory(&settings, tls, intent).await?,
             Err(reason) => Decision::Wait(reason.clone()),
         };
         if let (Ok(intent), Decision::Restore) = (&read, &decision) {
@@ -129,6 +129,22 @@ fn log_shutdown(signal: &str) -> Result<()> {
     Ok(())
 }
 
+/// Runs [`prepare_and_decide`] on another thread, because an import takes long.
+async fn check_data_directory(
+    settings: &Settings,
+    tls: &TlsConfigs,
+    intent: &Intent,
+) -> Result<Decision> {
+    let (own_settings, intent) = (settings.clone(), intent.clone());
+    let checking = spawn_blocking(move || prepare_and_decide(&own_settings, &intent));
+    let probes = async {
+        let listeners = bind_with_retries(settings, tls).await;
+        let state = NotReady::new("the member is checking its data directory");
+        not_ready::serve(&listeners.all(), state).await;
+    };
+    not_ready::during_step(checking, probes).await?
+}
+
 /// Imports etcd's data if that is requested (`takeover.rs`), then decides what the intent means for this directory.
 fn prepare_and_decide(settings: &Settings, intent: &Intent) -> Result<Decision> {
     let member = settings.data_dir.join(MEMBER);
@@ -189,21 +205,26 @@ fn start_over(settings: &Settings) -> Result<()> {
     Ok(())
 }
 
-/// Serves the client ports with "not ready" and this reason. Never returns. If a port is in use, it tries again.
+/// Serves the client ports with "not ready" and this reason. Never returns.
 async fn serve_not_ready(settings: &Settings, tls: &TlsConfigs, reason: &str) {
+    let listeners = bind_with_retries(settings, tls).await;
+    let listeners = listeners.all();
+    // Do not report `reason` yet. If a held member reports no data, the operator concludes that its volume is empty.
+    let probes = not_ready::serve(&listeners, NotReady::new("the member is reading its log"));
+    let member = not_ready::during_step(inactive_member(settings), probes).await;
+    let reason = reason.to_owned();
+    not_ready::serve(&listeners, NotReady { reason, member }).await;
+}
+
+/// Opens the client ports. If a port is in use, waits until it is free.
+async fn bind_with_retries(settings: &Settings, tls: &TlsConfigs) -> ClientListeners {
     loop {
         match ClientListeners::bind(settings, tls.client.as_ref()) {
-            Ok(listeners) => {
-                let reason = reason.to_owned();
-                let member = inactive_member(settings).await;
-                not_ready::serve(&listeners.all(), NotReady { reason, member }).await;
-            }
-            Err(error) => {
-                tracing::warn!(
-                    error = format!("{error:#}"),
-                    "cannot listen for probes; trying again"
-                );
-            }
+            Ok(listeners) => return listeners,
+            Err(error) => tracing::warn!(
+                error = format!("{error:#}"),
+                "cannot listen for probes; trying again"
+            ),
         }
         sleep(intent::POLL_INTERVAL).await;
     }

@@ -40,6 +40,7 @@ pub mod options;
 pub mod outcome;
 pub mod perform;
 pub mod plain_http;
+pub mod probes;
 pub mod raw;
 pub mod reflect;
 pub mod request;

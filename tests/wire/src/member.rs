@@ -5,6 +5,7 @@
 mod discovery;
 mod records;
 mod scenario;
+mod slow_start;
 mod steps;
 
 use std::path::Path;
@@ -33,6 +34,7 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         compared("joining without being added", 1, steps::not_added),
         compared("member moves to another address", 3, steps::address),
         compared("last member forms a new cluster", 3, steps::survivor),
+        case("probes during a slow start", slow_start::run),
         compared("discovery by another cluster", 1, discovery::registry),
         compared(
             "discovery over TLS with authentication",

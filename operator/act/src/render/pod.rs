@@ -18,8 +18,6 @@ use crate::labels::{self, CLIENT_PORT, METRICS_PORT, PEER_PORT};
 
 /// The time that a member gets at shutdown to transfer its leadership and close its log.
 const GRACE_SECONDS: i64 = 60;
-/// A member may have to replay a long log or receive a large snapshot before it responds to probes.
-const STARTUP_SECONDS: i32 = 3600;
 
 /// Volume with the membership intents.
 const INTENTS: &str = "members";
@@ -152,11 +150,10 @@ fn container(info: &ClusterInfo<'_>) -> Container {
         ]),
         resources: info.spec.resources.clone(),
         volume_mounts: Some(mounts()),
-        // A member is ready about a second after its start. With a probe period of more than a second, each step of a
-        // rolling update takes longer.
-        startup_probe: Some(probe("/livez", 1, STARTUP_SECONDS)),
-        // The liveness probe does not check the quorum, because a restart would not help.
+        // There is no startup probe, because it would delay the first readiness probe by a second. It is not needed: `/livez`
+        // succeeds during a slow start. `/livez` also succeeds without a quorum, because a restart would not help.
         liveness_probe: Some(probe("/livez", 10, 6)),
+        // A rolling update waits for this probe at each pod, so it has the shortest possible period.
         readiness_probe: Some(probe("/readyz", 1, 2)),
         security_context: Some(security::member_container(info)),
         ..Container::default()

@@ -118,14 +118,6 @@ spec:
             - ALL
           readOnlyRootFilesystem: false
           runAsNonRoot: true
-        startupProbe:
-          failureThreshold: 3600
-          httpGet:
-            path: /livez
-            port: 2381
-            scheme: HTTP
-          periodSeconds: 1
-          timeoutSeconds: 5
         terminationMessagePolicy: FallbackToLogsOnError
         volumeMounts:
         - mountPath: /var/lib/mainstay

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use mainstay_harness::ports::free_port;
 use mainstay_harness::process::wait_async;
 use serde_json::json;
@@ -15,7 +15,7 @@ use super::tools::Tools;
 use super::{BUMP_FLAGS, Product, REVISION_BUMP, fill, restart, start_restored, start_with_backup};
 use crate::cluster::{Cluster, NewMember, Plan};
 use crate::disk::Disk;
-use crate::plain_http;
+use crate::probes::wait_until_not_ready;
 
 const WAIT: Duration = Duration::from_secs(30);
 /// The small volume is this much larger than the snapshot. That is too little for the restored store.
@@ -127,21 +127,6 @@ fn plan(tools: &Tools, files: &Files, port: u16) -> Plan {
     let plan = plan.flag(format!("--listen-metrics-urls=http://127.0.0.1:{port}"));
     let file = files.intent.display();
     plan.flag(format!("--membership-intent-file={file}"))
-}
-
-/// Waits until `/readyz` fails with a text that contains `reason`. Then checks that `/livez` succeeds.
-async fn wait_until_not_ready(port: u16, reason: &str) -> Result<()> {
-    let mut response = None;
-    let waited = wait_async("not ready", WAIT, tokio::time::sleep, async || {
-        // The member does not listen immediately.
-        response = plain_http::call(port, "GET", "/readyz").await.ok();
-        Ok(matches!(&response, Some(found) if found.status == 503 && found.body.contains(reason)))
-    });
-    let waited = waited.await;
-    waited.with_context(|| format!("expected {reason:?}, but /readyz returned {response:?}"))?;
-    let live = plain_http::call(port, "GET", "/livez").await?;
-    ensure!(live.status == 200, "the member is not alive: {live:?}");
-    Ok(())
 }
 
 async fn wait_until_deleted(snapshot: &Path) -> Result<()> {
