@@ -9,8 +9,8 @@ use std::{
 
 use crate::Error;
 
-/// The file with the name of the current database. It is replaced atomically by a rename.
-const POINTER: &str = "CURRENT_DB";
+/// The file with the name of the current database. Every store has one. It is replaced atomically by a rename.
+pub const POINTER: &str = "CURRENT_DB";
 const POINTER_NEW: &str = "CURRENT_DB.new";
 const DATABASE: &str = "db-";
 /// Extensions of a database's index checkpoint, and of one that is being written.

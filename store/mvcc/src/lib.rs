@@ -41,6 +41,7 @@ mod store;
 mod varint;
 
 pub use batch::{Batch, Writer};
+pub use directory::POINTER as POINTER_FILE;
 pub use error::Error;
 pub use frozen_store::FrozenStore;
 pub use hash::HashKv;

@@ -5,9 +5,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::data_dir::{MEMBER, STORE, WAL};
+use mainstay_mvcc::POINTER_FILE;
 
-/// How many levels of subdirectories are searched. This is enough to find an etcd member that was copied
+use crate::data_dir::{MEMBER, STORE, WAL, parent};
+
+/// How many levels of subdirectories are searched. This is enough to find a member that was copied
 /// into a subdirectory, such as `a/b/member/snap/db`.
 const DEPTH_MAX: usize = 5;
 /// Largest number of directory entries that are checked. A normal data directory has a few dozen.
@@ -68,7 +70,10 @@ pub fn find(data_dir: &Path, wal_dir: Option<&Path>, joins: bool) -> Option<Fore
             false => missing_log(database, log),
         });
     }
-    for file in [member.join(STORE).join("CURRENT"), member.join("removed")] {
+    for file in [
+        member.join(STORE).join(POINTER_FILE),
+        member.join("removed"),
+    ] {
         if file.exists() {
             let help = format!(
                 "{} is missing, so the copy is incomplete: copy the member's whole directory",
@@ -104,12 +109,11 @@ fn missing_log(database: PathBuf, log: &Path) -> ForeignData {
     }
 }
 
-/// The first file below `dir` that only an etcd member writes.
+/// The first file below `dir` that only a member of etcd or Mainstay writes.
 fn search(dir: &Path, depth: usize, entries_left: &mut usize) -> Option<PathBuf> {
     // Ignore directories that cannot be listed, such as `lost+found`.
     let mut entries: Vec<_> = fs::read_dir(dir).ok()?.flatten().collect();
     entries.sort_by_key(fs::DirEntry::file_name);
-    let in_snap = dir.file_name().is_some_and(|name| name == ETCD_SNAP);
     let mut directories = Vec::new();
     for entry in entries {
         *entries_left = entries_left.checked_sub(1)?;
@@ -120,8 +124,7 @@ fn search(dir: &Path, depth: usize, entries_left: &mut usize) -> Option<PathBuf>
             if !is_moved_data(&name) {
                 directories.push(path);
             }
-        } else if (in_snap && name == ETCD_DB) || is_etcd_segment(&name) || is_etcd_snapshot(&name)
-        {
+        } else if is_own_store(&path) || is_etcd_file(&path, &name) {
             return Some(path);
         }
     }
@@ -130,10 +133,37 @@ fn search(dir: &Path, depth: usize, entries_left: &mut usize) -> Option<PathBuf>
     directories.find_map(|dir| search(dir, depth, entries_left))
 }
 
-/// What the user can do with data in a directory where no member looks for it.
+fn is_own_store(file: &Path) -> bool {
+    file.ends_with(Path::new(STORE).join(POINTER_FILE))
+}
+
+fn is_etcd_file(file: &Path, name: &str) -> bool {
+    let is_database = file.ends_with(Path::new(ETCD_SNAP).join(ETCD_DB));
+    is_database || is_etcd_segment(name) || is_etcd_snapshot(name)
+}
+
+/// What the user can do with a file that [`search`] has found.
 fn instructions(data_dir: &Path, found: &Path) -> String {
-    let snap_or_log = found.parent().unwrap_or(found);
-    let member = snap_or_log.parent().unwrap_or(snap_or_log);
+    let member = parent(parent(found));
+    match is_own_store(found) {
+        true => instructions_for_mainstay(data_dir, member),
+        false => instructions_for_etcd(data_dir, member),
+    }
+}
+
+fn instructions_for_mainstay(data_dir: &Path, member: &Path) -> String {
+    if member.ends_with(MEMBER) {
+        let directory = parent(member).display();
+        return format!("start with --data-dir={directory} to use it");
+    }
+    format!(
+        "move the files of the member from {} to {} to use them, or move them out of the data directory",
+        member.display(),
+        data_dir.join(MEMBER).display()
+    )
+}
+
+fn instructions_for_etcd(data_dir: &Path, member: &Path) -> String {
     let has_database = member.join(ETCD_SNAP).join(ETCD_DB).exists();
     if !has_database {
         return "it belongs to an etcd member without its database: move it away if you do not need it".to_owned();
@@ -252,6 +282,23 @@ mod tests {
     }
 
     #[test]
+    fn a_real_store_is_found_in_any_directory() {
+        for (member, help) in [
+            ("member", "the copy is incomplete"),
+            ("default.etcd/member", "default.etcd to use it"),
+            ("member.bak", "member.bak to "),
+            ("", "move the files of the member"),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let options = mainstay_mvcc::Options::new(dir.path().join(member).join(STORE));
+            drop(mainstay_mvcc::Store::open(options).unwrap());
+            let found = find(dir.path(), None, false).expect(member);
+            let message = found.error_message(dir.path());
+            assert!(message.contains(help), "{member}: {message}");
+        }
+    }
+
+    #[test]
     fn data_in_unexpected_directories_is_found_and_explained() {
         let segment = |dir: &str| format!("{dir}/{SEGMENT}");
         for (files, help) in [
@@ -272,10 +319,6 @@ mod tests {
             (
                 vec![format!("member/snap/{SNAPSHOT}")],
                 "without its database",
-            ),
-            (
-                vec!["member/store/CURRENT".into()],
-                "the copy is incomplete",
             ),
             (
                 vec!["member/wal/0000000000000001.wal".into()],
