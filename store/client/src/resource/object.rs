@@ -177,7 +177,9 @@ impl ObjectKeys {
             (None, None) => return Ok(None),
         };
         let spec = R::Format::decode(&bytes).map_err(|reason| value_error(name, reason))?;
+        // If a client deletes only the spec key and creates it again, the status of the old object still exists.
         let status_record = self.status_record::<R>()?;
+        let status_record = status_record.filter(|record| record.observed_generation >= created);
         let (status, observed_generation) = match status_record {
             Some(record) => (Some(record.status), record.observed_generation),
             None => (None, 0),
@@ -284,6 +286,19 @@ mod tests {
         assert_eq!((object.spec.count, object.status), (3, Some(2)));
         assert_eq!((object.created, object.generation), (5, 9));
         assert!(!object.is_observed() && !object.is_being_deleted());
+    }
+
+    #[test]
+    fn a_new_object_does_not_get_the_status_of_a_deleted_one() {
+        let keys = ObjectKeys {
+            spec: kv(r#"{"count":3}"#, 11, 11),
+            status: kv(r#"{"observedGeneration":7,"status":2}"#, 6, 8),
+            finalizers: None,
+        };
+        let object: Object<Workers> = keys.object("blue").unwrap().unwrap();
+        assert_eq!((object.status, object.observed_generation), (None, 0));
+        // The next update of the status must be able to overwrite the old key.
+        assert_eq!(object.status_revision, 8);
     }
 
     #[test]
