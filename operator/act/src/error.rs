@@ -53,9 +53,11 @@ impl Error {
 
     /// Like [`Error::api`], for the growth of a volume.
     pub(crate) fn growth(volume: &str) -> impl FnOnce(kube::Error) -> Error {
-        let named = Error::api(format!("growing volume {volume}"));
-        |source| match named(source) {
-            Error::Api { what, source } => Error::Growth { what, source },
+        let to_api_error = Error::api(format!("growing volume {volume}"));
+        |source| match to_api_error(source) {
+            Error::Api { what, source } if is_growth_refused(&source) => {
+                Error::Growth { what, source }
+            }
             other => other,
         }
     }
@@ -65,26 +67,26 @@ impl Error {
         matches!(self, Error::Changed(_))
     }
 
-    /// Whether the API server has refused this request. If so, the API server is reachable and can still accept other
-    /// requests.
+    /// Whether this is an [`Error::Api`] with a response of the API server. If so, the API server is reachable and may
+    /// accept other requests.
     pub(crate) fn is_refusal(&self) -> bool {
         matches!(self, Error::Api { source, .. } if matches!(**source, kube::Error::Api(_)))
     }
 
-    /// The reason for the conditions of the cluster.
+    /// The [`Reason`] with which a condition of the cluster reports this error.
     pub fn reason(&self) -> Reason {
         match self {
             Error::SecretMissing(_) | Error::SecretIncomplete { .. } => Reason::SecretMissing,
             Error::Foreign(_) => Reason::ObjectForeign,
-            Error::Growth { source, .. } => match source.as_ref() {
-                kube::Error::Api(status) if matches!(status.code, 403 | 422) => {
-                    Reason::GrowthRefused
-                }
-                _ => Reason::ApplyFailed,
-            },
+            Error::Growth { .. } => Reason::GrowthRefused,
             _ => Reason::ApplyFailed,
         }
     }
+}
+
+/// The API server responds with Forbidden or Invalid if a volume cannot grow.
+fn is_growth_refused(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if matches!(status.code, 403 | 422))
 }
 
 /// The message of the API server, without the other fields of its response.
@@ -119,13 +121,16 @@ mod tests {
             "growing volume data-a-0: volumes do not grow; set allowVolumeExpansion on the storage \
              class, if its driver can grow volumes"
         );
+        let other_failure = Error::growth("data-a-0")(api_error(500));
+        assert_eq!(other_failure.reason(), Reason::ApplyFailed);
+        assert!(!other_failure.to_string().contains("allowVolumeExpansion"));
         assert_eq!(refused("Service a", 403).reason(), Reason::ApplyFailed);
         let missing = Error::SecretMissing("x".to_owned());
         assert_eq!(missing.reason(), Reason::SecretMissing);
     }
 
     #[test]
-    fn a_conflict_is_a_change() {
+    fn status_409_is_a_concurrent_change() {
         assert!(refused("Service a", 409).is_concurrent_change());
         assert!(!refused("Service a", 500).is_concurrent_change());
     }

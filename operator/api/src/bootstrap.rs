@@ -23,7 +23,7 @@ pub struct BootstrapSpec {
 /// The backup to restore. Set exactly one of `backup` and `from`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, kube::KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.backup) != has(self.from)")
-    .message("restoreFrom needs exactly one of backup and from"))]
+    .message("set exactly one of restoreFrom.backup and restoreFrom.from"))]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreSource {
     /// Name of a `MainstayBackup` in the same namespace.

@@ -60,7 +60,7 @@ pub struct ServerSpec {
     #[x_kube(validation = Rule::new("self.all(a, a.matches('^--[a-z][a-z0-9-]*(=.*)?$'))")
         .message("extraArgs must have the form --flag=value"))]
     #[x_kube(validation = Rule::new(NO_OPERATOR_FLAGS)
-        .message("extraArgs must not contain a flag that the operator sets: identity, URLs, TLS, data directory, quota, compaction, log format"))]
+        .message("extraArgs must not contain a flag that the operator sets: identity, URLs, TLS, data directory, quota, compaction, logging, and flags that have their own field in spec.server"))]
     pub extra_args: Vec<String>,
 }
 

@@ -30,9 +30,9 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     }
 }
 
-/// People can move the data of members to other volumes while no member runs. These copies are complete, so the members may use
-/// them. This function sets `since` of each voter to the current time. Then `volume_copies::continues_with_copy` does not
-/// report these volumes, because they are older than `since`.
+/// During a hibernation, people can copy the data of members to new volumes. Such a copy is complete, so the member may use
+/// it. `volume_copies::continues_with_copy` reports a volume as a problem if it is newer than the timestamp
+/// `MemberRecord::since`. To prevent that, this function sets the timestamp of each voter to the current time.
 fn accept_moved_volumes(view: &ClusterView<'_>, record: &mut Record) {
     let members = record.members.values_mut();
     for voter in members.filter(|member| member.phase == MemberPhase::Voter) {
@@ -47,11 +47,11 @@ fn begin(view: &ClusterView<'_>) -> Option<Decision> {
     if is_changing && view.stuck_learner().is_none() && view.confirmed_members().is_some() {
         return None;
     }
-    let doing = |message: &str| activity(Phase::Hibernating, Reason::Hibernating, message);
+    let hibernating = |message: &str| activity(Phase::Hibernating, Reason::Hibernating, message);
     if view.confirmed_members().is_none() {
-        let message = "hibernation waits for a quorum: the operator must know its members \
-                       before they stop";
-        return doing(message).stalled(Reason::StateUnknown).wait();
+        let message = "hibernation waits for a quorum: the operator must read the member list \
+                       before it stops the pods";
+        return hibernating(message).stalled(Reason::StateUnknown).wait();
     }
     // If the record has no cluster id yet, let a rule with a lower priority record the id first. Only then does the operator
     // know which claims have data.
@@ -61,7 +61,7 @@ fn begin(view: &ClusterView<'_>) -> Option<Decision> {
         // be replaced.
         return None;
     }
-    doing("stopping the pods").with(view.update_record(|record| record.hibernated = true))
+    hibernating("stopping the pods").with(view.update_record(|record| record.hibernated = true))
 }
 
 /// Reports that the operator refuses to hibernate the cluster, because the data on a deleted claim would be lost.

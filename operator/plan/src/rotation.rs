@@ -1,9 +1,10 @@
 //! Replaces a CA without a restart, while all members always trust each other. First all members trust both CAs, then
-//! they get new certificates, then they trust only the new CA. Each phase waits until every member reports that it has
-//! loaded the files of the previous one.
+//! they get new certificates, then they trust only the new CA. A phase ends when every member reports that it has loaded the
+//! new files.
 //!
-//! The operator does not see which files clients have loaded, and many clients read them only at their start. So if the CA is
-//! for clients, the first two phases also last for some time, during which other work continues.
+//! The operator does not see which files clients have loaded, and many clients read them only at their start. So for the
+//! client CA, each of the first two phases also has a minimum duration. The operator continues its other work during that
+//! time.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,9 +22,9 @@ use crate::record::{Rotation, RotationPhase};
 use crate::step::{Step, TlsStep};
 use crate::view::{ClusterView, STALL_TIMEOUT};
 
-/// A certificate is replaced `tls.renewBeforeDays` before it expires, and a CA three times as many days before. But a CA is used
-/// for at least two thirds of its validity: otherwise a short-lived CA would be replaced all the time.
-const RENEW_EARLIER: u32 = 3;
+/// A CA is replaced `3 * tls.renewBeforeDays` days before it expires. But a CA is used for at least two thirds of its
+/// validity: otherwise a short-lived CA would be replaced all the time.
+const CA_RENEWAL_FACTOR: u32 = 3;
 
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
@@ -36,8 +37,8 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         Some((*plane, resume(view, *plane, rotation, authority)?))
     });
     // A CA whose Secrets cannot be written comes last, so that it does not delay the other one.
-    let resumed =
-        resumed.min_by_key(|(plane, decision)| (!view.can_write_secrets(*plane), order(decision)));
+    let resumed = resumed
+        .min_by_key(|(plane, decision)| (!view.can_write_secrets(*plane), priority(decision)));
     let resumed = resumed.map(|(_, decision)| decision);
     if resumed.is_some() || !can_begin(view) {
         return resumed;
@@ -58,7 +59,7 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
 /// The priority of a decision; the lowest number comes first. If the CAs of both planes are being replaced, the operator
 /// changes the Secrets of both before it makes the members load them. So it waits for the members once in each phase, instead
 /// of once for each CA.
-fn order(decision: &Decision) -> u8 {
+fn priority(decision: &Decision) -> u8 {
     match decision.step {
         Some(Step::AnnotatePods { .. }) => 1,
         Some(_) => 0,
@@ -66,16 +67,16 @@ fn order(decision: &Decision) -> u8 {
     }
 }
 
-/// The value of the annotation that requests new CAs. `None` if the request is already handled. For the operator's own CAs,
-/// it is handled when their rotation begins.
+/// The value of the annotation that requests new CAs. `None` if the request is already handled. If the operator manages the
+/// CAs, the request counts as handled as soon as the rotation begins.
 pub(crate) fn request<'a>(view: &ClusterView<'a>) -> Option<&'a String> {
     let handled = view.record()?.handled.get(annotation::ROTATE_CA);
     let text = view.observed.cluster.annotations.get(annotation::ROTATE_CA);
     text.filter(|text| handled != Some(text))
 }
 
-/// Marks the rotations in progress as requested, so that they no longer wait for clients. When they have ended, the rotation
-/// that the annotation requests can begin.
+/// Sets the flag `requested` of all running rotations, so that they no longer wait for clients. When they have ended, the
+/// rotation that the annotation requests can begin.
 fn stop_waiting_for_clients(view: &ClusterView<'_>) -> Option<Decision> {
     let mut rotations = view.record()?.rotation.values();
     let waits = rotations.any(|rotation| !rotation.requested);
@@ -88,13 +89,12 @@ fn stop_waiting_for_clients(view: &ClusterView<'_>) -> Option<Decision> {
     step_without_status(step?)
 }
 
-/// The time that clients get to load new files. As after the renewal of a certificate, it is `tls.renewBeforeDays`, but at most
-/// a ninth of `tls.caDays`. When a rotation becomes due, the old CA is still valid for three such periods, and the rotation
-/// needs two of them.
+/// The time that clients get to load new files: `tls.renewBeforeDays`, but at most a ninth of `tls.caDays`. A rotation has
+/// two such waits. It becomes due when the old CA has enough validity left for three waits.
 pub(crate) fn time_for_clients(tls: &TlsSpec) -> Duration {
     DAY * tls
         .renew_before_days
-        .min(tls.ca_days / (RENEW_EARLIER * RENEW_EARLIER))
+        .min(tls.ca_days / (CA_RENEWAL_FACTOR * CA_RENEWAL_FACTOR))
 }
 
 /// The minimum duration of the current phase.
@@ -147,7 +147,8 @@ fn is_due(view: &ClusterView<'_>, plane: Plane) -> bool {
         return false;
     };
     let tls = &view.observed.spec.tls;
-    let before = DAY * (tls.renew_before_days * RENEW_EARLIER).min(tls.ca_days / RENEW_EARLIER);
+    let before =
+        DAY * (tls.renew_before_days * CA_RENEWAL_FACTOR).min(tls.ca_days / CA_RENEWAL_FACTOR);
     let left = authority.signing.not_after.duration_since(view.now());
     let expires = left <= jiff::SignedDuration::try_from(before).unwrap_or_default();
     let leaves = leaves(plane);
@@ -157,8 +158,8 @@ fn is_due(view: &ClusterView<'_>, plane: Plane) -> bool {
     expires || leaves.any(|leaf| leaf.issuer != authority.signing.fingerprint)
 }
 
-/// Whether the rotation waits for the maintenance window. It does not wait if the CA expires soon, or if another
-/// CA has signed the certificates in use.
+/// Whether the rotation waits for the maintenance window. It does not wait if the CA expires within `tls.renewBeforeDays`,
+/// or if another CA has signed the certificates in use.
 fn waits_for_window(view: &ClusterView<'_>, plane: Plane) -> bool {
     let Some(authority) = view.observed.tls.cas.get(&plane) else {
         return false;
@@ -207,7 +208,7 @@ fn begin(view: &ClusterView<'_>, planes: &[Plane], request: Option<String>) -> O
                 .insert(annotation::ROTATE_CA.to_owned(), text);
         }
     });
-    doing("beginning to replace the CA").with(step)
+    rotating("beginning to replace the CA").with(step)
 }
 
 fn resume(
@@ -222,24 +223,23 @@ fn resume(
         view.time_since(rotation.since),
         min_duration(view, plane, rotation, authority),
     );
-    let next = match rotation.phase {
+    let progress = match rotation.phase {
         RotationPhase::Trusting => trust(view, plane, rotation, authority),
         RotationPhase::Reissuing => reissue(view, plane, rotation, authority),
         RotationPhase::Dropping => drop_old_ca(view, plane, authority),
     };
-    match next {
-        Progress::Step(step, text) => doing(text).with(step),
-        Progress::Refresh(ordinals, value) => {
-            doing("making the members load the new files").with(Step::AnnotatePods {
+    match progress {
+        Progress::Step(step, text) => rotating(text).with(step),
+        Progress::Refresh(ordinals, value) => rotating("making the members load the new files")
+            .with(Step::AnnotatePods {
                 ordinals,
                 key: annotation::POD_REFRESH.to_owned(),
                 value,
-            })
-        }
+            }),
         Progress::Wait(_) if is_expired => begin_next_phase(view, plane, rotation),
         Progress::Wait(_) | Progress::Done if age < min_duration => None,
         Progress::Wait(text) => {
-            let activity = doing(text);
+            let activity = rotating(text);
             let is_late = age > min_duration + STALL_TIMEOUT;
             if is_late {
                 activity.stalled(Reason::MemberStalled).wait()
@@ -273,7 +273,7 @@ fn trust(
             "creating the next CA",
         );
     }
-    confirm(
+    wait_until_loaded(
         view,
         plane,
         |loaded| authority.bundle.is_subset(&loaded.bundle),
@@ -290,7 +290,7 @@ fn reissue(
     if authority.next.is_some() && authority.signing.fingerprint == rotation.from {
         return Progress::Step(
             Step::ChangeTls(TlsStep::SwitchCa(plane)),
-            "letting the next CA sign",
+            "using the next CA to sign certificates",
         );
     }
     if authority.signing.fingerprint == rotation.from {
@@ -318,7 +318,7 @@ fn reissue(
     let used = used
         .and_then(|leaf| view.observed.tls.leaves.get(&leaf))
         .map(|leaf| leaf.fingerprint.clone());
-    confirm(
+    wait_until_loaded(
         view,
         plane,
         |loaded| Some(&loaded.fingerprint) == used.as_ref(),
@@ -334,7 +334,7 @@ fn drop_old_ca(view: &ClusterView<'_>, plane: Plane, authority: &Authority) -> P
             "removing the old CA",
         );
     }
-    confirm(
+    wait_until_loaded(
         view,
         plane,
         |loaded| loaded.bundle == new_ca,
@@ -343,7 +343,7 @@ fn drop_old_ca(view: &ClusterView<'_>, plane: Plane, authority: &Authority) -> P
 }
 
 /// Waits until every member has loaded the current content of the Secrets.
-fn confirm(
+fn wait_until_loaded(
     view: &ClusterView<'_>,
     plane: Plane,
     is_done: impl Fn(&LoadedCertificate) -> bool,
@@ -362,7 +362,7 @@ fn confirm(
         .iter()
         .map(|ordinal| view.observed.cluster.member(*ordinal))
         .collect();
-    Progress::Wait(format!("waiting until {} {text}", names.join(", ")))
+    Progress::Wait(format!("waiting for {} to {text}", names.join(", ")))
 }
 
 /// The members that have not yet reported certificates for which `is_done` is true.
@@ -384,7 +384,7 @@ pub(crate) fn not_loaded(
     ordinals.retain(|ordinal| !view.pod(*ordinal).is_some_and(Pod::is_unschedulable));
     let loaded = |ordinal: &u32| view.observed.tls.loaded.get(ordinal)?.get(&plane);
     // A learner that has been down for a long time also gets the current files when it starts. But if its node does not
-    // answer, it may still run.
+    // answer, the learner could still be running with the old files.
     let stuck = view.stuck_learner().map(|(ordinal, _)| ordinal);
     let stuck = stuck.filter(|ordinal| {
         let is_silent = view
@@ -396,7 +396,7 @@ pub(crate) fn not_loaded(
     ordinals.into_iter().collect()
 }
 
-/// The ordinals whose pods do not have this value in the refresh annotation. A new value makes the kubelet update the files.
+/// The ordinals of the pods whose refresh annotation differs from `value`. A new value makes the kubelet update the files.
 pub(crate) fn without_refresh(
     view: &ClusterView<'_>,
     ordinals: &[u32],
@@ -447,6 +447,6 @@ fn leaves(plane: Plane) -> Vec<Leaf> {
     leaves.filter(|leaf| leaf.plane() == plane).collect()
 }
 
-fn doing(message: impl Into<String>) -> Activity {
+fn rotating(message: impl Into<String>) -> Activity {
     activity(Phase::Rotating, Reason::Rotating, message)
 }

@@ -2,9 +2,8 @@
 //! member finds itself in the list by its peer URLs, and so learns its id.
 //!
 //! The rules are etcd's: the members of the cluster must match those of `--initial-cluster`, either
-//! by the text of their URLs or by the addresses that these resolve to. There is one more rule: a
-//! member that has been up before and comes back without its data is refused, because it may have
-//! forgotten votes and entries that a quorum relied on.
+//! by the text of their URLs or by the addresses that these resolve to. There is one more rule: if a member has run before
+//! and has lost its data, it cannot join. It may have forgotten votes and entries that a quorum relied on.
 
 use std::time::Duration;
 
@@ -102,9 +101,9 @@ async fn identify(
     })
 }
 
-/// Finds the entry of `initial` that matches a member of the cluster. Resolves host names only if
-/// no URLs are equal as text, because the names of a member that is down might not resolve. The error
-/// contains the last resolver error, if any.
+/// Finds the entry of `initial` that matches a member of the cluster. Compares the text of the URLs first, and resolves host
+/// names only if that finds no entry: the name of a stopped member might not resolve. The error contains the last resolver
+/// error, if any.
 async fn find_peer<'a>(
     initial: &'a InitialCluster,
     member: &peer::MemberRow,

@@ -110,15 +110,7 @@ fn create_private(path: &Path) -> Result<(), DataDirError> {
     let mut builder = fs::DirBuilder::new();
     let made = builder.recursive(true).mode(MODE).create(path);
     made.map_err(&failed)?;
-    let parent = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty());
-    match File::open(parent.unwrap_or(Path::new("."))) {
-        Ok(parent) => parent.sync_all().map_err(failed),
-        // The parent may be writable but not readable. Then it cannot be synced.
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
-        Err(error) => Err(failed(error)),
-    }
+    sync_parent(path).map_err(failed)
 }
 
 fn io_error(path: &Path) -> impl Fn(io::Error) -> DataDirError {
@@ -206,6 +198,16 @@ pub fn parent(path: &Path) -> &Path {
 pub fn sync(dir: &Path) -> anyhow::Result<()> {
     let synced = File::open(dir).and_then(|dir| dir.sync_all());
     synced.with_context(|| dir.display().to_string())
+}
+
+/// Makes the name of a new or renamed file durable. Does nothing if the parent directory is writable but not readable,
+/// because such a directory cannot be synced.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
+    match File::open(parent(path)) {
+        Ok(parent) => parent.sync_all(),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        Err(error) => Err(error),
+    }
 }
 
 #[cfg(test)]

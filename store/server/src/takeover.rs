@@ -26,7 +26,7 @@ use rustix::fs::{
     AtFlags, CWD, FlockOperation, RenameFlags, StatxFlags, flock, renameat_with, statx,
 };
 
-use crate::data_dir::{MEMBER, MODE, STORE, WAL, parent, sync};
+use crate::data_dir::{self, MEMBER, MODE, STORE, WAL, parent, sync};
 use crate::foreign_data::{self, ETCD_DB, ETCD_SNAP, ForeignData, is_etcd_segment, is_own_segment};
 use crate::settings::Settings;
 
@@ -357,5 +357,5 @@ fn create_private(dir: &Path) -> Result<()> {
 }
 
 fn sync_parent(path: &Path) -> Result<()> {
-    sync(parent(path))
+    data_dir::sync_parent(path).with_context(|| parent(path).display().to_string())
 }

@@ -16,7 +16,7 @@ use crate::import::for_each_row;
 use crate::member::Member;
 use crate::{Error, schema};
 
-/// The entry type of a membership change. etcd does not use the other one, `EntryConfChangeV2`.
+/// The entry type of a membership change. etcd does not use the newer type `EntryConfChangeV2`.
 const CONF_CHANGE: i32 = 1;
 
 /// Types of membership changes.
@@ -130,7 +130,7 @@ impl Members {
             0 => return Ok(false),
             CONF_CHANGE => {}
             other => {
-                let what = format!("entry {index} of its log has the unknown type {other}");
+                let what = format!("entry {index} of etcd's log has the unknown type {other}");
                 return Err(Error::Unsupported(what));
             }
         }

@@ -96,7 +96,7 @@ const RESOURCES: &str = r#"
 - spec: {tls: {source: Secrets, secrets: {server: a, peer: b, operator: bad-ca}}}
   error: tls.secrets must not name a Secret that the operator writes
 - spec: {bootstrap: {restoreFrom: {}}}
-  error: restoreFrom needs exactly one of backup and from
+  error: set exactly one of restoreFrom.backup and restoreFrom.from
 - spec: {quota: 8Gi}
   error: quota must be below the size of the volumes
 - spec: {storage: {maxSize: 1Gi}}

@@ -2,9 +2,9 @@
 //! documentation on etcd and on the server under test (the subject). Both outputs must be equal.
 //! Both servers run as clusters of three members, with TLS on all listeners.
 //!
-//! Without `--plain`, authentication is enabled. The scripts then run as a user with few
-//! permissions and also test refused calls and calls by root. Tokens are signed, because a member
-//! of etcd may refuse a simple token if it has not applied the login yet.
+//! Without `--plain`, authentication is enabled. The scripts then run as a user with few permissions. They also test calls
+//! that the server must refuse, and they make some calls as root. Tokens are signed, because a member of etcd may refuse a
+//! simple token if it has not applied the login yet.
 
 mod program;
 mod rust;
@@ -15,7 +15,7 @@ use anyhow::{Context, Result, bail};
 use crate::case::{Case, SharedCases, start, step};
 use crate::options::{Flags, Options};
 use crate::tls::cluster::TlsCluster;
-use program::{PROGRAMS, Programs};
+use program::{PROGRAMS, ProgramFolder};
 
 /// The output of a script, one line per step.
 type Output = Result<Vec<String>>;
@@ -42,10 +42,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         cases.add(
             program.name,
             step(async move |options, [reference, subject]: &mut Clusters| {
-                let programs = Programs::find(options)?;
+                let folder = ProgramFolder::find(options)?;
                 let outputs = tokio::join!(
-                    programs.run(program, reference, with_users),
-                    programs.run(program, subject, with_users)
+                    folder.run(program, reference, with_users),
+                    folder.run(program, subject, with_users)
                 );
                 compare(outputs)
             }),

@@ -1,6 +1,6 @@
 //! Problems that people had when they replaced etcd by another server: data directories with other
 //! content, flags that no longer match the data, and unusual certificates and addresses that etcd accepts.
-//! Each case does the same with etcd and with the subject, and the results must be equal.
+//! Most cases run with etcd and with the subject, and compare the results.
 
 mod backup;
 mod certificates;
@@ -16,7 +16,7 @@ use crate::case::{Case, block_on, case};
 use crate::name_server::NameServer;
 use crate::options::{Flags, Options};
 use etcd_data::replaced;
-use file_permissions::{another_user, read_only_root, volumes};
+use file_permissions::{another_user, read_only_root, unreadable_directory, volumes};
 use requests::{authority, headers, http1, unread};
 use restart::{changed_flags, join_by_host_name};
 
@@ -52,9 +52,9 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             "etcd data: import interrupted by kills",
             etcd_data::interrupted,
         ),
-        case("requests: any authority", authority::frames),
+        case("requests: any :authority header", authority::frames),
         case(
-            "requests: any authority, with the Go client",
+            "requests: any :authority header, with the Go client",
             authority::go_client,
         ),
         case("requests: gRPC headers", headers::compare),
@@ -64,13 +64,17 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             unread::refused_early,
         ),
         case("requests: gRPC needs HTTP/2", http1::no_grpc),
-        case("requests: forms from other sites", http1::cross_site),
+        case(
+            "requests: cross-site POST of an HTML form",
+            http1::cross_site,
+        ),
         case("restart: initial flags that no longer match", changed_flags),
         case("signals other than SIGTERM and SIGINT", restart::signals),
         // Starts each server 450 times.
         case("values of all flags", values::values).needs("--long", flags.long),
     ];
     cases.extend(listeners::cases());
+    // Only root can run the name server, so `can_run` shows whether the tests run as root.
     let is_root = block_on(NameServer::can_run());
     let with_root = cases_with_root().into_iter();
     cases.extend(with_root.map(|case| case.needs("root", is_root)));
@@ -91,6 +95,10 @@ fn cases_with_root() -> Vec<Case> {
             "file permissions: read-only root file system",
             read_only_root,
         ),
+        case(
+            "file permissions: backup in a directory that cannot be listed",
+            unreadable_directory,
+        ),
         case("first start: names and addresses", restart::names),
         case(
             "first start: a member joins with another address",
@@ -99,9 +107,9 @@ fn cases_with_root() -> Vec<Case> {
     ]
 }
 
-/// The command that starts a program in its own mount namespace, after the shell command `mount`.
-fn in_mount_namespace(mount: &str) -> Vec<String> {
-    let script = format!("{mount} && exec \"$0\" \"$@\"");
+/// Returns a command that creates a mount namespace, runs `mount_command` in it, and then starts a program.
+fn in_mount_namespace(mount_command: &str) -> Vec<String> {
+    let script = format!("{mount_command} && exec \"$0\" \"$@\"");
     let arguments = ["unshare", "--mount", "sh", "-c", &script];
     arguments.map(str::to_owned).to_vec()
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask server`: builds the server and prints its path. There are three builds: development,
+//! `cargo xtask server`: builds the server and prints its path. There are four builds: development, quick (not optimised),
 //! release, and one with planted faults.
 
 use std::fs;
@@ -24,7 +24,7 @@ pub fn dev_build() -> Result<PathBuf> {
 }
 
 /// Like [`dev_build`], but our own crates are not optimised, so they compile about five times faster. The server is still
-/// fast enough to try it. The unit tests use the same compiled crates.
+/// fast enough for manual tests. The unit tests use the same compiled crates.
 pub fn quick_build() -> Result<PathBuf> {
     if let Some(program) = std::env::var_os("MAINSTAY_BIN") {
         return Ok(PathBuf::from(program));

@@ -311,7 +311,7 @@ spec:
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: restoreFrom needs exactly one of backup and from
+                    - message: set exactly one of restoreFrom.backup and restoreFrom.from
                       rule: has(self.backup) != has(self.from)
                 type: object
               compaction:
@@ -1584,7 +1584,7 @@ spec:
                     x-kubernetes-validations:
                     - message: extraArgs must have the form --flag=value
                       rule: self.all(a, a.matches('^--[a-z][a-z0-9-]*(=.*)?$'))
-                    - message: 'extraArgs must not contain a flag that the operator sets: identity, URLs, TLS, data directory, quota, compaction, log format'
+                    - message: 'extraArgs must not contain a flag that the operator sets: identity, URLs, TLS, data directory, quota, compaction, logging, and flags that have their own field in spec.server'
                       rule: self.all(a, !['--name', '--data-dir', '--wal-dir', '--config-file', '--membership-intent-file', '--initial-', '--force-new-cluster', '--listen-', '--advertise-', '--discovery', '--cert-file', '--key-file', '--trusted-ca-file', '--client-', '--peer-', '--auto-tls', '--quota-backend-bytes', '--auto-compaction-', '--heartbeat-interval', '--election-timeout', '--max-request-bytes', '--max-txn-ops', '--log-'].exists(p, a.startsWith(p)))
                   heartbeatMillis:
                     description: |-

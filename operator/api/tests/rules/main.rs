@@ -311,7 +311,7 @@ fn restore_from_cannot_change() {
     assert_eq!(on_update(adopting.clone(), json!({})), Vec::<String>::new());
     assert_rejected(on_update(restored("a"), adopting), "bootstrap.restoreFrom");
     let neither = json!({ "bootstrap": { "restoreFrom": {} } });
-    assert_rejected(on_create(neither), "exactly one of backup and from");
+    assert_rejected(on_create(neither), "exactly one of restoreFrom.backup");
 }
 
 #[test]

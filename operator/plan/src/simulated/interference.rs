@@ -17,8 +17,8 @@ pub struct Interference {
     pub refused: BTreeSet<ObjectGroup>,
     /// Objects that another controller changes back immediately.
     pub reverted: BTreeSet<ObjectGroup>,
-    /// Parts whose names belong to objects of somebody else. For the StatefulSet see `Workload::foreign`, for Secrets
-    /// `TlsView::foreign`.
+    /// Parts for which somebody else has already created an object with the same name. The StatefulSet and the Secrets are
+    /// not listed here: they use `Workload::foreign` and `TlsView::foreign`.
     pub foreign: BTreeSet<Part>,
 }
 
@@ -31,8 +31,8 @@ impl World {
         }
     }
 
-    /// Whether the operator fails to write these objects: they belong to something else, or a policy refuses them.
-    fn is_refused(&self, objects: ObjectGroup) -> bool {
+    /// Whether the operator fails to write these objects: they belong to somebody else, or a policy refuses them.
+    fn write_fails(&self, objects: ObjectGroup) -> bool {
         let is_foreign = match objects {
             ObjectGroup::Part(part) => self.is_foreign(part),
             ObjectGroup::Secrets(plane) => self.tls.foreign.contains(&plane),
@@ -42,7 +42,7 @@ impl World {
 
     /// Whether these objects change when the operator writes them.
     pub fn can_change(&self, objects: ObjectGroup) -> bool {
-        !self.is_refused(objects) && !self.interference.reverted.contains(&objects)
+        !self.write_fails(objects) && !self.interference.reverted.contains(&objects)
     }
 
     /// The result of a step, as the operator records it.
@@ -52,11 +52,11 @@ impl World {
             other => other.optional_objects(),
         };
         let mut objects = objects.into_iter();
-        match objects.find(|objects| self.is_refused(*objects)) {
+        match objects.find(|objects| self.write_fails(*objects)) {
             None => Ok(()),
             Some(objects) => Err(Problem {
                 reason: Reason::ApplyFailed,
-                message: format!("a policy refuses {objects}"),
+                message: format!("cannot write {objects}"),
             }),
         }
     }

@@ -1,5 +1,5 @@
-//! The Election service: the first contender is the leader, and the value of its key is what it
-//! proclaims.
+//! The Election service. Each contender creates a key, and the contender with the oldest key is the leader. `Proclaim`
+//! changes the value of this key.
 
 mod observe;
 

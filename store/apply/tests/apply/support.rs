@@ -27,7 +27,7 @@ use prost::Message;
 pub const MEMBER: u64 = 7;
 
 pub struct Harness {
-    /// The quota that the harness, as the proposer, writes into each entry. A negative value means no quota.
+    /// The quota that the harness writes into each entry. A negative value means no quota.
     pub quota_bytes: i64,
     pub applier: Applier,
     pub leases: Leases,
@@ -123,7 +123,7 @@ impl Harness {
     pub fn entry_of(&mut self, caller: Caller, request: u64, body: Body) -> CommittedEntry {
         self.index += 1;
         let command = mainstay_apply::encode(MEMBER, request, caller, self.quota_bytes, body)
-            .expect("a shallow command");
+            .expect("the command is not nested too deeply");
         CommittedEntry {
             term: self.term,
             index: self.index,

@@ -82,7 +82,7 @@ pub fn read(values: &mut Values) -> Result<Gates, FlagError> {
             "InitialCorruptCheck" => initial_corrupt_check = Some(value),
             "CompactHashCheck" => compact_hash_check = Some(value),
             _ if value != *default => {
-                let warning = format!("--feature-gates {name}={value} has no effect here");
+                let warning = format!("--feature-gates {name}={value} has no effect in Mainstay");
                 values.warnings.push(warning);
             }
             _ => {}

@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::table::{FLAGS, Flag, Kind, Status, find};
 use super::{FlagError, go};
 
-/// The values that were set by flags, variables or a config file. Every `name` must be in the table of flags.
+/// The values that were set by flags, environment variables or a config file. If a method takes the name of a flag, this
+/// name must be in the table of flags.
 #[derive(Debug, Default)]
 pub struct Values {
     set: BTreeMap<&'static str, String>,
@@ -64,7 +65,7 @@ impl Values {
         go::duration(self.text(name)).unwrap_or_default()
     }
 
-    /// Adds a warning for each flag that was set and has no effect.
+    /// Adds a warning for each flag that has no effect, unless the flag has its default value.
     pub fn warn_about_ignored_flags(&mut self) {
         for flag in FLAGS {
             let Some(value) = self.set.get(flag.name) else {
@@ -77,11 +78,11 @@ impl Values {
                 Status::Used => {}
                 Status::Ignored => {
                     self.warnings
-                        .push(format!("--{} has no effect here", flag.name));
+                        .push(format!("--{} has no effect in Mainstay", flag.name));
                 }
                 Status::Replaced(what) => {
                     self.warnings
-                        .push(format!("--{} has no effect here: {what}", flag.name));
+                        .push(format!("--{} has no effect in Mainstay: {what}", flag.name));
                 }
             }
         }
@@ -114,7 +115,10 @@ mod tests {
     fn flags_without_effect_have_a_warning() {
         let nothing: [&str; 0] = [];
         assert_eq!(warnings("max-wals", "5"), nothing);
-        assert_eq!(warnings("max-wals", "7"), ["--max-wals has no effect here"]);
+        assert_eq!(
+            warnings("max-wals", "7"),
+            ["--max-wals has no effect in Mainstay"]
+        );
         assert_eq!(warnings("raft-read-timeout", "5000ms"), nothing);
         assert_eq!(warnings("cert-file", "/x"), nothing);
         let pprof = warnings("enable-pprof", "true");

@@ -11,7 +11,7 @@ use mainstay_raft::{Identity, InitialCluster, Peer, identity};
 use mainstay_transport::Resolver;
 
 use super::NewCluster;
-use crate::data_dir::{parent, sync};
+use crate::data_dir::{parent, sync, sync_parent};
 use crate::flags::{cluster, urls};
 use crate::{data_dir, local_member};
 
@@ -103,7 +103,7 @@ impl NewDir {
         fs::rename(&self.building, &self.target)
             .with_context(|| format!("data-dir {}", self.target.display()))?;
         self.finished = true;
-        sync(parent(&self.target))
+        sync_parent(&self.target).with_context(|| format!("data-dir {}", self.target.display()))
     }
 }
 

@@ -37,7 +37,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let saved = runtime.block_on(save(server, &part)).and_then(|version| {
         fs::rename(&part, &arguments.file)?;
         // Without this, a power cut could undo the rename.
-        data_dir::sync(data_dir::parent(&arguments.file))?;
+        data_dir::sync_parent(&arguments.file)?;
         Ok(version)
     });
     if saved.is_err() {
@@ -77,26 +77,55 @@ async fn save(server: &Server, part: &Path) -> Result<String> {
         .snapshot(request)
         .await?
         .into_inner();
-    let named = || part.display().to_string();
+    let path_for_error = || part.display().to_string();
     // The file contains all keys and values, so only the owner may read it.
-    let mut file = create_private(part).with_context(named)?;
+    let mut file = create_private(part).with_context(path_for_error)?;
     let mut version = String::new();
     loop {
         let message = tokio::time::timeout(MESSAGE_TIMEOUT, stream.message()).await;
         let Some(message) = message.context("the member has stopped sending data")?? else {
             break;
         };
-        file.write_all(&message.blob).with_context(named)?;
+        file.write_all(&message.blob).with_context(path_for_error)?;
         version = message.version;
     }
     trailer::verify(&file).context("the backup is incomplete")?;
-    file.sync_all().with_context(named)?;
+    file.sync_all().with_context(path_for_error)?;
     Ok(version)
 }
 
+/// Creates a file that only its owner can read. An old file at `path` is deleted first, because it could have other
+/// permissions or be a symbolic link.
 fn create_private(path: &Path) -> std::io::Result<File> {
     use std::os::unix::fs::OpenOptionsExt;
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
     let mut options = File::options();
-    options.read(true).write(true).create(true).truncate(true);
+    options.read(true).write(true).create_new(true);
     options.mode(0o600).open(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt, symlink};
+
+    use super::*;
+
+    #[test]
+    fn a_backup_is_not_written_through_an_existing_link() {
+        let dir = tempfile::tempdir().unwrap();
+        let (part, other_file) = (dir.path().join("backup.part"), dir.path().join("other"));
+        fs::write(&other_file, "content").unwrap();
+        symlink(&other_file, &part).unwrap();
+        let mode = create_private(&part)
+            .unwrap()
+            .metadata()
+            .unwrap()
+            .permissions()
+            .mode();
+        assert_eq!(fs::read_to_string(&other_file).unwrap(), "content");
+        assert_eq!(mode & 0o777, 0o600);
+    }
 }

@@ -24,7 +24,7 @@ enum Step {
     /// Percentage of the entries to remove. With a value above 100, the purge can go beyond the last entry.
     Purge(u64),
     Vote(u8),
-    Hint(u8),
+    SaveCommitted(u8),
     /// Waits until all queued changes are durable.
     Flush,
     Restart,
@@ -41,7 +41,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::TruncateAll),
         3 => (0..110u64).prop_map(Step::Purge),
         2 => any::<u8>().prop_map(Step::Vote),
-        2 => any::<u8>().prop_map(Step::Hint),
+        2 => any::<u8>().prop_map(Step::SaveCommitted),
         3 => Just(Step::Flush),
         1 => Just(Step::Restart),
         2 => any::<u64>().prop_map(Step::Cut),
@@ -142,7 +142,10 @@ impl Run {
                 let done = self.change(|model| model.vote = Some(vote.clone()));
                 self.wal().save_vote(vote, done).unwrap();
             }
-            Step::Hint(hint) => self.wal().save_committed(Bytes::from(vec![*hint])).unwrap(),
+            Step::SaveCommitted(committed) => self
+                .wal()
+                .save_committed(Bytes::from(vec![*committed]))
+                .unwrap(),
             Step::Flush => self.flush(),
             Step::Restart => {
                 self.wal.take().unwrap().close();

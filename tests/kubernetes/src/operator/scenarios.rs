@@ -82,10 +82,7 @@ fn run_under_load(tally: &mut Tally, cluster: &Cluster, scope: TestScope, mut lo
         });
     }
     let mut case = |name: &'static str, scenario: Case<Cluster>| {
-        tally.case(name, || {
-            load.during(name, || scenario(cluster))?;
-            load.wait_write()
-        });
+        run_case_under_load(tally, cluster, &mut load, (name, scenario));
     };
     case("leader's pod killed", members::kill_leader);
     if scope > TestScope::Core {
@@ -96,6 +93,19 @@ fn run_under_load(tally: &mut Tally, cluster: &Cluster, scope: TestScope, mut lo
     case("rotation of certificates", certificates::rotate_leaves);
     case("rotation of CAs", certificates::rotate_authorities);
     tally.case("the client history is linearizable", || check_clients(load));
+}
+
+/// Runs a scenario while the clients work, then checks that they can write.
+fn run_case_under_load(
+    tally: &mut Tally,
+    cluster: &Cluster,
+    load: &mut Load,
+    (name, scenario): (&'static str, Case<Cluster>),
+) {
+    tally.case(name, || {
+        load.during(name, || scenario(cluster))?;
+        load.wait_write()
+    });
 }
 
 /// Stops the clients and runs the checkers. Also returns an error if writes failed for too long.

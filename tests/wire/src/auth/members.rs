@@ -13,9 +13,8 @@ use crate::snapshot::Product;
 /// Number of rounds. In each round, root changes roles while another user writes keys.
 const ROUNDS: usize = 15;
 
-/// With three members: a token is valid on all of them, and permissions change under load while a
-/// member is killed and restarted. In the end, users, roles and keys must be the same on all
-/// members.
+/// Starts three members and checks that a token is valid on all of them. Then changes permissions under load, while it kills
+/// and restarts one member. In the end, users, roles and keys must be the same on all members.
 pub async fn run(options: &Options) -> Result<()> {
     let plan = Plan {
         size: 3,
@@ -123,13 +122,24 @@ async fn compare_members(channels: &[Channel]) -> Result<()> {
         let root = Some(root.as_str());
         let status = expect_success(channel, root, &fixture::status()).await?;
         let status = pb::AuthStatusResponse::decode(status)?;
+        let users = expect_success(channel, root, &fixture::user_list()).await?;
+        let users = pb::AuthUserListResponse::decode(users)?.users;
+        let alice = expect_success(channel, root, &fixture::user_get("alice")).await?;
+        let alices_roles = pb::AuthUserGetResponse::decode(alice)?.roles;
         let roles = expect_success(channel, root, &fixture::role_list()).await?;
         let roles = pb::AuthRoleListResponse::decode(roles)?.roles;
         let permissions = expect_success(channel, root, &fixture::role_get("tenant")).await?;
         let permissions = pb::AuthRoleGetResponse::decode(permissions)?.perm;
         let hash = expect_success(channel, root, &Call::empty("Maintenance/HashKV")).await?;
         let hash = pb::HashKvResponse::decode(hash)?.hash;
-        states.push((status.auth_revision, roles, permissions, hash));
+        states.push((
+            status.auth_revision,
+            users,
+            alices_roles,
+            roles,
+            permissions,
+            hash,
+        ));
     }
     let first = states.first().context("no member")?;
     ensure!(

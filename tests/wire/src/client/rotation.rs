@@ -21,7 +21,7 @@ const CLIENT_CA: &str = "tested-client-ca.crt";
 pub async fn replace_ca_and_certificates(fixture: &mut Fixture<'_>) -> Result<()> {
     let dir = fixture.cluster.dir().to_owned();
     let certificates = fixture.certificates()?;
-    let (old_authority, ca) = (certificates.authority(), certificates.ca.clone());
+    let (old_authority, members_ca_file) = (certificates.authority(), certificates.ca.clone());
     let new_authority = Authority::new("next")?;
     let both_cas = format!("{}{}", old_authority.pem(), new_authority.pem());
     let pair = old_authority.write(&dir, "tested-client", &client_leaf())?;
@@ -38,7 +38,7 @@ pub async fn replace_ca_and_certificates(fixture: &mut Fixture<'_>) -> Result<()
     let recording = Recording::start(&client, "t/").await?;
     let writer = Writer::start(client.clone(), "t/");
     // The client and the members trust both CAs before a certificate of the new one is used.
-    write_atomically(&ca, &both_cas)?;
+    write_atomically(&members_ca_file, &both_cas)?;
     write_atomically(&dir.join(CLIENT_CA), &both_cas)?;
     restart_all(fixture, &files).await?;
     new_authority.write(&dir, "tested-client", &client_leaf())?;
@@ -46,7 +46,7 @@ pub async fn replace_ca_and_certificates(fixture: &mut Fixture<'_>) -> Result<()
         new_authority.write(&dir, &peer.name, &Leaf::default())?;
     }
     restart_all(fixture, &files).await?;
-    write_atomically(&ca, &new_authority.pem())?;
+    write_atomically(&members_ca_file, &new_authority.pem())?;
     write_atomically(&dir.join(CLIENT_CA), &new_authority.pem())?;
     restart_all(fixture, &files).await?;
 
@@ -61,8 +61,8 @@ pub async fn replace_ca_and_certificates(fixture: &mut Fixture<'_>) -> Result<()
         pair: stale.pair.clone(),
         ..files
     };
-    let refused = build(old_certificate)?;
-    let result = refused.get("t/").within(Duration::from_secs(3)).await;
+    let old_client = build(old_certificate)?;
+    let result = old_client.get("t/").within(Duration::from_secs(3)).await;
     ensure!(result.is_err(), "the members accept the old certificate");
     match build(stale)?.get("t/").within(Duration::from_secs(3)).await {
         Err(error) if error.to_string().contains("certificate") => Ok(()),

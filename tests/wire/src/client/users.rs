@@ -84,7 +84,7 @@ pub async fn renewal(fixture: &mut Fixture<'_>) -> Result<()> {
 
 /// Fails unless the call was refused for this reason.
 #[track_caller]
-fn refused<T: Debug>(response: Result<T, Error>, reason: Refusal) -> Result<()> {
+fn expect_refusal<T: Debug>(response: Result<T, Error>, reason: Refusal) -> Result<()> {
     let line = Location::caller().line();
     match response {
         Err(error) if error.refusal() == Some(reason) => Ok(()),
@@ -102,16 +102,16 @@ pub async fn access(fixture: &mut Fixture<'_>) -> Result<()> {
     check_roles(&access).await?;
     let after = access.status().await?;
     ensure!(after.revision > before.revision, "{before:?} {after:?}");
-    refused(access.enable().await, RootUserMissing)?;
+    expect_refusal(access.enable().await, RootUserMissing)?;
     access.add_user("root", "secret").await?;
     let long = "p".repeat(73);
-    refused(access.add_user("long", &long).await, PasswordTooLong)?;
-    refused(access.change_password("root", &long).await, PasswordTooLong)?;
-    refused(access.enable().await, RootRoleMissing)?;
+    expect_refusal(access.add_user("long", &long).await, PasswordTooLong)?;
+    expect_refusal(access.change_password("root", &long).await, PasswordTooLong)?;
+    expect_refusal(access.enable().await, RootRoleMissing)?;
     access.add_role("root").await?;
     access.grant_role("root", "root").await?;
     let verified = access.verify_password("root", "secret").await;
-    refused(verified, AuthNotEnabled)?;
+    expect_refusal(verified, AuthNotEnabled)?;
     access.enable().await?;
     let command = ["--user=root:secret", "role", "get", "orders"];
     let output = fixture.etcdctl(&command).await?;
@@ -127,8 +127,8 @@ pub async fn access(fixture: &mut Fixture<'_>) -> Result<()> {
 
 async fn check_roles(access: &Access) -> Result<()> {
     access.add_role("orders").await?;
-    refused(access.add_role("orders").await, RoleExists)?;
-    refused(access.add_role("").await, NameEmpty)?;
+    expect_refusal(access.add_role("orders").await, RoleExists)?;
+    expect_refusal(access.add_role("").await, NameEmpty)?;
     let prefix = Permission::read().prefix("orders/");
     access.grant_permission("orders", prefix).await?;
     let wider = Permission::read_write().prefix("orders/");
@@ -147,17 +147,17 @@ async fn check_roles(access: &Access) -> Result<()> {
     expected.sort();
     ensure!(found == expected, "{found:?}");
     let empty = access.grant_permission("orders", Permission::read().range("c", "a"));
-    refused(empty.await, InvalidManagement)?;
+    expect_refusal(empty.await, InvalidManagement)?;
     let missing = access.grant_permission("nobody", wider).await;
-    refused(missing, RoleMissing)?;
+    expect_refusal(missing, RoleMissing)?;
     let log = Permission::read().key("log");
     access.revoke_permission("orders", &log).await?;
     let twice = access.revoke_permission("orders", &log).await;
-    refused(twice, PermissionNotGranted)?;
+    expect_refusal(twice, PermissionNotGranted)?;
     ensure!(access.role("nobody").await?.is_none());
     access.add_role("temporary").await?;
     access.delete_role("temporary").await?;
-    refused(access.delete_role("temporary").await, RoleMissing)?;
+    expect_refusal(access.delete_role("temporary").await, RoleMissing)?;
     ensure!(access.roles().await? == ["orders"]);
     access.add_role("every-key").await?;
     let read = Permission::read();
@@ -170,11 +170,11 @@ async fn check_roles(access: &Access) -> Result<()> {
 async fn check_users(fixture: &Fixture<'_>, root: &Client) -> Result<()> {
     let access = root.access();
     access.add_user("shop", "first").await?;
-    refused(access.add_user("shop", "first").await, UserExists)?;
+    expect_refusal(access.add_user("shop", "first").await, UserExists)?;
     access.add_user_without_password("cert").await?;
     ensure!(access.users().await? == ["cert", "root", "shop"]);
-    refused(access.grant_role("shop", "nothing").await, RoleMissing)?;
-    refused(access.grant_role("nobody", "orders").await, UserMissing)?;
+    expect_refusal(access.grant_role("shop", "nothing").await, RoleMissing)?;
+    expect_refusal(access.grant_role("nobody", "orders").await, UserMissing)?;
     access.grant_role("shop", "orders").await?;
     access.grant_role("shop", "orders").await?;
     ensure!(access.user("shop").await?.as_deref() == Some(&["orders".to_owned()][..]));
@@ -182,10 +182,10 @@ async fn check_users(fixture: &Fixture<'_>, root: &Client) -> Result<()> {
 
     let shop = fixture.client_as("shop", "first")?;
     shop.put("orders/1", "one").await?;
-    refused(shop.put("b", "1").await, PermissionDenied)?;
+    expect_refusal(shop.put("b", "1").await, PermissionDenied)?;
     let roles = shop.access().user("shop").await?;
     ensure!(roles.is_some_and(|roles| roles == ["orders"]));
-    refused(shop.access().add_user("other", "x").await, PermissionDenied)?;
+    expect_refusal(shop.access().add_user("other", "x").await, PermissionDenied)?;
 
     for (name, password, expected) in [
         ("shop", "first", true),
@@ -194,18 +194,21 @@ async fn check_users(fixture: &Fixture<'_>, root: &Client) -> Result<()> {
         ("cert", "first", false),
     ] {
         let verified = access.verify_password(name, password).await?;
-        ensure!(verified == expected, "{name} by {password}: {verified}");
+        ensure!(
+            verified == expected,
+            "verify_password({name}, {password}) returned {verified}"
+        );
     }
     access.change_password("shop", "second").await?;
     ensure!(access.verify_password("shop", "second").await?);
     ensure!(!access.verify_password("shop", "first").await?);
     access.change_password("cert", "second").await?;
     ensure!(!access.verify_password("cert", "second").await?);
-    refused(access.change_password("nobody", "x").await, UserMissing)?;
+    expect_refusal(access.change_password("nobody", "x").await, UserMissing)?;
 
     access.revoke_role("shop", "orders").await?;
-    refused(access.revoke_role("shop", "orders").await, RoleNotGranted)?;
+    expect_refusal(access.revoke_role("shop", "orders").await, RoleNotGranted)?;
     access.delete_user("shop").await?;
-    refused(access.delete_user("shop").await, UserMissing)?;
-    refused(access.delete_user("root").await, InvalidManagement)
+    expect_refusal(access.delete_user("shop").await, UserMissing)?;
+    expect_refusal(access.delete_user("root").await, InvalidManagement)
 }

@@ -45,10 +45,10 @@ const fn program(name: &'static str, command_line: &'static str) -> Program {
 }
 
 /// The folder of the installed programs.
-pub struct Programs(PathBuf);
+pub struct ProgramFolder(PathBuf);
 
-impl Programs {
-    pub fn find(options: &Options) -> Result<Programs> {
+impl ProgramFolder {
+    pub fn find(options: &Options) -> Result<ProgramFolder> {
         let folder = &options.clients;
         for name in ["go", "python", "java", "node", "curl"] {
             let program = folder.join(name);
@@ -58,7 +58,7 @@ impl Programs {
                 program.display()
             );
         }
-        Ok(Programs(folder.clone()))
+        Ok(ProgramFolder(folder.clone()))
     }
 
     /// Runs the program and returns the lines of its output.

@@ -109,6 +109,21 @@ pub async fn another_user(options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// `snapshot save` and `snapshot restore` work in a directory that the user can write but not list.
+pub async fn unreadable_directory(options: &Options) -> Result<()> {
+    let plan = Plan::new(&options.subject, "mainstay", 1);
+    let (mut cluster, data) = prepare_member(&plan, "chgrp 61000 $P; chmod 730 $P").await?;
+    let served = serves(&mut cluster).await?;
+    ensure!(served, "{}", cluster.members[0].log_tail(2));
+    let user = as_user(USER).join(" ");
+    let (server, endpoints) = (cluster.members[0].program.display(), cluster.endpoints());
+    let script = format!(
+        "{user} {server} snapshot save --endpoints={endpoints} $P/backup.db
+         {user} {server} snapshot restore $P/backup.db --data-dir=$P/restored"
+    );
+    run_script(&script, &data).await
+}
+
 pub async fn read_only_root(options: &Options) -> Result<()> {
     for plan in sides(options) {
         let label = plan.label;

@@ -79,8 +79,8 @@ impl ReadyState {
         let conflicts = &difference.conflicts;
         if difference.contested > 0 {
             let message = format!(
-                "another client reverts the correction of {} keys, so the operator pauses their correction. Find the client that \
-                 writes under this prefix",
+                "another client overwrites {} keys again and again, so the operator stops correcting them for a while. Find the \
+                 client that writes under this prefix",
                 difference.contested
             );
             return ReadyState::not_ready(KeySetReason::Contested, message);

@@ -25,8 +25,8 @@ pub fn target(request: &RangeRequest) -> Option<SortTarget> {
     (unordered && target != SortTarget::Key).then_some(target)
 }
 
-/// Returns the first `limit` of `count` records, sorted. Returns `None` if together they are larger
-/// than `bytes_max`.
+/// Reads up to `limit + 1` records in key order, sorts them, and returns at most `limit` of them. `count` is the number of
+/// records in the range. Returns `None` if the records that were read have more than `bytes_max` bytes.
 pub fn read(
     pinned: &PinnedRead,
     request: &RangeRequest,
@@ -35,12 +35,12 @@ pub fn read(
     bytes_max: usize,
 ) -> Result<Option<Vec<KeyValue>>, Status> {
     // etcd reads one record more than requested, sorts all of them, and then drops the last one.
-    let all = limit.saturating_add(1).min(count);
+    let records_to_read = limit.saturating_add(1).min(count);
     let without_values = request.keys_only && by != SortTarget::Value;
     let (mut found, mut size) = (Vec::new(), 0_usize);
     let (mut from, mut chunk_keys) = (request.key.clone(), STREAM_FIRST_CHUNK_KEYS);
-    while found.len() < all {
-        chunk_keys = chunk_keys.min(all - found.len());
+    while found.len() < records_to_read {
+        chunk_keys = chunk_keys.min(records_to_read - found.len());
         let chunk = pinned.range_chunk(&from, &request.range_end, chunk_keys, without_values);
         let chunk = chunk.map_err(Error::from)?;
         let Some(last) = chunk.last() else { break };

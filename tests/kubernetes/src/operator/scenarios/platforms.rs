@@ -7,7 +7,7 @@ use mainstay_harness::api_server::OPENSHIFT;
 use mainstay_harness::command;
 use serde_json::{Value, json};
 
-use super::{backup_pods, check_clients, create_with_load, members};
+use super::{backup_pods, check_clients, create_with_load, members, run_case_under_load};
 use crate::IpFamilies;
 use crate::kubectl::{Kubectl, wait_output};
 use crate::objects::{core_object, restricted_pod};
@@ -80,11 +80,8 @@ impl Platform {
             Self::Openshift => ("pods have the assigned user", check_users),
             Self::Arm64 => ("rolling update to arm64", members::rolling_update),
         };
-        for (name, case) in [own_case, ("leader's pod killed", members::kill_leader)] {
-            tally.case(name, || {
-                load.during(name, || case(cluster))?;
-                load.wait_write()
-            });
+        for case in [own_case, ("leader's pod killed", members::kill_leader)] {
+            run_case_under_load(tally, cluster, &mut load, case);
         }
         tally.case("the client history is linearizable", || check_clients(load));
         tally.case("a backup is verified", || backup_pods::back_up(cluster));

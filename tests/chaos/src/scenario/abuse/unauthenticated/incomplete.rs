@@ -5,7 +5,9 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::{OPEN_WEBSOCKET, grpc, hold_connections, hold_streams, json};
 use crate::scenario::abuse::{
     test_cluster::Target,
-    wire::frames::{CONTINUATION, HEADERS, PREFACE, literal_header, put_frame, request_header},
+    wire::frames::{
+        CONTINUATION, HEADERS, PREFACE, header_block_for_put, literal_header, put_frame,
+    },
 };
 
 /// The announced size of a gRPC message: the maximum.
@@ -75,7 +77,7 @@ pub async fn send_http1(target: Target) -> anyhow::Result<usize> {
 /// HTTP/2 headers without the last CONTINUATION frame.
 pub async fn send_http2(target: Target) -> anyhow::Result<usize> {
     let mut frames = BytesMut::from(PREFACE);
-    put_frame(&mut frames, HEADERS, 0, 1, &request_header());
+    put_frame(&mut frames, HEADERS, 0, 1, &header_block_for_put());
     let field = literal_header(b"name", &[b'a'; 10_000]);
     for _ in 0..HEAD_PART / field.len() {
         put_frame(&mut frames, CONTINUATION, 0, 1, &field);

@@ -8,7 +8,7 @@ use crate::scenario::abuse::{
     test_cluster::Target,
     wire::{
         GRPC, Http2, TRAILERS,
-        frames::{END_HEADERS, END_STREAM, HEADERS, PREFACE, put_frame, request_for},
+        frames::{END_HEADERS, END_STREAM, HEADERS, PREFACE, header_block_for, put_frame},
         grpc_message,
     },
 };
@@ -45,7 +45,7 @@ pub async fn request_pages(target: Target) -> anyhow::Result<usize> {
 /// Requests for unknown methods. The error response contains text from the request. It consists of
 /// headers only, so flow control does not limit it.
 pub async fn request_errors(target: Target) -> anyhow::Result<usize> {
-    let header = request_for(&format!("/etcdserverpb.KV/{}", "a".repeat(1000)));
+    let header = header_block_for(&format!("/etcdserverpb.KV/{}", "a".repeat(1000)));
     let mut requests = BytesMut::from(PREFACE);
     for number in 0..5_000 {
         let flags = END_HEADERS | END_STREAM;

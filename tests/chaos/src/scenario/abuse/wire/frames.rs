@@ -20,12 +20,12 @@ pub const END_HEADERS: u8 = 4;
 const CANCEL: u32 = 8;
 
 /// The HPACK header block of a gRPC request to `KV/Put`.
-pub fn request_header() -> Bytes {
-    request_for("/etcdserverpb.KV/Put")
+pub fn header_block_for_put() -> Bytes {
+    header_block_for("/etcdserverpb.KV/Put")
 }
 
 /// The HPACK header block of a gRPC request to `path`, without use of the dynamic table.
-pub fn request_for(path: &str) -> Bytes {
+pub fn header_block_for(path: &str) -> Bytes {
     let mut header = BytesMut::new();
     // ":method: POST" and ":scheme: http" are entries of the static table.
     header.put_slice(&[0x83, 0x86]);
@@ -59,7 +59,7 @@ pub fn put_frame(buffer: &mut BytesMut, kind: u8, flags: u8, stream: u32, payloa
 }
 
 /// A request that is cancelled immediately.
-pub fn put_reset_request(buffer: &mut BytesMut, stream: u32, header: &[u8]) {
+pub fn put_request_and_reset(buffer: &mut BytesMut, stream: u32, header: &[u8]) {
     put_frame(buffer, HEADERS, END_HEADERS, stream, header);
     put_frame(buffer, RST_STREAM, 0, stream, &CANCEL.to_be_bytes());
 }
