@@ -25,6 +25,30 @@ const GROUP_SIZE: usize = 44;
 /// show the progress (`tests/xtask/src/progress.rs`).
 const WORK_FOLDER: &str = "compiling-";
 
+/// Parts of RocksDB's folder `utilities` that Mainstay does not use, by the beginning of their path. They are not compiled.
+/// The linker accepts that, because it drops the unused functions that call them. If the linker reports an undefined
+/// `rocksdb::` symbol, remove the part that defines it from this list.
+const UNUSED_UTILITIES: &[&str] = &[
+    "agg_merge/",
+    "backup/",
+    "blob_db/",
+    "cache_dump_load",
+    "cassandra/",
+    "env_mirror",
+    "fault_injection_",
+    "option_change_migration/",
+    "persistent_cache/",
+    "secondary_index/",
+    "simulator_cache/",
+    "sorted_run_builder/",
+    // All of `transactions/` except `snapshot_checker.cc`, which compactions use.
+    "transactions/lock/",
+    "transactions/optimistic_",
+    "transactions/pessimistic_",
+    "transactions/transaction_",
+    "transactions/write_",
+];
+
 /// The options that `librocksdb-sys` sets on Linux and for the features in our `Cargo.toml`.
 const DEFINITIONS: &[(&str, Option<&str>)] = &[
     ("NDEBUG", Some("1")),
@@ -205,7 +229,7 @@ fn compile(build: &Build, sources: &Path, parent: &Path, library: &Path) -> Resu
     // `librocksdb-sys` has its own `build_version.cc`, which names the commit of RocksDB.
     let mut files: Vec<PathBuf> = list
         .split_whitespace()
-        .filter(|file| *file != "util/build_version.cc")
+        .filter(|file| *file != "util/build_version.cc" && !is_unused(file))
         .map(|file| sources.join("rocksdb").join(file))
         .collect();
     files.push(sources.join("build_version.cc"));
@@ -221,6 +245,12 @@ fn compile(build: &Build, sources: &Path, parent: &Path, library: &Path) -> Resu
     File::open(&archive)?.sync_all()?;
     fs::rename(archive, library)?;
     Ok(())
+}
+
+fn is_unused(file: &str) -> bool {
+    let utility = file.strip_prefix("utilities/").unwrap_or_default();
+    let mut unused = UNUSED_UTILITIES.iter();
+    unused.any(|prefix| utility.starts_with(prefix))
 }
 
 /// Removes the folders of interrupted builds. If that fails, the next build tries it again.

@@ -31,6 +31,7 @@ mod tls;
 mod wal_observer;
 
 /// The allocator for Rust and RocksDB. It causes less fragmentation than the C library's allocator.
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static HEAP: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -30,7 +30,8 @@ pub fn quick_build() -> Result<PathBuf> {
         return Ok(PathBuf::from(program));
     }
     eprintln!("building mainstay (the first time, this takes about 10 minutes on two cores)");
-    build(&[DEV_BUILD, &["--profile", "test"]].concat())?;
+    // The only default feature is jemalloc, which takes more than a minute to compile.
+    build(&[DEV_BUILD, &["--profile", "test", "--no-default-features"]].concat())?;
     paths::built("debug", "mainstay")
 }
 
