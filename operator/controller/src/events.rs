@@ -54,6 +54,6 @@ mod tests {
         assert_eq!(truncate("short"), "short");
         let long = "ä".repeat(NOTE_MAX);
         assert_eq!(truncate(&long).len(), NOTE_MAX);
-        assert!(truncate(&format!("x{long}")).len() < NOTE_MAX + 1);
+        assert_eq!(truncate(&format!("x{long}")).len(), NOTE_MAX - 1);
     }
 }

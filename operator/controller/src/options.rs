@@ -83,7 +83,9 @@ pub fn domain(resolv_conf: &str) -> Option<String> {
     let searches = resolv_conf
         .lines()
         .filter_map(|line| line.strip_prefix("search"));
-    let mut names = searches.flat_map(str::split_whitespace);
+    // The first name is `<namespace>.svc.<domain>`. Skip it if the namespace is called `svc`.
+    let names = searches.flat_map(str::split_whitespace);
+    let mut names = names.filter(|name| !name.starts_with("svc.svc."));
     names.find_map(|name| {
         name.strip_prefix("svc.")
             .map(|rest| rest.trim_end_matches('.').to_owned())
@@ -98,6 +100,8 @@ mod tests {
     fn the_domain_comes_from_the_search_list() {
         let text =
             "nameserver 10.96.0.10\nsearch prod.svc.k8s.example svc.k8s.example k8s.example\n";
+        assert_eq!(domain(text).as_deref(), Some("k8s.example"));
+        let text = "search svc.svc.k8s.example svc.k8s.example k8s.example\n";
         assert_eq!(domain(text).as_deref(), Some("k8s.example"));
         assert_eq!(domain("search example.com\n"), None);
     }

@@ -50,6 +50,7 @@ struct Shared {
 }
 
 struct PodTask {
+    namespace: String,
     address: IpAddr,
     handle: AbortHandle,
     frozen_at: FrozenAt,
@@ -109,20 +110,22 @@ impl Roles {
     /// Starts a task for each running pod, and stops it when the pod has ended. Runs until the watch ends.
     pub async fn run(&self, pods: Api<Pod>) {
         let config = watches::objects().labels(&labels::selector());
+        let namespace = pods.namespace().map(str::to_owned);
         let changes = watch_objects(pods, config).default_backoff();
         pin_mut!(changes);
         let mut listed = HashSet::new();
         loop {
             match changes.try_next().await {
-                Ok(Some(event)) => self.handle(event, &mut listed),
+                Ok(Some(event)) => self.handle(event, namespace.as_deref(), &mut listed),
                 Ok(None) => return,
                 Err(error) => tracing::warn!(%error, "cannot watch pods"),
             }
         }
     }
 
-    /// `listed` collects the uids of pods while the watch lists all of them.
-    fn handle(&self, event: Event<Pod>, listed: &mut HashSet<String>) {
+    /// Handles an event of the watch for `namespace`; `None` means all namespaces. `listed` collects the uids of the pods
+    /// between `Init` and `InitDone`.
+    fn handle(&self, event: Event<Pod>, namespace: Option<&str>, listed: &mut HashSet<String>) {
         match event {
             Event::Apply(pod) => self.update(&pod),
             Event::Delete(pod) => self.forget(&pod.uid().unwrap_or_default()),
@@ -133,8 +136,10 @@ impl Roles {
             }
             // A pod that was deleted while the watch was broken has no event. It is only missing from the new list.
             Event::InitDone => {
-                let mut tasks = self.0.tasks.lock();
-                for (_, task) in tasks.extract_if(|uid, _| !listed.contains(uid)) {
+                let is_deleted = |uid: &String, task: &mut PodTask| {
+                    namespace.is_none_or(|name| name == task.namespace) && !listed.contains(uid)
+                };
+                for (_, task) in self.0.tasks.lock().extract_if(is_deleted) {
                     task.handle.abort();
                 }
             }
@@ -185,6 +190,7 @@ impl Roles {
         };
         let label = pod.labels().get(labels::ROLE).cloned();
         let task = PodTask {
+            namespace: target.namespace.clone(),
             address,
             handle: tokio::spawn(follow(self.0.client.clone(), target, label)).abort_handle(),
             frozen_at,
@@ -373,7 +379,7 @@ mod tests {
     async fn a_pod_that_is_missing_from_a_new_list_is_forgotten() {
         let pod = |uid: &str| {
             let pod = json!({
-                "metadata": {"uid": uid, "name": uid, "labels": {labels::INSTANCE: "db"}},
+                "metadata": {"uid": uid, "name": uid, "namespace": "n", "labels": {labels::INSTANCE: "db"}},
                 "status": {"phase": "Running", "podIP": "127.0.0.1"},
             });
             Event::InitApply(serde_json::from_value(pod).unwrap())
@@ -383,7 +389,11 @@ mod tests {
         let first_list = [Event::Init, pod("a"), pod("b"), Event::InitDone];
         let second_list = [Event::Init, pod("b"), Event::InitDone];
         for event in first_list.into_iter().chain(second_list) {
-            roles.handle(event, &mut listed);
+            roles.handle(event, Some("n"), &mut listed);
+        }
+        // The list of another namespace says nothing about these pods.
+        for event in [Event::Init, Event::InitDone] {
+            roles.handle(event, Some("other"), &mut HashSet::new());
         }
         assert_eq!(Vec::from_iter(roles.0.tasks.lock().keys()), ["b"]);
     }
