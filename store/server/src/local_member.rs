@@ -144,7 +144,11 @@ fn save_initial(dir: &DataDir, initial: &InitialCluster) -> Result<()> {
         })
         .collect();
     let text = format!("{}\n{}", entries.join(","), initial.token);
-    fs::write(dir.member.join(INITIAL_CLUSTER), text).context(INITIAL_CLUSTER)
+    let path = dir.member.join(INITIAL_CLUSTER);
+    fs::write(&path, text).context(INITIAL_CLUSTER)?;
+    // The identity is saved next. After a power cut, it must not exist without this list.
+    let synced = fs::File::open(&path).and_then(|file| file.sync_all());
+    synced.context(INITIAL_CLUSTER)
 }
 
 fn load_initial(dir: &DataDir) -> Result<Option<InitialCluster>> {

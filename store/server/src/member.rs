@@ -118,7 +118,7 @@ pub async fn run(
         }
         Err(LocalMemberError::Other(error)) => return Err(error),
     };
-    if let Some(reason) = check_cluster_and_save_incarnation(watched_intent, &dir, &local_member)? {
+    if let Some(reason) = check_cluster_id(watched_intent, &dir, &local_member)? {
         return Ok(StopReason::Refused(reason));
     }
     let removal = Removal::default();
@@ -154,9 +154,9 @@ async fn open_components(
     spawn_blocking(move || components::open(&settings, &dir, wiring)).await?
 }
 
-/// Saves the incarnation of the intent, if the member belongs to the cluster that the intent names. Otherwise returns an
-/// error message and deletes the identity that was just saved: the directory had none before this start.
-fn check_cluster_and_save_incarnation(
+/// Returns an error message if the member is not in the cluster that the intent names. In that case it also deletes the
+/// identity that was just saved: the directory had none before this start.
+fn check_cluster_id(
     watched_intent: Option<&WatchedIntent>,
     dir: &DataDir,
     local_member: &ActiveMember,
@@ -170,11 +170,6 @@ fn check_cluster_and_save_incarnation(
     {
         identity::delete(&dir.member)?;
         return Ok(Some(reason));
-    }
-    // For `forceNew`, `RunningMember::run` saves the incarnation when raft has started. If this process stops before
-    // that, the next start must do `forceNew` again.
-    if watched_intent.intent.mode != Mode::ForceNew {
-        intent::save_incarnation(&dir.member, watched_intent.intent.incarnation)?;
     }
     Ok(None)
 }
@@ -238,6 +233,8 @@ impl RunningMember<'_> {
             }
         };
         let incarnation = self.watched_intent.map(|found| found.intent.incarnation);
+        // This matters only for `forceNew`. If the process stops before raft has started, the data still has the old
+        // incarnation, so the next start does `forceNew` again.
         if let Some(incarnation) = incarnation {
             intent::save_incarnation(&self.dir.member, incarnation)?;
         }

@@ -93,6 +93,10 @@ async fn follow_intent(
             settings.initial_cluster = members;
         }
         let dir = DataDir::open(&settings.data_dir, settings.wal_dir.as_deref())?;
+        if settings.join || decision == Decision::FormCluster {
+            // Save the incarnation before the identity. After a crash, an identity without it would look like old data.
+            intent::save_incarnation(&dir.member, intent.incarnation)?;
+        }
         let watched_intent = WatchedIntent {
             intent: intent.clone(),
             file: file.to_owned(),

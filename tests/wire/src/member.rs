@@ -3,9 +3,9 @@
 //! equal.
 
 mod discovery;
+mod intent;
 mod records;
 mod scenario;
-mod slow_start;
 mod steps;
 
 use std::path::Path;
@@ -34,7 +34,11 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         compared("joining without being added", 1, steps::not_added),
         compared("member moves to another address", 3, steps::address),
         compared("last member forms a new cluster", 3, steps::survivor),
-        case("probes during a slow start", slow_start::run),
+        case("intent: probes during a slow start", intent::slow_start),
+        case(
+            "intent: interrupted first start",
+            intent::interrupted_first_start,
+        ),
         compared("discovery by another cluster", 1, discovery::registry),
         compared(
             "discovery over TLS with authentication",
