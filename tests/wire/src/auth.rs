@@ -14,6 +14,7 @@ mod password_guessing;
 mod ranges;
 mod rpc;
 mod secrets;
+mod split_requests;
 mod stolen_token;
 mod unauthenticated;
 
@@ -33,6 +34,7 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         case("password-guessing", password_guessing::run),
         case("members", members::run),
         case("long-calls", long_calls::run),
+        case("split-requests", split_requests::run),
         case("stolen-token", stolen_token::run),
         case("unauthenticated-clients", unauthenticated::run),
     ];

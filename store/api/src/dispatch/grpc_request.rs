@@ -125,6 +125,7 @@ pub fn waiting_call_bytes(headers: &HeaderMap) -> usize {
 /// than a short message is read.
 async fn check_incomplete<B: IncomingBody>(
     context: &Context,
+    connection: &ConnectionState,
     rpc: &Rpc,
     parts: &http::request::Parts,
     messages: &mut MessageReader<B>,
@@ -143,6 +144,13 @@ async fn check_incomplete<B: IncomingBody>(
             return Err(error.into());
         }
         messages.mark_authenticated()?;
+    } else if connection.is_authenticated() {
+        // The client probably has valid credentials. If so, the small limits for unauthenticated clients must not refuse its
+        // request. If not, the handler reports the error.
+        let result = authenticate(context, &parts.headers, &parts.extensions).await;
+        if result.is_ok() {
+            messages.mark_authenticated()?;
+        }
     }
     Ok(())
 }
@@ -216,7 +224,15 @@ impl<B: IncomingBody> GrpcRequest<B> {
             MessageReader::new(body, self.encoding, call.received_counter(), request_limits);
         let message = match messages.single_if_complete::<Q>().await {
             Some(message) => message,
-            None => match Box::pin(check_incomplete(&context, rpc, &parts, &mut messages)).await {
+            None => match Box::pin(check_incomplete(
+                &context,
+                &connection,
+                rpc,
+                &parts,
+                &mut messages,
+            ))
+            .await
+            {
                 Ok(()) => messages.single().await,
                 Err(status) => Err(status),
             },
