@@ -98,13 +98,19 @@ impl<R: Resource> Controller<R> {
         let child_objects = Objects::<C>::new(reflector.cache(), children.key_layout().clone());
         let layout = children.key_layout().clone();
         self.watches(reflector, move |kv| {
-            let name = layout.parse(&kv.key).map(|(_, name)| name);
-            // A deleted child is not in the local copy any more, so decode it from `kv`, its last value.
-            let child = name.and_then(|name| {
-                let current = child_objects.get(name);
-                current.or_else(|| child_objects.decode_single_key(name, kv))
-            });
-            child.and_then(|child| owner(&child)).into_iter().collect()
+            let Some((_, name)) = layout.parse(&kv.key) else {
+                return Vec::new();
+            };
+            // `kv` can be an old value: the child may have been deleted, or it may have another owner now.
+            let versions = [
+                child_objects.get(name),
+                child_objects.decode_single_key(name, kv),
+            ];
+            versions
+                .iter()
+                .flatten()
+                .filter_map(|child| owner(child))
+                .collect()
         })
     }
 

@@ -104,6 +104,10 @@ async fn stop_extra(
         let Some((name, worker)) = fleet::read(&kv) else {
             continue;
         };
+        // The prefix of the kind `blue` also matches the workers of the kind `blue.dark`.
+        if fleet::kind_of(&name) != Some(kind.name.as_str()) {
+            continue;
+        }
         let number = name
             .rsplit_once('.')
             .and_then(|(_, text)| text.parse().ok());

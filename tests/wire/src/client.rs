@@ -173,6 +173,11 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
     case!("users", users::renewal, plain);
     case!("access", users::access, plain);
     case!("controller", controllers::lifecycle, plain);
+    case!(
+        "controller and a child with a new owner",
+        controllers::changed_owner,
+        plain
+    );
     case!("controller with two replicas", controllers::replicas, plain);
     case!("fleet", fleet::recovers, plain);
     case!("examples", examples::all, plain);

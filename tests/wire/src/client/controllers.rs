@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use mainstay_client::controller::{Action, Controller, LeaderElection};
 use mainstay_client::resource::{Json, Object, Resource, Resources};
 use mainstay_client::{Client, Error};
@@ -261,4 +261,51 @@ async fn lease_lost_during_shutdown(
 async fn never_finish(_: Arc<Object<Words>>, started: Arc<Notify>) -> Result<Action, Error> {
     started.notify_one();
     std::future::pending().await
+}
+
+/// If a child gets another owner, the controller also reconciles the previous owner.
+pub async fn changed_owner(fixture: &mut Fixture<'_>) -> Result<()> {
+    let client = fixture.client()?;
+    let (words, copies): (Resources<Words>, Resources<Copy>) =
+        (client.resources(), client.resources());
+    let spec = Words {
+        word: "word".into(),
+        copies: 0,
+    };
+    words.create("first", &spec).await?;
+    copies.put("child", &Copy("first".into())).await?;
+    // In this test, the value of a child is the name of its owner.
+    let owner = |child: &Object<Copy>| Some(child.spec.0.clone());
+    let controller = Controller::new(words.clone()).owns(&copies, owner);
+    // Writes into the status whether the object owns the child.
+    let count_children = move |object: Arc<Object<Words>>, _: Arc<()>| {
+        let (words, copies) = (words.clone(), copies.clone());
+        async move {
+            let child = copies.get("child").await?;
+            let copies = usize::from(child.is_some_and(|child| child.spec.0 == object.name));
+            words.update_status(&object, WordsStatus { copies }).await?;
+            Ok(Action::AwaitChange)
+        }
+    };
+    let on_error = |_, _: &Error, _| Action::BackOff;
+    let wait_for_status = async |copies| {
+        poll(
+            &format!("the status reports {copies} children"),
+            async || {
+                let object = client.resources::<Words>().get("first").await?;
+                let status = object.and_then(|object| object.status);
+                Ok((status == Some(WordsStatus { copies })).then_some(()))
+            },
+        )
+        .await
+    };
+    let change_owner = async {
+        wait_for_status(1).await?;
+        client.put("test/copies/child", "\"second\"").await?;
+        wait_for_status(0).await
+    };
+    tokio::select! {
+        result = controller.run(count_children, on_error, Arc::new(())) => bail!("the controller has stopped: {result:?}"),
+        result = change_owner => result,
+    }
 }
