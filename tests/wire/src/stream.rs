@@ -250,7 +250,7 @@ mod tests {
             "before its created",
             "in two responses",
             "above its header",
-            "after 4",
+            "revision 2 after 4",
             "header revision 3 after 4",
         ] {
             assert!(all.contains(expected), "{expected} is missing in {all}");

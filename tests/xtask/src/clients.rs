@@ -221,9 +221,10 @@ mod tests {
         assert_eq!(files, [PathBuf::from("a")]);
         let before = hash_of(&folder, &files)?;
         fs::write(folder.join("a"), "2")?;
-        assert_ne!(hash_of(&folder, &files)?, before);
+        let after_write = hash_of(&folder, &files)?;
+        assert_ne!(after_write, before);
         fs::rename(folder.join("a"), folder.join("c"))?;
-        assert_ne!(hash_of(&folder, &files_below(&folder)?)?, before);
+        assert_ne!(hash_of(&folder, &files_below(&folder)?)?, after_write);
         fs::remove_dir_all(&folder)?;
         Ok(())
     }

@@ -230,14 +230,15 @@ mod tests {
         let long = "x".repeat(BCRYPT_BYTES + 1);
         let refused = bcrypt.hash(secret(&long)).await;
         assert_eq!(refused, Err(Error::PasswordTooLongForBcrypt));
-        assert!(bcrypt.hash(secret(&long[1..])).await.is_ok());
+        let hash = bcrypt.hash(secret(&long[1..])).await.unwrap();
         let longer = "x".repeat(PASSWORD_BYTES + 1);
         let argon = Passwords::new(PasswordHash::Argon2id);
         let refused = argon.hash(secret(&longer)).await;
         assert_eq!(refused, Err(Error::PasswordTooLong));
+        // bcrypt compares only the first 72 bytes, so without the limit this password would match the hash.
         assert_eq!(
-            argon
-                .verify(secret(&longer), None, &HashingQueues::new(1).queue())
+            bcrypt
+                .verify(secret(&longer), Some(hash), &HashingQueues::new(1).queue())
                 .await,
             Ok(false)
         );
