@@ -44,8 +44,8 @@ impl Entry {
 }
 
 impl AppliedObjects {
-    /// For a process that applies nothing itself, such as the kubectl plugin. It assumes that objects that the
-    /// operator has applied have not drifted.
+    /// For a process that applies nothing itself, such as the kubectl plugin. If the operator has applied an object,
+    /// [`AppliedObjects::is_current`] assumes that the object has not drifted.
     pub fn trusting_operator() -> AppliedObjects {
         AppliedObjects {
             trusts_operator: true,
@@ -99,7 +99,8 @@ fn owned_fields_digest(found: &ObjectMeta) -> Option<[u8; 32]> {
     Some(digest(&entry.fields_v1.as_ref()?.0))
 }
 
-/// The order of fields is stable, both in rendered objects and in responses of the API server.
+/// Equal values have equal digests, because the order of fields is stable, both in rendered objects and in responses of
+/// the API server.
 fn digest(value: &Value) -> [u8; 32] {
     Sha256::digest(value.to_string()).into()
 }
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn objects_of_the_operator_are_trusted_without_history() {
+    fn with_trusting_operator_an_applied_object_is_current_without_being_remembered() {
         let (objects, desired) = (AppliedObjects::trusting_operator(), json!({"a": 1}));
         let is_current = |found: &ObjectMeta| objects.is_current("c", "svc", &desired, found);
         assert!(is_current(&meta("u", json!({"f:a": {}}))));
@@ -137,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_desired_state_or_a_changed_field_is_drift() {
+    fn an_object_is_not_current_after_drift_or_a_change_of_the_desired_state() {
         let objects = AppliedObjects::default();
         let (desired, found) = (json!({"a": 1}), meta("u", json!({"f:a": {}})));
         let is_current =

@@ -24,7 +24,7 @@ impl DesiredObject {
         K: kube::Resource<DynamicType = ()> + Serialize,
     {
         let mut value = serde_json::to_value(object)?;
-        // Otherwise the operator would also apply an empty status.
+        // The serialized object may have an empty status, which the operator must not apply.
         if let Some(fields) = value.as_object_mut() {
             fields.remove("status");
         }

@@ -108,30 +108,30 @@ mod tests {
         kube::Error::Api(Box::new(status))
     }
 
-    fn refused(what: &str, code: u16) -> Error {
+    fn step_error(what: &str, code: u16) -> Error {
         Error::api(what)(api_error(code))
     }
 
     #[test]
     fn errors_have_the_message_of_the_api_server_and_a_reason() {
-        let growing = Error::growth("data-a-0")(api_error(403));
-        assert_eq!(growing.reason(), Reason::GrowthRefused);
+        let growth_error = Error::growth("data-a-0")(api_error(403));
+        assert_eq!(growth_error.reason(), Reason::GrowthRefused);
         assert_eq!(
-            growing.to_string(),
+            growth_error.to_string(),
             "growing volume data-a-0: volumes do not grow; set allowVolumeExpansion on the storage \
              class, if its driver can grow volumes"
         );
         let other_failure = Error::growth("data-a-0")(api_error(500));
         assert_eq!(other_failure.reason(), Reason::ApplyFailed);
         assert!(!other_failure.to_string().contains("allowVolumeExpansion"));
-        assert_eq!(refused("Service a", 403).reason(), Reason::ApplyFailed);
+        assert_eq!(step_error("Service a", 403).reason(), Reason::ApplyFailed);
         let missing = Error::SecretMissing("x".to_owned());
         assert_eq!(missing.reason(), Reason::SecretMissing);
     }
 
     #[test]
     fn status_409_is_a_concurrent_change() {
-        assert!(refused("Service a", 409).is_concurrent_change());
-        assert!(!refused("Service a", 500).is_concurrent_change());
+        assert!(step_error("Service a", 409).is_concurrent_change());
+        assert!(!step_error("Service a", 500).is_concurrent_change());
     }
 }

@@ -23,8 +23,8 @@ use crate::render::meta::merge_labels;
 use crate::render::workload::{CLAIM, WorkloadState, claim_annotations};
 use crate::render::{ClusterInfo, budget, certificates, services, workload};
 
-/// Parts that depend only on the spec.
-const STATIC: [Part; 3] = [Part::PeerService, Part::ClientService, Part::LeaderService];
+/// The Services of a cluster. They depend only on the spec.
+const SERVICE_PARTS: [Part; 3] = [Part::PeerService, Part::ClientService, Part::LeaderService];
 
 /// The existing StatefulSet and PodDisruptionBudget. Their desired state depends on the spec and on the state of the cluster.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,8 +45,8 @@ pub fn static_objects(info: &ClusterInfo<'_>, part: Part) -> Result<Vec<DesiredO
     Ok(vec![DesiredObject::of(&service)?])
 }
 
-/// The minimum number of members during a drain. `None` if the cluster needs no PodDisruptionBudget: the cluster has only
-/// one member, the spec disables the budget, or there are no pods because there is no record yet.
+/// How many members must stay available while a node is drained. `None` if the cluster needs no PodDisruptionBudget: the
+/// cluster has only one member, the spec disables the budget, or there are no pods because there is no record yet.
 pub fn min_available(observed: &Observed) -> Option<u32> {
     let record = &observed.record.as_ref()?.record;
     disruption::min_available(&observed.spec.disruption_budget, record)
@@ -63,7 +63,7 @@ pub fn workload_state(
     let replicas = spec.and_then(|spec| u32::try_from(spec.replicas?).ok());
     let record = observed.record.as_ref().map(|stored| &stored.record);
     let pods = record.map(Record::pod_count);
-    // If the reference to the backup in the record is invalid, no snapshot is fetched, and the member reports that.
+    // If the record has an invalid reference to the backup, no snapshot is fetched, and the member reports that.
     let restore = record.and_then(Record::restoring);
     let restore = restore.and_then(|text| serde_json::from_str(text).ok());
     WorkloadState {
@@ -109,7 +109,8 @@ pub fn requested_storage(live: &StatefulSet) -> Option<String> {
     requests.get("storage").map(|quantity| quantity.0.clone())
 }
 
-/// Removes `replicas` from a StatefulSet, so that a different number does not count as drift. A separate step changes it.
+/// Removes `replicas` from a StatefulSet, so that a different number of pods does not count as drift. A separate step
+/// changes that number.
 pub fn without_replicas(object: &Value) -> Value {
     let mut object = object.clone();
     if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) {
@@ -138,7 +139,7 @@ pub async fn drift(
     live: LiveObjects<'_>,
 ) -> Result<Drift, Error> {
     let mut drift = Drift::default();
-    let mut parts = STATIC.to_vec();
+    let mut parts = SERVICE_PARTS.to_vec();
     if info.spec.tls.source == TlsSource::CertManager {
         parts.push(Part::Certificates);
     }
@@ -146,8 +147,8 @@ pub async fn drift(
         for (desired, found) in objects {
             let what = format!("{} {}", desired.resource.kind, desired.name);
             let found = match found.map_err(Error::api(what.as_str())) {
-                Err(refused) if refused.is_refusal() => {
-                    drift.unreadable.push(refused.to_string());
+                Err(error) if error.is_refusal() => {
+                    drift.unreadable.push(error.to_string());
                     break;
                 }
                 found => found?,
@@ -204,12 +205,12 @@ async fn find_static_objects(
         let found = desired.api(client).get_metadata_opt(&desired.name).await;
         (desired, found)
     };
-    let mut found = Vec::new();
+    let mut lookups = Vec::new();
     for part in parts {
         let objects = static_objects(info, *part)?;
-        found.push(async { (*part, join_all(objects.into_iter().map(&find)).await) });
+        lookups.push(async { (*part, join_all(objects.into_iter().map(&find)).await) });
     }
-    Ok(join_all(found).await)
+    Ok(join_all(lookups).await)
 }
 
 fn is_current(

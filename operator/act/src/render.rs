@@ -75,7 +75,7 @@ pub struct SecretNames {
 }
 
 impl SecretNames {
-    /// The names do not depend on `tls.source`: the operator copies certificates that others issue into these Secrets.
+    /// The names do not depend on `tls.source`: if others issue the certificates, the operator copies them into these Secrets.
     pub fn of(cluster: &str) -> SecretNames {
         SecretNames {
             server: leaf_secret(cluster, Leaf::Server),

@@ -6,29 +6,30 @@ use mainstay_operator_api::owner::owns;
 
 use crate::render::meta::merge_labels;
 
-/// Returns `own`, with the resource version, labels, annotations and finalizers of the `existing` object.
+/// Returns the desired metadata, plus the resource version, labels, annotations and finalizers of the existing object. If a
+/// label is both desired and existing, it gets the desired value.
 ///
-/// Other programs rely on what they have added. For example, an annotation can tell a controller to copy a Secret to
-/// other namespaces. If both have a label with the same key, the value of `own` is used.
+/// The existing metadata is kept because other programs rely on what they have added. For example, an annotation can tell a
+/// controller to copy a Secret to other namespaces.
 ///
-/// If the resource with the uid `owner` does not own the object, only the resource version is kept. Anybody could have
-/// created such an object, and could use that annotation to get a copy of the private key that the operator writes.
-pub fn metadata(own: ObjectMeta, existing: &ObjectMeta, owner: &str) -> ObjectMeta {
+/// If the object has no owner with the UID `owner_uid`, only the resource version is kept. Anybody could have created such an
+/// object, and could use such an annotation to get a copy of the private key that the operator writes.
+pub fn metadata(desired: ObjectMeta, existing: &ObjectMeta, owner_uid: &str) -> ObjectMeta {
     let resource_version = existing.resource_version.clone();
-    if !owns(owner, existing) {
+    if !owns(owner_uid, existing) {
         return ObjectMeta {
             resource_version,
-            ..own
+            ..desired
         };
     }
     let existing_labels = existing.labels.clone().unwrap_or_default();
-    let labels = merge_labels(&existing_labels, own.labels.clone().unwrap_or_default());
+    let labels = merge_labels(&existing_labels, desired.labels.clone().unwrap_or_default());
     ObjectMeta {
         resource_version,
         labels: Some(labels),
         annotations: existing.annotations.clone(),
         finalizers: existing.finalizers.clone(),
-        ..own
+        ..desired
     }
 }
 
@@ -39,18 +40,18 @@ mod tests {
     use super::*;
 
     /// Replaces an object that belongs to the resource with the uid `ours`.
-    fn replace(owner: &str) -> serde_json::Value {
+    fn replace(owner_uid: &str) -> serde_json::Value {
         let existing = json!({
             "resourceVersion": "7", "labels": {"app": "changed", "team": "shop"},
             "annotations": {"copy-to": "shop"}, "finalizers": ["example.com/copies"],
             "ownerReferences": [{"apiVersion": "v1", "kind": "Any", "name": "db", "uid": "ours"}],
         });
-        let own = from_value(json!({"labels": {"app": "db"}})).unwrap();
-        json!(metadata(own, &from_value(existing).unwrap(), owner))
+        let desired = from_value(json!({"labels": {"app": "db"}})).unwrap();
+        json!(metadata(desired, &from_value(existing).unwrap(), owner_uid))
     }
 
     #[test]
-    fn what_others_have_added_stays() {
+    fn metadata_that_others_have_added_is_kept() {
         let expected = json!({
             "resourceVersion": "7", "labels": {"app": "db", "team": "shop"},
             "annotations": {"copy-to": "shop"}, "finalizers": ["example.com/copies"],

@@ -41,7 +41,7 @@ use crate::storage::Retention;
     ),
     validation = Rule::new("has(self.spec.userName) || self.metadata.name != 'root'")
         .message("the user root is configured in spec.auth of the cluster"),
-    // The name is a label of the user's Secrets.
+    // The name of this resource is the value of a label on the user's Secrets.
     validation = name_length(LABEL_MAX)
 )]
 #[x_kube(validation = Rule::new("self.cluster == oldSelf.cluster && has(self.userName) == has(oldSelf.userName) && (!has(self.userName) || self.userName == oldSelf.userName)")
@@ -74,7 +74,7 @@ pub struct MainstayUserSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<CertificateSpec>,
     /// What happens to the user in the cluster when this resource is deleted. Default: `Delete`.
-    #[serde(default = "delete")]
+    #[serde(default = "default_when_deleted")]
     pub when_deleted: Retention,
 }
 
@@ -177,18 +177,18 @@ pub struct MainstayRoleSpec {
     #[schemars(length(max = 256))]
     pub permissions: Vec<PermissionSpec>,
     /// What happens to the role in the cluster when this resource is deleted. Default: `Delete`.
-    #[serde(default = "delete")]
+    #[serde(default = "default_when_deleted")]
     pub when_deleted: Retention,
 }
 
 /// A permission on one key or on a range of keys. Set exactly one of `key`, `prefix`, `from` and `all`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("[has(self.key), has(self.prefix), has(self.from), has(self.all) && self.all].filter(given, given).size() == 1")
-    .message("a permission needs exactly one of key, prefix, from and all"))]
+    .message("a permission needs exactly one of the fields `key`, `prefix`, `from` and `all`"))]
 #[x_kube(validation = Rule::new("has(self.from) == has(self.to)")
-    .message("from and to must be set together"))]
+    .message("`from` and `to` must be set together"))]
 #[x_kube(validation = Rule::new("!has(self.from) || !has(self.to) || self.from < self.to")
-    .message("to must be greater than from in byte order"))]
+    .message("`to` must be greater than `from` in byte order"))]
 #[serde(rename_all = "camelCase")]
 pub struct PermissionSpec {
     /// Whether the role may read, write or both.
@@ -243,7 +243,7 @@ pub struct MainstayRoleStatus {
     pub conditions: Vec<Condition>,
 }
 
-fn delete() -> Retention {
+fn default_when_deleted() -> Retention {
     Retention::Delete
 }
 

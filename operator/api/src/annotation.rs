@@ -5,8 +5,8 @@
 
 use jiff::Timestamp;
 
-/// Replaces both CAs and then all certificates, without giving clients time to load new files. If the operator does not issue
-/// the certificates, members stop trusting old CAs immediately.
+/// Replaces both CAs and then all certificates, without giving clients time to load new files. With external certificates,
+/// members stop trusting old CAs immediately.
 pub const ROTATE_CA: &str = "mainstay.dev/rotate-ca";
 /// Issues new certificates with the existing CAs.
 pub const ROTATE_CERTIFICATES: &str = "mainstay.dev/rotate-certificates";
@@ -20,8 +20,8 @@ pub const MOVE_LEADER: &str = "mainstay.dev/move-leader";
 pub const REPLACE_MEMBER: &str = "mainstay.dev/replace-member";
 /// Forms a cluster from one surviving member after the quorum was lost. The value is the number that
 /// the status shows as `recoveries`, optionally followed by `:<ordinal>` to choose the survivor.
-/// Writes that only the lost members had are lost. If the cluster has a quorum, the operator discards the request: it increases
-/// `recoveries`, so the annotation has no effect later either.
+/// A write is lost if only the lost members had it. If the cluster has a quorum, the operator discards the request. It still
+/// increases `recoveries`, so that the annotation has no effect later either.
 pub const RECOVER_QUORUM: &str = "mainstay.dev/recover-quorum";
 
 /// Annotation on pods. A new value makes the kubelet update the mounted files immediately. The operator changes it when it must
@@ -29,11 +29,11 @@ pub const RECOVER_QUORUM: &str = "mainstay.dev/recover-quorum";
 pub const POD_REFRESH: &str = "mainstay.dev/refresh";
 /// Label on pods: `leader`, `follower` or `learner`.
 pub const ROLE_LABEL: &str = "mainstay.dev/role";
-/// Label on claims that people have created and the operator has adopted. The volume of such a claim may have data that
-/// does not come from a member.
+/// Label on PersistentVolumeClaims that people have created and the operator has adopted. The volume of such a claim may have
+/// data that does not come from a member.
 pub const ADOPTED_LABEL: &str = "mainstay.dev/adopted";
-/// Label on adopted or restored claims whose volume has the data of a member of a healthy cluster. The value is the uid of the
-/// claim. If a backup tool restores the claim, the claim gets another uid, and its volume must be checked again.
+/// Label on adopted or restored claims. It says that a member of a healthy cluster has used the data on the volume. The value is
+/// the uid of the claim. If a backup tool restores the claim, the claim gets another uid, and its volume must be checked again.
 pub const CHECKED_LABEL: &str = "mainstay.dev/checked";
 
 /// A value of [`MOVE_LEADER`] that differs from all earlier ones, so that the operator also acts if the same member was

@@ -20,7 +20,7 @@ pub struct BootstrapSpec {
     pub restore_from: Option<RestoreSource>,
 }
 
-/// The backup to restore. Set exactly one of `backup` and `from`.
+/// The backup to restore. Set either the field `backup` or the field `from`, but not both.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, kube::KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.backup) != has(self.from)")
     .message("set exactly one of restoreFrom.backup and restoreFrom.from"))]

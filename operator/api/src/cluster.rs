@@ -56,7 +56,7 @@ use crate::tls::TlsSpec;
 #[x_kube(validation = Rule::new("has(self.auth) || !has(oldSelf.auth) || !oldSelf.auth.enabled")
     .message("without spec.auth every client with a certificate may read and write all keys. To disable authentication, set auth.enabled to false; then auth can be removed"))]
 #[x_kube(validation = Rule::new("!has(self.quota) || quantity(self.quota).compareTo(quantity(has(self.storage.maxSize) ? self.storage.maxSize : self.storage.size)) < 0")
-    .message("quota must be below the size of the volumes: a full volume stops its member, a full quota only rejects writes"))]
+    .message("quota must be below the size of the volumes: a full volume stops its member, but an exceeded quota only blocks writes"))]
 #[serde(rename_all = "camelCase")]
 pub struct MainstayClusterSpec {
     /// Number of voting members, 1 to 9. Default: 3. A cluster of 3 tolerates the loss of 1 member, a cluster of 5 the
@@ -137,7 +137,7 @@ pub struct MainstayClusterSpec {
 }
 
 /// `tls.secrets` must not name a Secret that the operator writes (`operator/act/src/tls/requests.rs`). The operator copies
-/// the certificates from `tls.secrets` into its own Secrets, so it would use its own copy as the source.
+/// the certificates from `tls.secrets` into its own Secrets. Without this rule, a copy could be its own source.
 const OWN_SECRETS: &str = "!has(self.spec.tls.secrets) || ['ca', 'peer-ca', 'server-tls', 'peer-tls', 'client-tls', 'operator-tls'].all(suffix, !((self.metadata.name + '-' + suffix) in [self.spec.tls.secrets.server, self.spec.tls.secrets.peer, self.spec.tls.secrets.operator]))";
 
 /// Image of the server.
@@ -199,7 +199,7 @@ pub struct AuthSpec {
 }
 
 impl AuthSpec {
-    /// Enabled authentication, with the password of `root` in this Secret.
+    /// Enabled authentication, with the password of `root` in the given Secret.
     pub fn new(root_secret: PasswordRef) -> AuthSpec {
         AuthSpec {
             enabled: enabled(),

@@ -1,5 +1,5 @@
 //! Conditions of a cluster and their reasons. `operator/README.md` explains what to do about each reason; a test
-//! checks that the list is complete.
+//! checks that no reason is missing there.
 //!
 //! Flux and other tools judge a resource by the rules of kstatus: it is in progress while `Reconciling` is True,
 //! `Ready` is not True, or `observedGeneration` is behind; it has failed while `Stalled` is True.
@@ -106,7 +106,7 @@ reasons! {
     FreeingSpace,
     /// The cluster is being deleted.
     Deleting,
-    /// Somebody has deleted a cluster that has deletion protection. The operator keeps it running.
+    /// Somebody has requested the deletion of a cluster that has deletion protection. The operator keeps the cluster running.
     DeletionRefused,
     /// The next step waits until the members are healthy.
     WaitingForMembers,

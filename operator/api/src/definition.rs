@@ -11,7 +11,7 @@ use crate::{
 
 /// The file name and the YAML text of each definition.
 pub fn files() -> anyhow::Result<Vec<(String, String)>> {
-    let rows = all()?.into_iter().map(|definition| {
+    let files = all()?.into_iter().map(|definition| {
         let plural = definition
             .get("spec")
             .and_then(|spec| spec.get("names"))
@@ -22,7 +22,7 @@ pub fn files() -> anyhow::Result<Vec<(String, String)>> {
         let header = "# Written by `cargo xtask crds` from operator/api.\n";
         Ok((format!("{plural}.yaml"), format!("{header}{text}")))
     });
-    rows.collect()
+    files.collect()
 }
 
 /// All definitions as JSON.
@@ -35,18 +35,18 @@ pub fn all() -> anyhow::Result<Vec<Value>> {
         MainstayRole::crd(),
         MainstayKeySet::crd(),
     ];
-    let mut written = Vec::new();
+    let mut values = Vec::new();
     for definition in definitions {
         let mut value = serde_json::to_value(definition)?;
         replace_unsigned_formats(&mut value);
         add_initial_status(&mut value)?;
-        written.push(value);
+        values.push(value);
     }
-    Ok(written)
+    Ok(values)
 }
 
-/// Flux treats a resource without a status as ready. With this default, Flux waits until the operator has written a status:
-/// <https://github.com/fluxcd/kustomize-controller/issues/387>.
+/// Flux treats a resource without a status as ready. So this function adds a default status to the definition. Flux then waits
+/// until the operator has written a real status: <https://github.com/fluxcd/kustomize-controller/issues/387>.
 fn add_initial_status(definition: &mut Value) -> anyhow::Result<()> {
     let path = "/spec/versions/0/schema/openAPIV3Schema/properties/status";
     let status = definition.pointer_mut(path).and_then(Value::as_object_mut);

@@ -15,7 +15,7 @@ pub const SET_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Maximum size of the keys and values of all key sets in a namespace, in bytes.
 pub const NAMESPACE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Keys of a cluster that the operator keeps as declared.
+/// Keys in a cluster. The operator makes sure that they have the declared values.
 #[derive(Clone, Debug, PartialEq, CustomResource, Serialize, Deserialize, KubeSchema)]
 #[kube(
     group = "mainstay.dev",
@@ -51,19 +51,20 @@ pub const NAMESPACE_BYTES_MAX: usize = 8 * 1024 * 1024;
     validation = name_length(NAME_MAX)
 )]
 #[x_kube(validation = Rule::new("self.cluster == oldSelf.cluster && self.prefix == oldSelf.prefix")
-    .message("cluster and prefix cannot be changed: create another MainstayKeySet"))]
+    .message("`cluster` and `prefix` cannot be changed: create another MainstayKeySet"))]
 #[x_kube(validation = Rule::new("!self.prune || (has(self.keys) && self.keys.size() > 0) || (has(self.entries) && self.entries.size() > 0)")
-    .message("prune: true with neither keys nor entries would delete every key under the prefix"))]
+    .message("`prune: true` with neither `keys` nor `entries` would delete every key under the prefix"))]
 #[serde(rename_all = "camelCase")]
 pub struct MainstayKeySetSpec {
     /// Name of the `MainstayCluster` in the same namespace. It cannot be changed.
     #[schemars(with = "NameSchema", length(max = 40))]
     pub cluster: String,
-    /// Prefix of all keys, such as `apps/web/`. The operator changes no keys outside of it. It cannot be changed.
+    /// Prefix of all keys, such as `apps/web/`. The operator changes no keys outside of it. The prefix cannot be changed.
     #[schemars(length(min = 1, max = 256))]
     pub prefix: String,
     /// Name of a `MainstayUser` in the same namespace. The operator reads and writes the keys as this user. The user needs
-    /// a role with `ReadWrite` on the prefix. Required if the cluster has authentication, and not allowed otherwise.
+    /// a role with `ReadWrite` on the prefix. This field is required if the cluster has authentication.
+    /// Otherwise it is not allowed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<NameSchema>")]
     pub user: Option<String>,
@@ -98,7 +99,7 @@ pub struct MainstayKeySetSpec {
 /// A key and its value. Set exactly one of `value`, `base64`, `template` and `from`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("[has(self.value), has(self.base64), has(self.template), has(self.from)].filter(given, given).size() == 1")
-    .message("a key needs exactly one of value, base64, template and from"))]
+    .message("a key needs exactly one of the fields `value`, `base64`, `template` and `from`"))]
 #[serde(rename_all = "camelCase")]
 pub struct DeclaredKey {
     /// The key, without the prefix.
@@ -125,7 +126,7 @@ pub struct DeclaredKey {
 /// An entry of a ConfigMap or Secret. Set exactly one of `configMap` and `secret`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.configMap) != has(self.secret)")
-    .message("from needs exactly one of configMap and secret"))]
+    .message("`from` needs exactly one of the fields `configMap` and `secret`"))]
 #[serde(rename_all = "camelCase")]
 pub struct EntrySource {
     /// An entry of a ConfigMap.
@@ -151,7 +152,7 @@ pub struct Entry {
 /// All entries of a ConfigMap or Secret. Set exactly one of `configMap` and `secret`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.configMap) != has(self.secret)")
-    .message("each item of entries needs exactly one of configMap and secret"))]
+    .message("each item of `entries` needs exactly one of the fields `configMap` and `secret`"))]
 #[serde(rename_all = "camelCase")]
 pub struct Entries {
     /// Name of a ConfigMap in the same namespace.
@@ -172,7 +173,7 @@ pub struct Entries {
 /// A variable for templates. Set exactly one of `value` and `from`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("has(self.value) != has(self.from)")
-    .message("a variable needs exactly one of value and from"))]
+    .message("a variable needs exactly one of the fields `value` and `from`"))]
 #[serde(rename_all = "camelCase")]
 pub struct Variable {
     /// Name of the variable in templates.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// A regular period in which the operator may restart healthy members. New versions, changed pods and the rotation of
 /// CAs wait for this period. Repairs never wait, and the rotation of a CA that is about to expire does not wait
-/// either. If Kubernetes restarts a pod for another reason, the pod gets the waiting changes immediately.
+/// either. If Kubernetes restarts a pod for another reason, the pod gets the pending changes immediately.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct MaintenanceWindow {

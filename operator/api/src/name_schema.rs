@@ -38,8 +38,8 @@ impl JsonSchema for NameSchema {
 
 /// The maximum length of a name that is also the value of a label.
 pub(crate) const LABEL_MAX: u32 = 63;
-/// The maximum length of other resource names. The operator builds the names of files and events from them, and needs space
-/// for its additions. The role names in the spec of a `MainstayUser` have the same limit.
+/// The maximum length of other resource names. The operator uses a resource's name as a part of the longer names of files
+/// and events. The role names in the spec of a `MainstayUser` have the same limit.
 pub(crate) const NAME_MAX: u32 = 128;
 
 /// Limits the length of a resource's name. Kubernetes allows 253 characters, which is too long for labels, and for the

@@ -26,7 +26,8 @@ pub fn takes_over(spec: &MainstayClusterSpec, selector: &str, object: &ObjectMet
 const KINDS_WITH_DATA: [&str; 2] = ["PersistentVolumeClaim ", "StatefulSet "];
 
 /// Returns advice for the user if an existing object has a name that the operator needs. `what` is the kind and name of the
-/// object. `needed_by` is the resource that needs the name, such as `MainstayCluster db`. `rename` says how to use another name.
+/// object. `needed_by` is the resource that needs the name, such as `MainstayCluster db`.
+/// `rename_advice` says how to use another name.
 ///
 /// Never advises to delete data, because there may be no other copy. Never advises to delete an object of another Mainstay
 /// resource either. Two resources can need the same name: the clusters `db` and `db-peer` both need the Secret `db-peer-ca`.
@@ -34,17 +35,17 @@ pub fn foreign_object_advice(
     what: &str,
     object: &ObjectMeta,
     needed_by: &str,
-    rename: &str,
+    rename_advice: &str,
 ) -> String {
     let owners = object.owner_references.iter().flatten();
-    let ours = owners.filter(|owner| owner.api_version.split('/').next() == Some(GROUP));
-    let mut names = ours.map(|owner| format!("{} {}", owner.kind, owner.name));
+    let mainstay_owners = owners.filter(|owner| owner.api_version.split('/').next() == Some(GROUP));
+    let mut owner_names = mainstay_owners.map(|owner| format!("{} {}", owner.kind, owner.name));
     let has_data = KINDS_WITH_DATA.iter().any(|kind| what.starts_with(kind));
     // An owner with the name `needed_by` is an earlier resource of that name, which no longer exists.
-    match names.find(|name| name != needed_by) {
-        Some(owner) => format!("{owner} needs it, so {rename}"),
-        None if has_data => rename.to_owned(),
-        None => format!("delete it, or {rename}"),
+    match owner_names.find(|name| name != needed_by) {
+        Some(owner) => format!("{owner} needs it, so {rename_advice}"),
+        None if has_data => rename_advice.to_owned(),
+        None => format!("delete it, or {rename_advice}"),
     }
 }
 
@@ -78,16 +79,20 @@ mod tests {
         assert!(!takes_over(&spec(false), selector, &restored));
         let owned = object(labels, json!([owner]));
         assert!(!takes_over(&spec(true), selector, &owned));
-        let of_others = object(json!({"instance": "db"}), json!([]));
-        assert!(!takes_over(&spec(true), selector, &of_others));
+        let without_operator_label = object(json!({"instance": "db"}), json!([]));
+        assert!(!takes_over(&spec(true), selector, &without_operator_label));
     }
 
     #[test]
     fn no_message_advises_to_delete_data() {
         let object = ObjectMeta::default();
-        let advises = |what: &str| foreign_object_message("db", what, &object).contains("delete");
-        assert!(advises("Service db"));
-        assert!(!advises("PersistentVolumeClaim data-db-0") && !advises("StatefulSet db"));
+        let advises_deletion =
+            |what: &str| foreign_object_message("db", what, &object).contains("delete");
+        assert!(advises_deletion("Service db"));
+        assert!(
+            !advises_deletion("PersistentVolumeClaim data-db-0")
+                && !advises_deletion("StatefulSet db")
+        );
     }
 
     #[test]
@@ -98,10 +103,11 @@ mod tests {
             let secret = object(json!({}), json!([owner]));
             foreign_object_message(cluster, "Secret db-peer-ca", &secret)
         };
-        let of_other = message("mainstay.dev/v1alpha1", "db-peer");
+        let for_other_cluster = message("mainstay.dev/v1alpha1", "db-peer");
         assert!(
-            of_other.contains("MainstayCluster db needs it") && !of_other.contains("delete"),
-            "{of_other}"
+            for_other_cluster.contains("MainstayCluster db needs it")
+                && !for_other_cluster.contains("delete"),
+            "{for_other_cluster}"
         );
         assert!(message("example.com/v1", "db-peer").contains("delete it"));
         // The owner is a former cluster of the same name.

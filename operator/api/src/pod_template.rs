@@ -48,7 +48,7 @@ pub struct PodTemplateSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     #[x_kube(validation = Rule::new("self.all(v, v.name != 'POD_NAME' && !v.name.startsWith('ETCD_') && !v.name.startsWith('MAINSTAY_'))")
-        .message("env must not set POD_NAME, ETCD_* or MAINSTAY_*: the operator configures the server. Use server.extraArgs for its flags"))]
+        .message("env must not set POD_NAME, ETCD_* or MAINSTAY_*: the operator configures the server. Use server.extraArgs for the server's flags"))]
     pub env: Vec<EnvVar>,
 }
 

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoverySpec {
-    /// Replace a member and its volume after it has failed for `replaceAfterSeconds`, if the others have a quorum. A
-    /// member whose volume is lost is replaced immediately. Default: `Automatic`.
+    /// What to do when a member has failed for the time in `replaceAfterSeconds`. `Automatic` replaces the member and its volume,
+    /// if the other members have a quorum. A member whose volume is lost is replaced immediately. Default: `Automatic`.
     #[serde(default = "automatic")]
     pub failed_member: Repair,
     /// How long a member must have failed before it is replaced, in seconds: 60 to 86400. Default: 600. A member has
@@ -17,8 +17,8 @@ pub struct RecoverySpec {
     #[schemars(range(min = 60, max = 86400))]
     pub replace_after_seconds: u32,
     /// What to do when a majority of the volumes is lost. `Manual` waits for the annotation
-    /// `mainstay.dev/recover-quorum`. `Automatic` forms a new cluster from the most advanced survivor; writes that only
-    /// the lost members had are lost. Default: `Manual`.
+    /// `mainstay.dev/recover-quorum`. `Automatic` forms a new cluster from the most advanced survivor. A write is lost
+    /// if only the lost members had it. Default: `Manual`.
     #[serde(default = "manual")]
     pub quorum_loss: Repair,
     /// What to do when the quota is exceeded. `Automatic` compacts old revisions, at most every 10 minutes, and disarms

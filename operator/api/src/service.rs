@@ -24,7 +24,7 @@ pub struct ServicesSpec {
 #[x_kube(validation = Rule::new("self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)")
     .message("loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer"))]
 #[x_kube(validation = Rule::new("self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || (has(self.loadBalancerClass) ? self.loadBalancerClass : '') == (has(oldSelf.loadBalancerClass) ? oldSelf.loadBalancerClass : '')")
-    .message("Kubernetes cannot change the class of a load balancer. Set type to ClusterIP first, which releases its address, then to LoadBalancer with the new class"))]
+    .message("Kubernetes cannot change the class of a load balancer. First set `type` to ClusterIP, which releases the address of the load balancer. Then set `type` to LoadBalancer with the new class"))]
 #[serde(rename_all = "camelCase")]
 pub struct ServiceSpec {
     /// Type of the Service. Default: `ClusterIP`.

@@ -43,12 +43,12 @@ pub struct MainstayClusterStatus {
     /// The earliest date on which a certificate of the cluster expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates_until: Option<String>,
-    /// Number that the annotation `mainstay.dev/recover-quorum` must have to take effect. It increases with each
-    /// recovery, and also if a recovery was requested while a quorum served.
+    /// The annotation `mainstay.dev/recover-quorum` takes effect only if it contains this number. The number increases with
+    /// each recovery, and also if a recovery was requested while a quorum served.
     #[serde(default)]
     pub recoveries: u32,
-    /// Whether pods are being replaced because of a new version of the operator. Other clusters wait with this
-    /// replacement of their pods until this cluster is ready.
+    /// Whether pods are being replaced because of a new version of the operator. Other clusters replace their pods
+    /// for the new version only after this cluster is ready.
     #[serde(default)]
     pub operator_upgrade: bool,
     /// State of each member.

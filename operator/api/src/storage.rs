@@ -27,8 +27,8 @@ pub enum Retention {
     .message("storage.maxSize must not be below storage.size"))]
 #[serde(rename_all = "camelCase")]
 pub struct StorageSpec {
-    /// Size of each volume: an integer with Ki, Mi, Gi, Ti, k, M, G or T. Default: 8Gi. You can increase it if the
-    /// storage class allows it, but not reduce it.
+    /// Size of each volume: an integer with Ki, Mi, Gi, Ti, k, M, G or T. Default: 8Gi. You can increase the size if the
+    /// storage class allows that. You cannot reduce the size.
     #[serde(default = "default_size")]
     #[schemars(
         length(max = 20),
@@ -45,8 +45,8 @@ pub struct StorageSpec {
         regex(pattern = "^[1-9][0-9]*(Ki|Mi|Gi|Ti|k|M|G|T)?$")
     )]
     pub max_size: Option<String>,
-    /// Storage class of the volumes. Default: the default class of the Kubernetes cluster. It cannot be changed after
-    /// the cluster has formed.
+    /// Storage class of the volumes. Default: the default class of the Kubernetes cluster. This field cannot be changed after
+    /// the Mainstay cluster has formed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<NameSchema>")]
     pub storage_class_name: Option<String>,

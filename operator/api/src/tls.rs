@@ -56,12 +56,12 @@ pub enum TlsSource {
     Operator,
     /// cert-manager.
     CertManager,
-    /// You provide them in Secrets.
+    /// You provide the certificates in Secrets.
     Secrets,
 }
 
-/// Issuers of cert-manager. They must have different CAs, and no other cluster should use them: a client is the user
-/// `root` if it has a certificate with the common name `root` that the client CA has signed.
+/// Issuers of cert-manager. They must have different CAs, and no other cluster should use them. This is because every
+/// certificate from the client CA with the common name `root` gives access to this cluster as the user `root`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("self.clientIssuer.name != self.peerIssuer.name || self.clientIssuer.kind != self.peerIssuer.kind || self.clientIssuer.group != self.peerIssuer.group")
     .message("tls.certManager.clientIssuer and peerIssuer must differ: a client certificate must not give access to the peer port"))]
@@ -100,7 +100,7 @@ pub enum IssuerKind {
 }
 
 /// Secrets of type `kubernetes.io/tls` that also contain `ca.crt`. The CA of `server` should sign for this cluster
-/// only: a client is the user `root` if it has a certificate with the common name `root` that this CA has signed.
+/// only. This is because every certificate from this CA with the common name `root` gives access as the user `root`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[x_kube(validation = Rule::new("self.server != self.peer && self.operator != self.peer")
     .message("tls.secrets.peer must differ from the other two Secrets: a client certificate must not give access to the peer port"))]

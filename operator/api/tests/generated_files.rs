@@ -11,9 +11,9 @@ fn crds_are_up_to_date() {
     let folder = Path::new("../../crds");
     let mut names = Vec::new();
     for (name, text) in definition::files().unwrap() {
-        let written = std::fs::read_to_string(folder.join(&name)).unwrap_or_default();
+        let on_disk = std::fs::read_to_string(folder.join(&name)).unwrap_or_default();
         assert!(
-            written == text,
+            on_disk == text,
             "crds/{name} differs from operator/api: run `cargo xtask crds`"
         );
         names.push(name);

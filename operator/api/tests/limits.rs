@@ -1,5 +1,5 @@
-//! Every string field in a spec has a maximum length, and the name of a Kubernetes object has only valid
-//! characters.
+//! Every string field in a spec has a maximum length, and a field that names a Kubernetes object accepts only
+//! valid characters.
 //!
 //! Without a maximum length, a tenant could create resources of 1.5 MB, which is the limit of the API server, and the
 //! operator would need much memory for them.
@@ -22,8 +22,8 @@ const WITHOUT_LIMIT: &[&str] = &[
     "base64",
 ];
 
-/// Texts with neither a pattern nor the rule for names. Before you add a field here, make sure that it does not name a
-/// Kubernetes object: the type of such a field is `NameSchema`.
+/// String fields with neither a pattern nor the validation rule for object names. Before you add a field here, make sure that
+/// it does not name a Kubernetes object. A field that names an object must use `NameSchema`.
 const WITHOUT_PATTERN: &[&str] = &[
     // Keys, users and roles in the store.
     "key",
@@ -35,7 +35,7 @@ const WITHOUT_PATTERN: &[&str] = &[
     "roleName",
     "roles[]",
     "template",
-    // Places of backups.
+    // Locations of backups.
     "bucket",
     "container",
     "region",
@@ -49,49 +49,49 @@ const WITHOUT_PATTERN: &[&str] = &[
     "group",
 ];
 
-/// Adds the paths of all texts for which `is_match` is true to `found`.
-fn collect_texts(
+/// If `is_match` is true for a string field, adds the path of the field to `found`.
+fn collect_strings(
     schema: &Value,
     path: &str,
     is_match: fn(&str, &Value) -> bool,
     found: &mut Vec<String>,
 ) {
-    let is_text = schema["type"] == "string" && schema.get("enum").is_none();
-    if is_text && is_match(path, schema) {
+    let is_string = schema["type"] == "string" && schema.get("enum").is_none();
+    if is_string && is_match(path, schema) {
         found.push(path.to_owned());
     }
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
         if !WITHOUT_LIMIT.contains(&name.as_str()) {
-            collect_texts(field, &format!("{path}.{name}"), is_match, found);
+            collect_strings(field, &format!("{path}.{name}"), is_match, found);
         }
     }
-    for (inner, suffix) in [("items", "[]"), ("additionalProperties", "{}")] {
-        if let Some(inner) = schema.get(inner) {
-            collect_texts(inner, &format!("{path}{suffix}"), is_match, found);
+    for (keyword, suffix) in [("items", "[]"), ("additionalProperties", "{}")] {
+        if let Some(inner) = schema.get(keyword) {
+            collect_strings(inner, &format!("{path}{suffix}"), is_match, found);
         }
     }
 }
 
-/// The paths of all texts in specs for which `is_match` is true.
-fn find_texts(is_match: fn(&str, &Value) -> bool) -> Vec<String> {
+/// The paths of all string fields in specs for which `is_match` is true.
+fn find_strings(is_match: fn(&str, &Value) -> bool) -> Vec<String> {
     let mut found = Vec::new();
     for definition in definition::all().unwrap() {
         let kind = definition["spec"]["names"]["kind"].as_str().unwrap();
         let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
-        collect_texts(&schema["properties"]["spec"], kind, is_match, &mut found);
+        collect_strings(&schema["properties"]["spec"], kind, is_match, &mut found);
     }
     found
 }
 
 #[test]
-fn every_text_has_a_maximum_length() {
-    let unlimited = find_texts(|_, schema| schema.get("maxLength").is_none());
+fn every_string_has_a_maximum_length() {
+    let unlimited = find_strings(|_, schema| schema.get("maxLength").is_none());
     assert_eq!(unlimited, Vec::<String>::new());
 }
 
 #[test]
 fn every_name_of_an_object_has_the_rule_for_names() {
-    let unchecked = find_texts(|path, schema| {
+    let unchecked = find_strings(|path, schema| {
         let rules = schema["x-kubernetes-validations"].as_array();
         let mut rules = rules.into_iter().flatten();
         let is_name = rules.any(|rule| rule["message"].to_string().contains("Kubernetes object"));

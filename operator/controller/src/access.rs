@@ -88,34 +88,36 @@ pub async fn run(
             |object, error, controller| on_error(&object, error, &controller),
             controller,
         )
-        .for_each(move |ended| {
-            forget(&for_metrics, &ended);
+        .for_each(move |outcome| {
+            remove_metric_if_deleted(&for_metrics, &outcome);
             async {}
         });
 
     let users = watches::controller(context.api::<DeserializeGuard<MainstayUser>>(scope))
         .with_config(settings());
-    let (by_secret, by_role) = (users.store(), users.store());
+    let (users_for_secrets, users_for_roles) = (users.store(), users.store());
     let controller = controller_context(&context, users.store());
     let for_metrics = controller.clone();
     let users = users
-        // Watch the metadata of all Secrets, because users may refer to any of them.
+        // Watch the metadata of all Secrets, because a `MainstayUser` may refer to any Secret.
         .watches(
             context.api::<PartialObjectMeta<Secret>>(scope),
-            watches::metadata(),
-            move |secret: PartialObjectMeta<Secret>| referencing(&by_secret, &secret, uses_secret),
+            watches::metadata_config(),
+            move |secret: PartialObjectMeta<Secret>| {
+                referencing(&users_for_secrets, &secret, uses_secret)
+            },
         )
         .watches(
             context.api::<DeserializeGuard<MainstayRole>>(scope),
-            watches::objects(),
+            watches::object_config(),
             move |role: DeserializeGuard<MainstayRole>| {
-                let role_name = role
+                let cluster_and_name = role
                     .0
                     .as_ref()
                     .ok()
                     .map(|role| (role.spec.cluster.clone(), role.role_name().to_owned()));
-                referencing(&by_role, &role, |user, _| {
-                    role_name.as_ref().is_some_and(|(cluster, name)| {
+                referencing(&users_for_roles, &role, |user, _| {
+                    cluster_and_name.as_ref().is_some_and(|(cluster, name)| {
                         user.spec.cluster == *cluster && user.spec.roles.contains(name)
                     })
                 })
@@ -127,8 +129,8 @@ pub async fn run(
             |object, error, controller| on_error(&object, error, &controller),
             controller,
         )
-        .for_each(move |ended| {
-            forget(&for_metrics, &ended);
+        .for_each(move |outcome| {
+            remove_metric_if_deleted(&for_metrics, &outcome);
             async {}
         });
     tokio::join!(roles, users);
@@ -136,13 +138,13 @@ pub async fn run(
 
 /// Removes the metric of a resource that was deleted without a finalizer. Such a resource has no last reconcile that could
 /// remove the metric.
-fn forget<K: AuthResource, T, E>(
+fn remove_metric_if_deleted<K: AuthResource, T, E>(
     controller: &ControllerContext<K>,
-    ended: &Result<T, ControllerError<Error, E>>,
+    outcome: &Result<T, ControllerError<Error, E>>,
 ) where
     E: std::error::Error + 'static,
 {
-    if let Err(ControllerError::ObjectNotFound(deleted)) = ended {
+    if let Err(ControllerError::ObjectNotFound(deleted)) = outcome {
         let object_name = ObjectName {
             namespace: deleted.namespace.clone().unwrap_or_default(),
             name: deleted.name.clone(),
@@ -153,13 +155,13 @@ fn forget<K: AuthResource, T, E>(
 
 fn controller_context<K: AuthResource>(
     context: &Arc<Context>,
-    all: Store<DeserializeGuard<K>>,
+    cache: Store<DeserializeGuard<K>>,
 ) -> Arc<ControllerContext<K>> {
     Arc::new(ControllerContext {
         context: context.clone(),
-        all,
+        cache,
         in_sync: Mutex::default(),
-        with_metrics: Mutex::default(),
+        resources_with_metric: Mutex::default(),
     })
 }
 

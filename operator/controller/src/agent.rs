@@ -33,7 +33,7 @@ pub enum Task {
 /// The location of a stored snapshot.
 #[derive(Clone, Debug, Args)]
 pub struct SnapshotLocation {
-    /// The field `destination` of the resource, as JSON.
+    /// The volume or bucket, as JSON in the format of the field `destination` of a MainstayBackup.
     #[arg(long)]
     destination: String,
     /// Name of the stored snapshot.
@@ -98,7 +98,7 @@ fn write_termination_message(file: &Path, text: &str) {
     }
 }
 
-/// Waits until the file is on the disk. `sync_all` alone ignores an error of the last write, for example of a full disk.
+/// Waits until the file is on the disk. `sync_all` alone ignores an error of the last write, such as a full disk.
 async fn flush(file: &mut File) -> std::io::Result<()> {
     file.flush().await?;
     file.sync_all().await
@@ -115,7 +115,7 @@ fn remove(path: &Path) -> Result<()> {
 }
 
 /// Reads a file without the newline at its end.
-fn text(path: &Path) -> Result<String> {
+fn read_text(path: &Path) -> Result<String> {
     let text = std::fs::read_to_string(path);
     let text = text.with_context(|| format!("cannot read {}", path.display()))?;
     Ok(text.trim_end_matches('\n').to_owned())

@@ -69,10 +69,10 @@ pub async fn run(
 ) {
     let scope = namespace.as_deref();
     let settings = || Config::default().concurrency(concurrency);
-    let jobs = || watches::metadata().labels(&job::selector());
+    let job_filter = || watches::metadata_config().labels(&job::selector());
     let backups = watches::controller(context.api::<DeserializeGuard<MainstayBackup>>(scope))
         .with_config(settings())
-        .owns(context.api::<PartialObjectMeta<Job>>(scope), jobs())
+        .owns(context.api::<PartialObjectMeta<Job>>(scope), job_filter())
         .graceful_shutdown_on(stop.clone())
         .run(
             reconcile_backup,
@@ -81,7 +81,7 @@ pub async fn run(
         )
         .for_each(|_| async {});
     let api = context.api::<DeserializeGuard<MainstayBackupSchedule>>(scope);
-    let of_schedule = |backup: PartialObjectMeta<MainstayBackup>| {
+    let schedule_of = |backup: PartialObjectMeta<MainstayBackup>| {
         let name = backup.labels().get(SCHEDULE)?;
         Some(ObjectRef::new(name).within(&backup.namespace()?))
     };
@@ -92,18 +92,18 @@ pub async fn run(
         .with_config(settings())
         .watches(
             context.api(scope),
-            watches::metadata().labels(SCHEDULE),
-            of_schedule,
+            watches::metadata_config().labels(SCHEDULE),
+            schedule_of,
         )
-        .owns(context.api::<PartialObjectMeta<Job>>(scope), jobs())
+        .owns(context.api::<PartialObjectMeta<Job>>(scope), job_filter())
         .graceful_shutdown_on(stop)
         .run(
             reconcile_schedule,
             |object, error, context| error_policy(SCHEDULE_KIND, &object, error, &context),
             context.clone(),
         )
-        .for_each(|ended| {
-            if let Err(controller::Error::ObjectNotFound(deleted)) = ended {
+        .for_each(|result| {
+            if let Err(controller::Error::ObjectNotFound(deleted)) = result {
                 context.metrics.remove_backups(&ObjectName {
                     namespace: deleted.namespace.unwrap_or_default(),
                     name: deleted.name,

@@ -1,5 +1,5 @@
-//! The command `check`: waits until an operator is ready. `helm test` runs it, because the image of the operator contains
-//! no other HTTP client, such as `curl`.
+//! The command `check`: waits until an operator is ready. `helm test` runs this command, because the image of the operator
+//! contains no other HTTP client, such as `curl`.
 
 use std::time::Duration;
 
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_retries_until_the_operator_is_ready() {
+    async fn the_check_retries_until_the_operator_is_ready() {
         let port = serve(&["503 Service Unavailable", "200 OK"]).await;
         run(&arguments(port, 30)).await.unwrap();
     }

@@ -45,7 +45,7 @@ pub async fn run(
 ) {
     let scope = namespace.as_deref();
     // The metadata of an object is enough to find its cluster.
-    let meta = || watches::metadata().labels(&labels::selector());
+    let watch_config = || watches::metadata_config().labels(&labels::selector());
     let settings = Config::default()
         .concurrency(concurrency)
         .debounce(DEBOUNCE);
@@ -53,31 +53,43 @@ pub async fn run(
     let cache = clusters.store();
     clusters
         .with_config(settings)
-        .owns(context.api::<PartialObjectMeta<StatefulSet>>(scope), meta())
-        .owns(context.api::<PartialObjectMeta<Service>>(scope), meta())
-        .owns(context.api::<PartialObjectMeta<ConfigMap>>(scope), meta())
+        .owns(
+            context.api::<PartialObjectMeta<StatefulSet>>(scope),
+            watch_config(),
+        )
+        .owns(
+            context.api::<PartialObjectMeta<Service>>(scope),
+            watch_config(),
+        )
+        .owns(
+            context.api::<PartialObjectMeta<ConfigMap>>(scope),
+            watch_config(),
+        )
         .owns(
             context.api::<PartialObjectMeta<PodDisruptionBudget>>(scope),
-            meta(),
+            watch_config(),
         )
-        .owns(context.api::<PartialObjectMeta<Secret>>(scope), meta())
+        .owns(
+            context.api::<PartialObjectMeta<Secret>>(scope),
+            watch_config(),
+        )
         // `owns` does not work for pods and claims: the StatefulSet owns the pods, and claims have no owner. But pods and
         // claims have a label with the name of the cluster.
         .watches(
             context.api::<PartialObjectMeta<Pod>>(scope),
-            meta(),
+            watch_config(),
             cluster_of,
         )
         .watches(
             context.api::<PartialObjectMeta<PersistentVolumeClaim>>(scope),
-            meta(),
+            watch_config(),
             cluster_of,
         )
         // Secrets that cert-manager or a person has created do not have the labels of the operator. So watch the metadata
         // of all Secrets.
         .watches(
             context.api::<PartialObjectMeta<Secret>>(scope),
-            watches::metadata(),
+            watches::metadata_config(),
             move |secret: PartialObjectMeta<Secret>| referencing(&cache, &secret, uses_secret),
         )
         .graceful_shutdown_on(stop)
@@ -85,8 +97,8 @@ pub async fn run(
         .for_each(|outcome| {
             match outcome {
                 Ok((object, _)) => tracing::debug!(object = object.name, "reconciled"),
-                // An object of a deleted cluster has changed. Drop the state of the cluster here, because no last
-                // reconcile has done so if somebody else removed the finalizer.
+                // An object of a deleted cluster has changed. Normally the last reconcile drops the state of the cluster.
+                // But that reconcile does not run if somebody else has removed the finalizer.
                 Err(ControllerError::ObjectNotFound(deleted)) => context.forget(&ObjectName {
                     namespace: deleted.namespace.unwrap_or_default(),
                     name: deleted.name,
@@ -108,9 +120,9 @@ fn cluster_of<K: ResourceExt>(object: K) -> Option<ObjectRef<GuardedCluster>> {
 fn uses_secret(cluster: &MainstayCluster, secret: &str) -> bool {
     let spec = &cluster.spec;
     let name = cluster.name_any();
-    let used = Leaf::ALL.map(|leaf| leaf_secret(&name, leaf));
+    let leaf_secrets = Leaf::ALL.map(|leaf| leaf_secret(&name, leaf));
     let issued = issued_secrets(&name, &spec.tls).into_values();
-    let mut certificates = issued.chain(used);
+    let mut certificates = issued.chain(leaf_secrets);
     let root = spec.auth.as_ref().map(|auth| &auth.root_secret.name);
     root.is_some_and(|root| root == secret) || certificates.any(|name| name == secret)
 }
@@ -120,8 +132,8 @@ async fn run_reconcile(
     context: Arc<Context>,
 ) -> Result<Action, Error> {
     let object_name = name(&object);
-    // If the resource is invalid, no reconcile ever succeeds. The alert for stale clusters reports that, but only if
-    // the metric with the time of the last success exists.
+    // If the resource is invalid, no reconcile ever succeeds. The alert for stale clusters must report that. The alert
+    // needs the metric with the time of the last success, so create this metric now.
     context.metrics.init_last_success(&object_name);
     if let Err(invalid) = &object.0 {
         tracing::warn!(
@@ -236,7 +248,7 @@ mod tests {
             "given",
             json!({"tls": {"source": "Secrets", "secrets": external}, "auth": {"rootSecret": {"name": "root"}}}),
         );
-        // The operator copies these certificates into Secrets of the cluster.
+        // The operator copies the certificates from `a`, `b` and `c` into Secrets of the cluster, such as `given-server-tls`.
         for name in ["a", "b", "c", "root", "given-server-tls"] {
             assert!(uses_secret(&external, name), "{name}");
         }

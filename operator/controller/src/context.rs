@@ -84,7 +84,7 @@ impl Context {
 
     /// Drops the state of a deleted cluster.
     pub fn forget(&self, cluster: &ObjectName) {
-        self.metrics.remove(cluster);
+        self.metrics.remove_cluster(cluster);
         self.upgrade_lock.release(cluster);
         self.step_results.lock().remove(cluster);
         self.status_written.lock().remove(cluster);

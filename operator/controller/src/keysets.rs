@@ -34,7 +34,7 @@ use set_state::{GuardedKeySet, SetStates};
 use triggers::object_watch;
 
 const KIND: &str = "MainstayKeySet";
-/// A longer reconcile is aborted, so that one set cannot block others.
+/// A reconcile that takes longer is aborted, so that one set cannot block others.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, thiserror::Error)]

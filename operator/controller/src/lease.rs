@@ -65,7 +65,7 @@ pub struct LeaderElector {
     api: Api<Lease>,
     name: String,
     identity: String,
-    until: watch::Sender<Option<Instant>>,
+    leader_until: watch::Sender<Option<Instant>>,
     observed: Option<ObservedLease>,
 }
 
@@ -82,12 +82,12 @@ impl LeaderElector {
         name: &str,
         identity: String,
     ) -> (LeaderElector, Leadership) {
-        let (until, leadership) = watch::channel(None);
+        let (leader_until, leadership) = watch::channel(None);
         let elector = LeaderElector {
             api: Api::namespaced(client, namespace),
             name: name.to_owned(),
             identity,
-            until,
+            leader_until,
             observed: None,
         };
         (elector, Leadership(leadership))
@@ -100,20 +100,21 @@ impl LeaderElector {
             let started = Instant::now();
             match timeout(CALL_TIMEOUT, self.attempt(started)).await {
                 Ok(Ok(true)) => {
-                    self.until.send_replace(started.checked_add(RENEW_DEADLINE));
+                    self.leader_until
+                        .send_replace(started.checked_add(RENEW_DEADLINE));
                 }
                 Ok(Ok(false)) => {
-                    self.until.send_replace(None);
+                    self.leader_until.send_replace(None);
                 }
-                Ok(Err(error)) => tracing::warn!(%error, "cannot renew the lease"),
-                Err(_) => tracing::warn!("timeout while renewing the lease"),
+                Ok(Err(error)) => tracing::warn!(%error, "cannot take or renew the lease"),
+                Err(_) => tracing::warn!("timeout while taking or renewing the lease"),
             }
             tokio::select! {
                 () = sleep(RETRY_PERIOD) => {}
                 () = &mut stop => break,
             }
         }
-        let was_leader = self.until.send_replace(None).is_some();
+        let was_leader = self.leader_until.send_replace(None).is_some();
         if was_leader && let Ok(Err(error)) = timeout(CALL_TIMEOUT, self.release()).await {
             tracing::warn!(%error, "cannot release the lease; it will expire");
         }
@@ -169,13 +170,13 @@ impl LeaderElector {
         let now = MicroTime(Timestamp::now());
         let is_holder =
             before.is_some_and(|spec| spec.holder_identity.as_ref() == Some(&self.identity));
-        let acquired = before.and_then(|spec| spec.acquire_time.clone());
+        let acquire_time = before.and_then(|spec| spec.acquire_time.clone());
         let transitions = before.and_then(|spec| spec.lease_transitions).unwrap_or(0);
         LeaseSpec {
             holder_identity: Some(self.identity.clone()),
             lease_duration_seconds: i32::try_from(LEASE_DURATION.as_secs()).ok(),
             acquire_time: if is_holder {
-                acquired
+                acquire_time
             } else {
                 Some(now.clone())
             },

@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use tracing_subscriber::EnvFilter;
 
 /// `levels` is a level, or a list with levels for modules, such as `info,kube=warn`.
-pub fn open(levels: &str) -> Result<()> {
+pub fn init(levels: &str) -> Result<()> {
     let filter = EnvFilter::try_new(levels).with_context(|| format!("--log-level={levels}"))?;
     tracing_subscriber::fmt()
         .json()

@@ -6,7 +6,7 @@ use mainstay_operator::{agent, check, run};
 
 fn main() -> anyhow::Result<()> {
     let options = Options::parse();
-    mainstay_operator::log::open(&options.run.log_level)?;
+    mainstay_operator::log::init(&options.run.log_level)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()

@@ -78,19 +78,19 @@ metrics! {
         "0 while the cluster needs a quorum and the operator finds none.";
     paused: ObjectGauges, "cluster_paused", "1 while the cluster is paused.";
     degraded: ObjectGauges, "cluster_degraded", "1 while something about the cluster needs attention.";
-    success: Family<ObjectName, Gauge<f64, AtomicU64>>, "cluster_last_success_timestamp_seconds",
+    last_success: Family<ObjectName, Gauge<f64, AtomicU64>>, "cluster_last_success_timestamp_seconds",
         "Time of the last successful reconcile of the cluster, since unix epoch.";
     expiry: ObjectGauges, "cluster_certificate_expiry_timestamp_seconds",
         "Earliest expiry time of the cluster's certificates, since unix epoch.";
     drifts: Family<KindLabel, Counter>, "drifts_corrected",
-        "Changes by others in a store that were corrected, by kind of resource.";
-    declared: Family<DeclaredLabels, Gauge>, "declared_ready",
+        "Changes by others to keys, users or roles that the operator has corrected, by kind of resource.";
+    declared_ready: Family<DeclaredLabels, Gauge>, "declared_ready",
         "1 while a key set, a user or a role matches its declaration, by kind of resource.";
     keyset_keys: ObjectGauges, "keyset_keys", "Keys that a key set declares.";
     keyset_in_sync: ObjectGauges, "keyset_in_sync",
         "Declared keys of a key set that have the declared value.";
     keyset_conflicts: ObjectGauges, "keyset_conflicts",
-        "Declared keys of a key set that belong to another one.";
+        "Declared keys of a key set that belong to another key set.";
     keyset_refused: ObjectGauges, "keyset_refused", "Changes of a key set that the cluster refuses.";
     backup_success: ObjectGauges, "backup_last_success_timestamp_seconds",
         "When the last verified backup of a schedule finished, since unix epoch.";
@@ -140,31 +140,31 @@ impl Metrics {
     /// If a cluster has no successful reconcile yet, uses the current time as the last success. So the alert for stale clusters
     /// fires even if no reconcile ever succeeds.
     pub fn init_last_success(&self, cluster: &ObjectName) {
-        let last = self.success.get_or_create(cluster);
+        let last = self.last_success.get_or_create(cluster);
         if last.get() <= 0.0 {
             last.set(jiff::Timestamp::now().as_second() as f64);
         }
     }
 
     /// Removes the metrics of a deleted cluster.
-    pub fn remove(&self, object: &ObjectName) {
+    pub fn remove_cluster(&self, object: &ObjectName) {
         self.members.remove(object);
         self.ready.remove(object);
         self.quorum.remove(object);
         self.paused.remove(object);
         self.degraded.remove(object);
-        self.success.remove(object);
+        self.last_success.remove(object);
         self.expiry.remove(object);
     }
 
     /// Sets the metric that says whether a resource matches its declaration. `None` removes the metric.
-    pub fn set_ready(&self, kind: &'static str, object: &ObjectName, ready: Option<bool>) {
-        let row = DeclaredLabels {
+    pub fn set_declared_ready(&self, kind: &'static str, object: &ObjectName, ready: Option<bool>) {
+        let labels = DeclaredLabels {
             kind,
             namespace: object.namespace.clone(),
             name: object.name.clone(),
         };
-        set(&self.declared, &row, ready);
+        set(&self.declared_ready, &labels, ready);
     }
 
     /// Removes the metrics of a deleted key set.
@@ -219,17 +219,17 @@ mod tests {
         ] {
             assert!(text.contains(row), "{row}\n{text}");
         }
-        metrics.remove(&object);
+        metrics.remove_cluster(&object);
         assert!(rows(&metrics).is_empty());
     }
 
     #[test]
     fn a_cluster_without_any_successful_reconcile_can_become_stale() {
         let (metrics, cluster) = (Metrics::default(), object());
-        let last = || metrics.success.get_or_create(&cluster).get();
+        let last = || metrics.last_success.get_or_create(&cluster).get();
         metrics.init_last_success(&cluster);
         assert!(last() > 0.0);
-        metrics.success.get_or_create(&cluster).set(5.0);
+        metrics.last_success.get_or_create(&cluster).set(5.0);
         metrics.init_last_success(&cluster);
         assert_eq!(last(), 5.0);
     }
@@ -237,15 +237,15 @@ mod tests {
     #[test]
     fn declared_resources_have_a_metric_by_kind() {
         let (metrics, object) = (Metrics::default(), object());
-        metrics.set_ready("MainstayUser", &object, Some(false));
-        metrics.set_ready("MainstayKeySet", &object, Some(true));
+        metrics.set_declared_ready("MainstayUser", &object, Some(false));
+        metrics.set_declared_ready("MainstayKeySet", &object, Some(true));
         let expected = [
             r#"declared_ready{kind="MainstayKeySet",namespace="n",name="a"} 1"#,
             r#"declared_ready{kind="MainstayUser",namespace="n",name="a"} 0"#,
         ];
         assert_eq!(rows(&metrics), expected);
-        metrics.set_ready("MainstayUser", &object, None);
-        metrics.set_ready("MainstayKeySet", &object, None);
+        metrics.set_declared_ready("MainstayUser", &object, None);
+        metrics.set_declared_ready("MainstayKeySet", &object, None);
         assert!(rows(&metrics).is_empty());
     }
 }

@@ -34,7 +34,7 @@ pub struct Run {
     /// Address for `/livez`, `/readyz` and `/metrics`. `[::]` and `0.0.0.0` mean all addresses.
     #[arg(long, default_value = "[::]:8080")]
     pub listen: SocketAddr,
-    /// Namespace of the Lease. Default: the namespace of the operator's service account.
+    /// Namespace of the Lease for leader election. Default: the namespace of the operator's service account.
     #[arg(long)]
     pub lease_namespace: Option<String>,
     /// Name of the Lease. Only the operator that holds it is active.
@@ -49,12 +49,12 @@ pub struct Run {
     /// Image of the operator, for the jobs that it creates.
     #[arg(long)]
     pub operator_image: Option<String>,
-    /// Secret with credentials for the registry of the images; can be repeated. Only the jobs for backups of deleted clusters
-    /// use it. The Secret must exist in the namespace of the backup.
+    /// Secret with credentials for the registry of the images; can be repeated. A backup job uses it only if the cluster of
+    /// the backup was deleted. The Secret must exist in the namespace of the backup.
     #[arg(long = "image-pull-secret")]
     pub image_pull_secrets: Vec<String>,
-    /// Toleration for the jobs for backups of deleted clusters; can be repeated. The value is JSON, such as
-    /// `{"key":"dedicated","operator":"Exists"}`.
+    /// Toleration for backup jobs; can be repeated. A job uses it only if the cluster of the backup was deleted. The value is
+    /// JSON, such as `{"key":"dedicated","operator":"Exists"}`.
     #[arg(long = "job-toleration", value_parser = toleration)]
     pub job_tolerations: Vec<Toleration>,
     /// Create pods without a user id, because the platform assigns one. Always active on OpenShift.
@@ -83,7 +83,8 @@ pub fn domain(resolv_conf: &str) -> Option<String> {
     let searches = resolv_conf
         .lines()
         .filter_map(|line| line.strip_prefix("search"));
-    // The first name is `<namespace>.svc.<domain>`. Skip it if the namespace is called `svc`.
+    // The first name is `<namespace>.svc.<domain>`. If the namespace is called `svc`, this name also starts with `svc.`
+    // and would give a wrong domain, so skip it.
     let names = searches.flat_map(str::split_whitespace);
     let mut names = names.filter(|name| !name.starts_with("svc.svc."));
     names.find_map(|name| {
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn no_argument_runs_the_operator() {
+    fn without_a_subcommand_the_operator_runs() {
         let options = Options::try_parse_from(["mainstay-operator"]).unwrap();
         assert!(options.command.is_none() && options.run.namespaces.is_empty());
         let two = ["x", "--namespace=a", "--namespace=b"];

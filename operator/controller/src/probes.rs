@@ -25,7 +25,7 @@ const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=
 /// The state that the responses report.
 pub struct State {
     pub metrics: Arc<Metrics>,
-    /// Whether the API server has answered. A process that waits for the Lease is ready too.
+    /// Whether the API server has answered. A process that waits for the Lease of the leader election is ready too.
     pub ready: AtomicBool,
     pub leadership: Leadership,
 }
@@ -78,8 +78,8 @@ fn answer(request: &Request<Incoming>, state: &State) -> Response<Full<Bytes>> {
             "the API server has not answered yet\n",
         ),
         "/metrics" => {
-            let leads = i64::from(state.leadership.holds());
-            state.metrics.leader.set(leads);
+            let is_leader = i64::from(state.leadership.holds());
+            state.metrics.leader.set(is_leader);
             let mut response = Response::new(Full::new(state.metrics.text().into()));
             let kind = header::HeaderValue::from_static(OPENMETRICS);
             response.headers_mut().insert(header::CONTENT_TYPE, kind);

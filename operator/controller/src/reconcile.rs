@@ -24,13 +24,13 @@ use crate::metrics::{ObjectName, StepLabel};
 use crate::{events, labels, status, unobserved};
 
 /// The delay after a step that was carried out for the second time in a row.
-const AFTER_REPETITION: Duration = Duration::from_millis(40);
+const REPETITION_DELAY: Duration = Duration::from_millis(40);
 /// The delay until the next reconcile if an object has changed since the step was planned, if another cluster holds the
 /// upgrade lock, or if this process has lost the Lease.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The longest delay until the next reconcile while the cluster has problems and no step is planned.
-const WITH_PROBLEMS: Duration = Duration::from_secs(5);
+const MAX_DELAY_WITH_PROBLEMS: Duration = Duration::from_secs(5);
 /// The StatefulSet, which contains the template of the pods.
 const TEMPLATE: ObjectGroup = ObjectGroup::Part(Part::Workload);
 
@@ -53,8 +53,9 @@ pub enum Error {
     Status(Box<kube::Error>),
 }
 
-/// Returns the time until the next reconcile. `None` if the cluster no longer exists. The time is zero after a successful step,
-/// because the next reconcile reads no cache and so sees the result of the step. Only a repeated step is followed by a delay.
+/// Returns the time until the next reconcile, or `None` if the cluster no longer exists. After a successful step, the time is
+/// zero: the next reconcile reads no cache, so it sees the result of the step at once. The exception is a step that was carried
+/// out twice or more in a row (see `delay_after_step`).
 pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<Duration>, Error> {
     let api = context.api::<MainstayCluster>(Some(&object_name.namespace));
     let found = api.get_opt(&object_name.name).await;
@@ -78,11 +79,11 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
             probe_port: labels::METRICS_PORT,
         },
     };
-    let observed = observe_cluster(&reader, &cluster, &info).await;
-    if let Err(error) = &observed {
+    let result = observe_cluster(&reader, &cluster, &info).await;
+    if let Err(error) = &result {
         unobserved::report(context, object_name, &cluster, &error.to_string()).await;
     }
-    let (mut observation, spec) = observed?;
+    let (mut observation, spec) = result?;
     let info = ClusterInfo {
         spec: &spec,
         ..info
@@ -90,9 +91,9 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
     context.with_step_results(object_name, |results| {
         results.add_to(&mut observation.observed)
     });
-    let other = context.upgrade_lock.blocked_by(object_name);
+    let lock_holder = context.upgrade_lock.blocked_by(object_name);
     observation.observed.other_rollout =
-        other.map(|other| format!("{}/{}", other.namespace, other.name));
+        lock_holder.map(|holder| format!("{}/{}", holder.namespace, holder.name));
     let mut plan = mainstay_operator_plan::plan(&observation.observed);
     if !is_rolling_out(&observation.observed) {
         context.upgrade_lock.release(object_name);
@@ -100,7 +101,7 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
     let starts_upgrade = plan.step == Some(Step::Apply(vec![Part::Workload]))
         && is_operator_upgrade(&observation.observed);
     if starts_upgrade && !context.upgrade_lock.acquire(object_name) {
-        return Ok(Some(RETRY));
+        return Ok(Some(RETRY_DELAY));
     }
     // The status records that this cluster holds the lock. It is written before the step, so the operator finds the holder
     // again after a crash.
@@ -110,7 +111,7 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
         .await
         .map_err(|error| Error::Status(Box::new(error)))?;
     events::publish(&context.recorder, &cluster.object_ref(&()), &plan.events).await;
-    let after = match &plan.step {
+    let delay = match &plan.step {
         None => delay_without_step(context, object_name, &observation.observed, &plan),
         Some(step) => act(context, object_name, &info, &cluster, &observation, step).await?,
     };
@@ -121,8 +122,12 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
         return Ok(None);
     }
     let now = Timestamp::now().as_second() as f64;
-    context.metrics.success.get_or_create(object_name).set(now);
-    Ok(Some(after))
+    context
+        .metrics
+        .last_success
+        .get_or_create(object_name)
+        .set(now);
+    Ok(Some(delay))
 }
 
 /// How to observe a cluster. `kubectl mainstay doctor` reaches the members in another way than the operator.
@@ -141,7 +146,7 @@ pub async fn observe_cluster<'a>(
 ) -> Result<(Observation, Cow<'a, MainstayClusterSpec>), Error> {
     let selector = mainstay_operator_act::labels::selector(info.name);
     let issued = tls::issued_secrets(info.name, &info.spec.tls);
-    // With `tls.source: Secrets` there is no `Leaf::Client`. Ignore its Secret, which can remain from an earlier `tls.source`.
+    // With `tls.source: Secrets` there is no `Leaf::Client`. Ignore a client Secret that remains from an earlier `tls.source`.
     let leaves = Leaf::ALL.into_iter();
     let leaves = leaves.filter(|leaf| issued.is_empty() || issued.contains_key(leaf));
     let leaves = leaves.map(|leaf| (leaf, tls::leaf_secret(info.name, leaf)));
@@ -227,7 +232,7 @@ async fn act(
     let (kind, observed) = (step::name(step), &observation.observed);
     // The Lease may have been lost since this reconcile began.
     if !context.leadership.holds() {
-        return Ok(RETRY);
+        return Ok(RETRY_DELAY);
     }
     if let Some(pod) = pod_to_replace_after(observed, step) {
         context.roles.freeze_label(&pod.uid);
@@ -265,7 +270,7 @@ async fn act(
         }
         Err(error) if error.is_concurrent_change() => {
             tracing::debug!(cluster = object_name.name, step = kind, %error, "an object has changed; retrying");
-            Ok(RETRY)
+            Ok(RETRY_DELAY)
         }
         Err(source) => {
             let problem = Problem {
@@ -289,15 +294,15 @@ fn delay_without_step(
     // Some problems end without a watch event that starts a reconcile, for example when a StorageClass is created.
     match observed.problems.is_empty() {
         true => plan.requeue,
-        false => plan.requeue.min(WITH_PROBLEMS),
+        false => plan.requeue.min(MAX_DELAY_WITH_PROBLEMS),
     }
 }
 
 /// If the same step is planned again after it succeeded, it had no effect. The delay then doubles each time, so that the
-/// operator does not repeat it in a tight loop. `count` says how often the step was carried out in a row.
+/// operator does not repeat the step in a tight loop. `count` says how often the step was carried out in a row.
 fn delay_after_step(count: u32) -> Duration {
     match count.checked_sub(2) {
-        Some(more) => AFTER_REPETITION.saturating_mul(2_u32.saturating_pow(more.min(9))),
+        Some(doublings) => REPETITION_DELAY.saturating_mul(2_u32.saturating_pow(doublings.min(9))),
         None => Duration::ZERO,
     }
 }
@@ -353,11 +358,11 @@ fn update_metrics(context: &Context, object_name: &ObjectName, observed: &Observ
     let is_degraded = has_condition(plan, ConditionType::Degraded, "True");
     set(&metrics.degraded, is_degraded.into());
     let leaves = observed.tls.leaves.values();
-    if let Some(first) = leaves.map(|leaf| leaf.not_after).min() {
+    if let Some(earliest) = leaves.map(|leaf| leaf.not_after).min() {
         metrics
             .expiry
             .get_or_create(object_name)
-            .set(first.as_second());
+            .set(earliest.as_second());
     }
 }
 

@@ -32,9 +32,9 @@ where
     context.leadership.holds().then_some(object_name)
 }
 
-/// The resources in `known` that are in the namespace of `object` and refer to it by name.
+/// The cached resources that refer to `object` by name and are in the same namespace.
 pub fn referencing<K, O>(
-    known: &Store<DeserializeGuard<K>>,
+    cache: &Store<DeserializeGuard<K>>,
     object: &O,
     references: impl Fn(&K, &str) -> bool,
 ) -> Vec<ObjectRef<DeserializeGuard<K>>>
@@ -43,8 +43,8 @@ where
     O: ResourceExt,
 {
     let (namespace, name) = (object.namespace(), object.name_any());
-    let known = known.state();
-    let referring = known.iter().filter(|guarded| {
+    let resources = cache.state();
+    let referring = resources.iter().filter(|guarded| {
         let resource = guarded.0.as_ref().ok();
         resource.is_some_and(|resource| {
             resource.namespace() == namespace && references(resource, &name)
@@ -55,7 +55,7 @@ where
         .collect()
 }
 
-/// Counts a reconcile in the metrics. The returned action contains the delay until the next one.
+/// Counts a reconcile in the metrics. The returned action contains the delay until the next reconcile.
 pub fn finish<E>(
     context: &Context,
     kind: &'static str,
@@ -66,9 +66,9 @@ pub fn finish<E>(
     context
         .metrics
         .record_reconcile(kind, started.elapsed(), outcome.is_err());
-    let after = outcome?;
+    let delay = outcome?;
     context.backoff.record_success(&(kind, object_name));
-    Ok(after.map_or_else(Action::await_change, Action::requeue))
+    Ok(delay.map_or_else(Action::await_change, Action::requeue))
 }
 
 /// Logs a failed reconcile and delays the next one.
@@ -97,25 +97,25 @@ where
     }
 }
 
-/// Creates a condition. `before` contains the old condition of this type, if there is one: `lastTransitionTime` only changes
-/// when the status of the condition changes.
+/// Creates a condition. `old_condition` is the previous condition of this type, if there is one. The new condition keeps the
+/// old `lastTransitionTime` unless the status has changed.
 pub fn condition<'a>(
-    before: impl IntoIterator<Item = &'a Condition>,
+    old_condition: impl IntoIterator<Item = &'a Condition>,
     object: &impl Resource<DynamicType = ()>,
     condition_type: &str,
     (condition_status, reason): (&str, &str),
     message: String,
 ) -> Condition {
-    let same = before
+    let with_same_status = old_condition
         .into_iter()
-        .find(|known| known.status == condition_status);
+        .find(|old| old.status == condition_status);
     Condition {
         type_: condition_type.to_owned(),
         status: condition_status.to_owned(),
         reason: reason.to_owned(),
         message,
-        last_transition_time: match same {
-            Some(known) => known.last_transition_time.clone(),
+        last_transition_time: match with_same_status {
+            Some(old) => old.last_transition_time.clone(),
             None => Time(Timestamp::now()),
         },
         observed_generation: object.meta().generation,

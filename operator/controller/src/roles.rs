@@ -59,8 +59,10 @@ struct PodTask {
 /// When the label of a pod was last frozen.
 type FrozenAt = Arc<Mutex<Option<Instant>>>;
 
-/// The pod that gets the label `leader`. Another pod replaces it only with a higher term. But a new cluster with the same name,
-/// or one with restored volumes, starts in a lower term. So the pod is forgotten when it no longer leads or has ended.
+/// The pod that gets the label `leader`. Another pod needs a higher term to replace it.
+///
+/// The operator forgets the leader when its pod no longer leads or has ended. Otherwise the old term would block the leader of
+/// a new cluster with the same name, or of a cluster with restored volumes: such clusters start in a lower term.
 #[derive(Debug, PartialEq, Eq)]
 struct Leader {
     /// The uid of the pod.
@@ -107,9 +109,9 @@ impl Roles {
         }))
     }
 
-    /// Starts a task for each running pod, and stops it when the pod has ended. Runs until the watch ends.
+    /// Starts a task for each running pod, and stops the task when the pod has ended. Runs until the watch ends.
     pub async fn run(&self, pods: Api<Pod>) {
-        let config = watches::objects().labels(&labels::selector());
+        let config = watches::object_config().labels(&labels::selector());
         let namespace = pods.namespace().map(str::to_owned);
         let changes = watch_objects(pods, config).default_backoff();
         pin_mut!(changes);
@@ -146,8 +148,8 @@ impl Roles {
         }
     }
 
-    /// Stops updates of the role label of a pod that the operator is about to delete, until its member stops or
-    /// [`FREEZE_TIME`] has passed.
+    /// Pauses updates of the role label of a pod that the operator is about to delete. The pause ends when the member stops,
+    /// or after [`FREEZE_TIME`].
     ///
     /// After each change of a pod, the kubelet handles no other change of that pod until it has listed the containers again,
     /// which it does once a second. A leader that steps down changes its role twice. Two patches of its label would delay
@@ -161,12 +163,12 @@ impl Roles {
     /// Starts the task of a running pod, if it has none. Ends the task of a pod that does not run.
     fn update(&self, pod: &Pod) {
         let Some(uid) = pod.uid() else { return };
-        let running = pod.status.as_ref().and_then(|status| {
+        let running_address = pod.status.as_ref().and_then(|status| {
             let address = status.pod_ip.as_ref()?.parse::<IpAddr>().ok()?;
             (status.phase.as_deref() == Some("Running")).then_some(address)
         });
         let cluster = pod.labels().get(labels::INSTANCE);
-        let (Some(address), Some(cluster)) = (running, cluster) else {
+        let (Some(address), Some(cluster)) = (running_address, cluster) else {
             return self.forget(&uid);
         };
         let mut tasks = self.0.tasks.lock();
@@ -220,16 +222,20 @@ async fn follow(client: Client, pod: WatchedPod, mut label: Option<String>) {
     let api: Api<Pod> = Api::namespaced(client, &pod.namespace);
     let mut last_answer = Instant::now();
     loop {
-        let ended = match member_info::watch(pod.socket).await {
+        let end_reason = match member_info::watch(pod.socket).await {
             Ok(stream) => {
                 let stream = stream.boxed();
-                let ended = apply_changes(&api, &pod, stream, &mut label).await;
+                let end_reason = apply_changes(&api, &pod, stream, &mut label).await;
                 last_answer = Instant::now();
-                ended
+                end_reason
             }
             Err(error) => error.to_string(),
         };
-        tracing::debug!(pod = pod.name, reason = ended, "the stream of roles ended");
+        tracing::debug!(
+            pod = pod.name,
+            reason = end_reason,
+            "the stream of roles ended"
+        );
         // A member that does not answer has no role.
         set_label(&api, &pod, None, &mut label).await;
         pod.update_leader(None);
@@ -249,7 +255,7 @@ async fn apply_changes(
     label: &mut Option<String>,
 ) -> String {
     let mut leader = pod.leader.subscribe();
-    let mut last: Option<MemberInfo> = None;
+    let mut last_info: Option<MemberInfo> = None;
     let mut is_applied = true;
     loop {
         tokio::select! {
@@ -257,7 +263,7 @@ async fn apply_changes(
             line = stream.next() => match line {
                 Some(Ok(info)) => {
                     pod.update_leader(Some(&info));
-                    last = Some(info);
+                    last_info = Some(info);
                 }
                 Some(Err(error)) => return error.to_string(),
                 None => return "the member has stopped".to_owned(),
@@ -266,7 +272,7 @@ async fn apply_changes(
                 return "the cluster is gone".to_owned();
             },
         }
-        let Some(info) = &last else { continue };
+        let Some(info) = &last_info else { continue };
         let role = role(info, leader.borrow_and_update().as_ref(), &pod.uid);
         is_applied = !pod.is_label_frozen() && set_label(api, pod, role, label).await;
     }
@@ -276,8 +282,8 @@ async fn apply_changes(
 /// term replaces the leader. If a pod is ignored now, it can still become the leader after the old leader is forgotten, because
 /// members send their state again every ten seconds. Returns true if the leader has changed.
 fn update_leader(leader: &mut Option<Leader>, uid: &str, info: Option<&MemberInfo>) -> bool {
-    let leads = info.filter(|info| info.role == Role::Leader);
-    let new = match (leads, leader.as_ref()) {
+    let leader_info = info.filter(|info| info.role == Role::Leader);
+    let new = match (leader_info, leader.as_ref()) {
         (Some(info), Some(other)) if other.uid != uid && other.term >= info.term => return false,
         (None, Some(other)) if other.uid != uid => return false,
         (info, _) => info.map(|info| Leader {
@@ -345,10 +351,10 @@ mod tests {
     fn label(
         leader: &mut Option<Leader>,
         uid: &str,
-        sent: Role,
+        sent_role: Role,
         term: u64,
     ) -> Option<&'static str> {
-        let info = info(sent, term);
+        let info = info(sent_role, term);
         update_leader(leader, uid, Some(&info));
         role(&info, leader.as_ref(), uid)
     }
@@ -367,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_cluster_with_the_same_name_starts_in_a_lower_term() {
+    fn a_new_cluster_with_the_same_name_gets_a_leader_despite_its_lower_term() {
         let mut leader = None;
         assert_eq!(label(&mut leader, "old", Role::Leader, 40), Some("leader"));
         assert!(!update_leader(&mut leader, "other", None));

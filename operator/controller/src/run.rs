@@ -21,7 +21,7 @@ use crate::options::{self, Run};
 use crate::probes::{self, State};
 use crate::{access, backups, clusters, keysets};
 
-/// At shutdown, running reconciles have this time to finish.
+/// How long the shutdown waits for running reconciles.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Resolves with the name of the first signal that stops the process.
@@ -59,13 +59,13 @@ pub async fn run(options: Run) -> Result<()> {
     );
 
     let (stop, stopping) = watch::channel(false);
-    let lease = tokio::spawn(elector.run(stopped(stopping.clone())));
+    let elector_task = tokio::spawn(elector.run(stopped(stopping.clone())));
     let signal: Signal = first_signal().boxed().shared();
-    let ended = tokio::select! {
+    let early_signal = tokio::select! {
         () = leadership.acquired() => None,
         name = signal.clone() => Some(name),
     };
-    let outcome = match ended {
+    let outcome = match early_signal {
         Some(name) => {
             tracing::info!(signal = name, "stopping");
             Ok(())
@@ -74,7 +74,7 @@ pub async fn run(options: Run) -> Result<()> {
     };
     stop.send_replace(true);
     // Wait until the Lease is released, so that the next operator can take it immediately.
-    let _ = lease.await;
+    let _ = elector_task.await;
     outcome
 }
 
@@ -101,8 +101,8 @@ async fn lead(
     ));
     for scope in scopes(options) {
         let clusters = context.api(scope.as_deref());
-        let restored = context.upgrade_lock.restore(clusters).await;
-        restored.context("cannot list the MainstayClusters")?;
+        let restore_result = context.upgrade_lock.restore(clusters).await;
+        restore_result.context("cannot list the MainstayClusters")?;
     }
     let (stop, stopping) = watch::channel(false);
     let mut tasks = JoinSet::new();
@@ -151,8 +151,8 @@ async fn lead(
         _ = tasks.join_next() => Err(anyhow::anyhow!("a controller ended unexpectedly")),
     };
     stop.send_replace(true);
-    let remaining = async { while tasks.join_next().await.is_some() {} };
-    if tokio::time::timeout(SHUTDOWN_TIMEOUT, remaining)
+    let all_tasks_ended = async { while tasks.join_next().await.is_some() {} };
+    if tokio::time::timeout(SHUTDOWN_TIMEOUT, all_tasks_ended)
         .await
         .is_err()
     {
@@ -173,11 +173,11 @@ async fn config(options: &Run) -> Result<Config> {
 }
 
 fn settings(options: &Run) -> Settings {
-    let discovered = || {
+    let discover_domain = || {
         let text = std::fs::read_to_string("/etc/resolv.conf").ok()?;
         options::domain(&text)
     };
-    let domain = options.cluster_domain.clone().or_else(discovered);
+    let domain = options.cluster_domain.clone().or_else(discover_domain);
     Settings {
         repository: options.server_repository.clone(),
         domain: domain.unwrap_or_else(|| Settings::default().domain),

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 
 use crate::context::Context;
 
-/// The keys of a Secret with a certificate.
+/// The data keys of a TLS Secret.
 const FILES: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
 
 /// The largest response that is accepted from a cluster, in bytes. Tenants control the values, and possibly the server.
@@ -54,7 +54,7 @@ pub struct Session {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct SessionError {
-    /// The reason for the condition.
+    /// The reason to report in the status condition of the caller's resource.
     pub reason: &'static str,
     pub message: String,
 }
@@ -77,10 +77,11 @@ type ClientKey = (String, String, Identity);
 pub struct Sessions {
     clients: Mutex<HashMap<ClientKey, CachedClient>>,
     /// The number of clients that were created.
-    created: AtomicU64,
+    created_count: AtomicU64,
 }
 
 struct CachedClient {
+    /// A copy of [`Credentials::versions`]. If one of them changes, the client is replaced.
     versions: Vec<String>,
     generation: u64,
     client: Client,
@@ -118,8 +119,9 @@ impl Sessions {
         let status =
             status.map_err(|error| SessionError::new("StoreUnreachable", error.to_string()))?;
         if *identity != Identity::Operator && !status.enabled {
-            // Refuse this identity. A client that logs in with a password uses the certificate of root for TLS. Without
-            // authentication it does not log in. So if somebody enables authentication later, the client could act as root.
+            // Refuse this identity. The client of a user with a password uses the certificate of root for TLS, and it skips
+            // the login while authentication is disabled. If somebody enables authentication later, the server could identify
+            // the client by that certificate, and the client would act as root.
             let name = cluster.name_any();
             // Drop the client: it may have cached that no login is needed.
             let key = (namespace.to_owned(), name.clone(), identity.clone());
@@ -140,7 +142,7 @@ impl Sessions {
     /// Drops the clients of a deleted cluster.
     pub fn forget(&self, namespace: &str, cluster: &str) {
         let mut clients = self.clients.lock();
-        clients.retain(|(space, name, _), _| space != namespace || name != cluster);
+        clients.retain(|(key_namespace, name, _), _| key_namespace != namespace || name != cluster);
     }
 
     fn client(
@@ -153,12 +155,12 @@ impl Sessions {
         let name = cluster.name_any();
         let key = (reader.namespace.to_owned(), name.clone(), identity.clone());
         let mut clients = self.clients.lock();
-        if let Some(known) = clients.get(&key)
-            && known.versions == credentials.versions
+        if let Some(cached) = clients.get(&key)
+            && cached.versions == credentials.versions
         {
-            return Ok((known.client.clone(), known.generation));
+            return Ok((cached.client.clone(), cached.generation));
         }
-        let generation = self.created.fetch_add(1, Ordering::Relaxed);
+        let generation = self.created_count.fetch_add(1, Ordering::Relaxed);
         let host = format!("{name}-client.{}.svc", reader.namespace);
         let builder = Client::builder()
             .endpoint(format!("https://{host}:{CLIENT_PORT}"))
@@ -197,7 +199,7 @@ impl NamespaceReader<'_> {
         };
         let conditions = cluster.status.iter().flat_map(|status| &status.conditions);
         let mut conditions = conditions.into_iter();
-        let available = conditions.find(|known| known.type_ == "Available");
+        let available = conditions.find(|condition| condition.type_ == "Available");
         match available {
             Some(available) if available.status == "True" => Ok(cluster),
             Some(available) if available.reason == Reason::Hibernated.to_string() => {
@@ -256,7 +258,7 @@ impl NamespaceReader<'_> {
         let conditions = user.status.iter().flat_map(|status| &status.conditions);
         if !conditions
             .into_iter()
-            .any(|known| known.type_ == "Ready" && known.status == "True")
+            .any(|condition| condition.type_ == "Ready" && condition.status == "True")
         {
             let message = format!("MainstayUser {name} is not ready: see its conditions");
             return Err(SessionError::new("UserNotReady", message));

@@ -15,8 +15,8 @@ use crate::metrics::ObjectName;
 /// The status has its own field manager: server-side apply removes every field that the same manager wrote before and that
 /// the new request omits.
 const MANAGER: &str = "mainstay-operator-status";
-/// If only sizes and lags have changed, the status is written at most this often. Under load they change all the time, and
-/// each write triggers another reconcile.
+/// If only sizes and lags have changed, the status is written at most this often. Under load these numbers change all the
+/// time, and each write triggers another reconcile.
 const NUMBERS_INTERVAL: Duration = Duration::from_secs(15);
 
 pub async fn write(
@@ -25,14 +25,14 @@ pub async fn write(
     cluster: &MainstayCluster,
     status: &MainstayClusterStatus,
 ) -> kube::Result<()> {
-    let known = cluster.status.clone().unwrap_or_default();
-    if cluster.status.is_some() && known == *status {
+    let old_status = cluster.status.clone().unwrap_or_default();
+    if cluster.status.is_some() && old_status == *status {
         return Ok(());
     }
     let written_at = context.status_written.lock().get(object_name).copied();
     let is_recent =
         written_at.is_some_and(|written_at: Instant| written_at.elapsed() < NUMBERS_INTERVAL);
-    if is_recent && without_numbers(&known) == without_numbers(status) {
+    if is_recent && without_sizes_and_lags(&old_status) == without_sizes_and_lags(status) {
         return Ok(());
     }
     let api = context.api::<MainstayCluster>(Some(&object_name.namespace));
@@ -65,13 +65,13 @@ where
     });
     let params = PatchParams::apply(MANAGER).force();
     let name = object.name_any();
-    let written = api
+    let result = api
         .patch_status(&name, &params, &Patch::Apply(&patch))
         .await;
-    written.map(drop)
+    result.map(drop)
 }
 
-fn without_numbers(status: &MainstayClusterStatus) -> MainstayClusterStatus {
+fn without_sizes_and_lags(status: &MainstayClusterStatus) -> MainstayClusterStatus {
     let mut status = status.clone();
     status.db_size = None;
     for member in &mut status.members {

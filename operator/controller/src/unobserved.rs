@@ -1,4 +1,5 @@
-//! Reports in the status of a cluster that the operator cannot read its state, for example because of a missing permission.
+//! Sometimes the operator cannot read the state of a cluster, for example because a permission is missing. This module reports
+//! the error in the status of the cluster.
 //!
 //! The planner normally writes the status, but it needs the whole state. Without this report, the cluster would still look
 //! ready, although nothing is repaired any more.
@@ -28,12 +29,12 @@ pub async fn report(
         return;
     }
     let status = with_error(cluster, error);
-    let is_known = cluster.status.as_ref().is_some_and(is_reported);
+    let was_reported = cluster.status.as_ref().is_some_and(is_reported);
     if let Err(error) = status::write(context, object_name, cluster, &status).await {
         tracing::warn!(cluster = object_name.name, namespace = object_name.namespace, %error, "cannot write the status");
         return;
     }
-    if !is_known {
+    if !was_reported {
         let (about, reason) = (cluster.object_ref(&()), Reason::StateUnknown.to_string());
         events::publish_one(&context.recorder, &about, true, &reason, error).await;
     }
@@ -47,13 +48,13 @@ fn with_error(cluster: &MainstayCluster, error: &str) -> MainstayClusterStatus {
     let mut status = cluster.status.clone().unwrap_or_default();
     let reason = Reason::StateUnknown.to_string();
     for kind in UNKNOWN.map(|kind| kind.to_string()) {
-        let known = status.conditions.iter().find(|known| known.type_ == kind);
+        let old_condition = status.conditions.iter().find(|old| old.type_ == kind);
         let state = ("Unknown", reason.as_str());
-        let row = condition(known, cluster, &kind, state, error.to_owned());
+        let new_condition = condition(old_condition, cluster, &kind, state, error.to_owned());
         let mut conditions = status.conditions.iter_mut();
-        match conditions.find(|known| known.type_ == kind) {
-            Some(known) => *known = row,
-            None => status.conditions.push(row),
+        match conditions.find(|old| old.type_ == kind) {
+            Some(old) => *old = new_condition,
+            None => status.conditions.push(new_condition),
         }
     }
     status
@@ -63,7 +64,7 @@ fn is_reported(status: &MainstayClusterStatus) -> bool {
     let reason = Reason::StateUnknown.to_string();
     let kind = ConditionType::Ready.to_string();
     let mut conditions = status.conditions.iter();
-    conditions.any(|known| known.type_ == kind && known.reason == reason)
+    conditions.any(|one| one.type_ == kind && one.reason == reason)
 }
 
 #[cfg(test)]
@@ -110,10 +111,10 @@ mod tests {
         let content = changes[0].splitn(3, ' ').nth(2).unwrap();
         let content: Value = serde_json::from_str(content).unwrap();
         let conditions = content["status"]["conditions"].as_array().unwrap();
-        let text = |row: &Value, field: &str| row[field].as_str().unwrap().to_owned();
+        let text = |condition: &Value, field: &str| condition[field].as_str().unwrap().to_owned();
         let states = conditions
             .iter()
-            .map(|row| (text(row, "type"), text(row, "status")));
+            .map(|condition| (text(condition, "type"), text(condition, "status")));
         let expected = [
             ("Available", "True"),
             ("Ready", "Unknown"),

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
     use crate::fake_api;
 
-    /// An API server with two pages of clusters. A former process was replacing the pods of `b`.
+    /// An API server with two pages of clusters. Before its restart, the operator was replacing the pods of `b`.
     fn api() -> Api<DeserializeGuard<MainstayCluster>> {
         let (client, _) = fake_api::client(|_, uri| {
             let is_second = uri.query().unwrap_or_default().contains("continue=next");
@@ -91,14 +91,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_cluster_keeps_the_lock_when_the_operator_restarts() {
-        let [one, holder] = ["a", "b"].map(|name| ObjectName {
+        let [other, holder] = ["a", "b"].map(|name| ObjectName {
             namespace: "n".to_owned(),
             name: name.to_owned(),
         });
         let lock = UpgradeLock::default();
         lock.restore(api()).await.unwrap();
         assert!(lock.is_held_by(&holder));
-        assert!(!lock.acquire(&one));
+        assert!(!lock.acquire(&other));
     }
 
     #[test]

@@ -18,9 +18,9 @@ use mainstay_operator_api::{
 };
 use serde::de::DeserializeOwned;
 
-/// Number of complete objects in one response of the API server. Each can have 1.5 MB.
+/// Number of complete objects in one response of the API server. One object can be as large as 1.5 MB.
 pub const PAGE: u32 = 4;
-/// Number of objects in one response if only their metadata is read. Each can have 256 KB of annotations.
+/// Number of objects in one response if only their metadata is read. One object can have 256 KB of annotations.
 const METADATA_PAGE: u32 = 32;
 
 /// A resource that is kept in a cache.
@@ -32,7 +32,7 @@ pub trait CachedResource:
 }
 
 impl CachedResource for MainstayCluster {
-    /// Keeps the names of Secrets: a change of one of them triggers a reconcile.
+    /// Keeps the names of Secrets, because a change of such a Secret triggers a reconcile.
     fn drop_unused(&mut self) {
         self.metadata.finalizers = None;
         self.status = None;
@@ -88,12 +88,12 @@ impl CachedResource for MainstayKeySet {
 }
 
 /// The settings for a watch of complete objects.
-pub fn objects() -> watcher::Config {
+pub fn object_config() -> watcher::Config {
     watcher::Config::default().page_size(PAGE)
 }
 
 /// The settings for a watch that reads only metadata.
-pub fn metadata() -> watcher::Config {
+pub fn metadata_config() -> watcher::Config {
     watcher::Config::default().page_size(METADATA_PAGE)
 }
 
@@ -101,7 +101,7 @@ pub fn metadata() -> watcher::Config {
 pub fn cached<K: CachedResource>(
     api: Api<DeserializeGuard<K>>,
 ) -> impl Stream<Item = watcher::Result<Event<DeserializeGuard<K>>>> + Send {
-    watcher::watcher(api, objects()).modify(drop_unused)
+    watcher::watcher(api, object_config()).modify(drop_unused)
 }
 
 fn drop_unused<K: CachedResource>(resource: &mut DeserializeGuard<K>) {

@@ -55,7 +55,7 @@ impl Member {
         })
     }
 
-    /// The member list. With `linearizable` a quorum confirms it; otherwise it is what this member knows.
+    /// The member list. If `linearizable` is true, a quorum confirms the list. Otherwise it is the local list of this member.
     pub async fn members(&self, linearizable: bool) -> Result<MemberListResponse, Error> {
         let timeout = if linearizable {
             RAFT_TIMEOUT
@@ -78,9 +78,10 @@ impl Member {
     /// Adds a learner with this peer URL. If a member with this URL exists, returns it, so that an
     /// interrupted step can be repeated.
     pub async fn add_learner(&self, peer_url: &str) -> Result<MemberEntry, Error> {
-        let known = self.members(true).await?;
-        let same = |member: &MemberEntry| member.peer_ur_ls.iter().any(|url| url == peer_url);
-        if let Some(member) = known.members.into_iter().find(same) {
+        let list = self.members(true).await?;
+        let has_peer_url =
+            |member: &MemberEntry| member.peer_ur_ls.iter().any(|url| url == peer_url);
+        if let Some(member) = list.members.into_iter().find(has_peer_url) {
             return Ok(member);
         }
         let request = MemberAddRequest {
@@ -183,8 +184,8 @@ impl Member {
         Ok(self.call("AuthStatus", LOCAL_TIMEOUT, call).await?.enabled)
     }
 
-    /// Creates the user `root` with this password and the role `root`, and enables authentication. Also succeeds if the user or
-    /// the role exists already.
+    /// Creates the user `root` with this password. Then creates the role `root`, grants it to the user, and enables
+    /// authentication. Also succeeds if the user or the role exists already.
     pub async fn enable_auth(&self, password: &str) -> Result<(), Error> {
         let mut client = AuthClient::new(self.channel.clone());
         let name = || "root".to_owned();
@@ -196,12 +197,12 @@ impl Member {
         let added = self
             .call("UserAdd", RAFT_TIMEOUT, client.user_add(user))
             .await;
-        if ignore_done(added.map(drop), "user name already exists")? {
+        if was_already_done(added.map(drop), "user name already exists")? {
             self.set_root_password(password).await?;
         }
         let role = client.role_add(AuthRoleAddRequest { name: name() });
         let added = self.call("RoleAdd", RAFT_TIMEOUT, role).await;
-        ignore_done(added.map(drop), "role name already exists")?;
+        was_already_done(added.map(drop), "role name already exists")?;
         let grant = AuthUserGrantRoleRequest {
             user: name(),
             role: name(),
@@ -271,11 +272,12 @@ impl Member {
     }
 }
 
-/// Treats an error that contains `done` as success, because an earlier attempt did the work. Returns true for such an error.
-fn ignore_done(outcome: Result<(), Error>, done: &str) -> Result<bool, Error> {
+/// Treats an error that contains `error_text` as success, because an earlier attempt did the work. Returns true for such an
+/// error.
+fn was_already_done(outcome: Result<(), Error>, error_text: &str) -> Result<bool, Error> {
     match outcome {
         Ok(()) => Ok(false),
-        Err(error) if error.contains(done) => Ok(true),
+        Err(error) if error.contains(error_text) => Ok(true),
         Err(error) => Err(error),
     }
 }

@@ -46,21 +46,21 @@ pub struct Address {
 /// Connects to a member.
 pub(crate) async fn open(address: &Address, credentials: &Credentials) -> Result<Channel, Error> {
     let host = address.host.clone();
-    let unreachable = |reason: String| Error::Unreachable {
+    let unreachable_error = |reason: String| Error::Unreachable {
         host: host.clone(),
         reason,
     };
     // `dial` adds TLS, so tonic sees a plain connection.
     let endpoint = Endpoint::from_shared(format!("http://{host}:{}", address.socket.port()))
-        .map_err(|error| unreachable(error.to_string()))?
+        .map_err(|error| unreachable_error(error.to_string()))?
         .connect_timeout(CONNECT_TIMEOUT);
     let (address, Credentials(tls)) = (address.clone(), credentials.clone());
     let dial = service_fn(move |_| dial(address.clone(), tls.clone()));
-    let connected = tokio::time::timeout(CONNECT_TIMEOUT, endpoint.connect_with_connector(dial));
-    match connected.await {
+    let attempt = tokio::time::timeout(CONNECT_TIMEOUT, endpoint.connect_with_connector(dial));
+    match attempt.await {
         Ok(Ok(channel)) => Ok(channel),
-        Ok(Err(error)) => Err(unreachable(root_cause(&error))),
-        Err(_) => Err(unreachable("the connection took too long".to_owned())),
+        Ok(Err(error)) => Err(unreachable_error(root_cause(&error))),
+        Err(_) => Err(unreachable_error("the connection took too long".to_owned())),
     }
 }
 
@@ -70,6 +70,6 @@ async fn dial(
 ) -> std::io::Result<TokioIo<impl tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin>> {
     let stream = TcpStream::connect(address.socket).await?;
     stream.set_nodelay(true)?;
-    let secure = tls.connect(stream, &address.host).await;
-    secure.map(TokioIo::new).map_err(std::io::Error::other)
+    let tls_stream = tls.connect(stream, &address.host).await;
+    tls_stream.map(TokioIo::new).map_err(std::io::Error::other)
 }

@@ -116,12 +116,15 @@ mod tests {
         assert_eq!(log, Some(LogEnd { term: 3, index: 7 }));
         let without_leader = line.replace("leader\",\"term", "none\",\"term");
         assert_eq!(parse(socket, &without_leader).unwrap().role.label(), None);
-        for wrong in [
+        for bad_line in [
             "",
             "{}",
             r#"{"id":"zz","clusterID":"1","role":"leader","term":1}"#,
         ] {
-            assert!(matches!(parse(socket, wrong), Err(Error::Malformed { .. })));
+            assert!(matches!(
+                parse(socket, bad_line),
+                Err(Error::Malformed { .. })
+            ));
         }
     }
 }

@@ -36,7 +36,7 @@ pub struct Disk {
 /// A certificate that a member has loaded.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LoadedCertificate {
-    /// `client` or `peer`: the port that uses it.
+    /// The port that uses the certificate: `client` or `peer`.
     pub side: String,
     /// `listening` (server certificate), `dialling` (client certificate) or `trusted` (CA).
     pub role: String,

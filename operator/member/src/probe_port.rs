@@ -94,19 +94,19 @@ async fn next_line(
 }
 
 async fn open(socket: SocketAddr, path: &str) -> Result<hyper::Response<Incoming>, Error> {
-    let failed = |error: hyper::Error| unreachable(socket, error);
+    let to_error = |error: hyper::Error| unreachable(socket, error);
     let stream = TcpStream::connect(socket).await;
     let stream = stream.map_err(|error| unreachable(socket, error))?;
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
         .await
-        .map_err(failed)?;
+        .map_err(to_error)?;
     // This task ends when the response has been read or dropped.
     tokio::spawn(connection);
     let request = Request::get(path)
         .header(http::header::HOST, socket.to_string())
         .body(Empty::<Bytes>::new());
     let request = request.map_err(|error| unreachable(socket, error))?;
-    sender.send_request(request).await.map_err(failed)
+    sender.send_request(request).await.map_err(to_error)
 }
 
 fn unreachable(socket: SocketAddr, reason: impl ToString) -> Error {
@@ -159,8 +159,8 @@ mod tests {
         pin_mut!(stream);
         assert_eq!(stream.next().await.unwrap().unwrap(), "{}");
         assert_eq!(stream.next().await.unwrap().unwrap(), "{1}");
-        let silent = stream.next().await.unwrap().unwrap_err();
-        assert!(silent.to_string().contains("no data"), "{silent}");
+        let error = stream.next().await.unwrap().unwrap_err();
+        assert!(error.to_string().contains("no data"), "{error}");
     }
 
     #[tokio::test]

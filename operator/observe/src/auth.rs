@@ -12,8 +12,8 @@ use crate::objects::Objects;
 
 /// Returns whether authentication is enabled, and the result of a login as `root` if one was needed.
 ///
-/// `Unknown` if the operator does not manage authentication: there is no `spec.auth`, and the operator has not enabled
-/// authentication before. Also `Unknown` if no quorum has confirmed `members`.
+/// Returns `AuthView::Unknown` if no quorum has confirmed the member list, or if the operator does not manage authentication
+/// (there is no `spec.auth`, and the operator has not enabled authentication before).
 pub async fn read(
     spec: Option<&AuthSpec>,
     objects: &Objects,
@@ -29,7 +29,7 @@ pub async fn read(
     if !matches!(members, MemberView::Known(members) if members.linearizable) {
         return (AuthView::Unknown, None);
     }
-    let enabled = spec.filter(|spec| spec.enabled);
+    let enabled_spec = spec.filter(|spec| spec.enabled);
     let responding = responses.values();
     let mut responding: Vec<_> = responding.filter(|found| found.status.is_ok()).collect();
     // A pod that is being deleted may stop answering, so it is asked last.
@@ -39,7 +39,7 @@ pub async fn read(
     for member in members {
         match member.auth_enabled().await {
             Ok(true) => {
-                let password = match enabled {
+                let password = match enabled_spec {
                     Some(spec) => check_root_password(spec, objects, record, member).await,
                     None => None,
                 };

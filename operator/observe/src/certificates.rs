@@ -33,12 +33,13 @@ pub fn foreign_secrets<'a>(source: &Source<'a>, objects: &Objects) -> BTreeMap<&
         .authorities
         .iter()
         .map(|(plane, name)| (name.as_str(), *plane));
-    let all = leaves.chain(cas);
-    all.filter(|(name, _)| {
-        let found = objects.secrets.get(*name);
-        found.is_some_and(|found| !owns(uid, &found.metadata))
-    })
-    .collect()
+    let secrets = leaves.chain(cas);
+    secrets
+        .filter(|(name, _)| {
+            let found = objects.secrets.get(*name);
+            found.is_some_and(|found| !owns(uid, &found.metadata))
+        })
+        .collect()
 }
 
 pub fn read(
@@ -83,10 +84,10 @@ pub fn read(
 fn authority(secret: &Secret) -> Option<Authority> {
     let ca_certificate = |key: &str| {
         let der = read_pem(secret, key).into_iter().next()?;
-        let read = ParsedCertificate::read(&der)?;
+        let parsed = ParsedCertificate::read(&der)?;
         Some(CaCertificate {
-            fingerprint: read.fingerprint,
-            not_after: timestamp(read.not_after),
+            fingerprint: parsed.fingerprint,
+            not_after: timestamp(parsed.not_after),
         })
     };
     Some(Authority {
@@ -102,14 +103,14 @@ fn certificate(
     names: &[String],
 ) -> Option<Certificate> {
     let chain = read_pem(secret, "tls.crt");
-    let read = ParsedCertificate::read(chain.first()?)?;
+    let parsed = ParsedCertificate::read(chain.first()?)?;
     let trusted = read_pem(secret, "ca.crt");
     Some(Certificate {
         issuer: issuer(&chain, &trusted).unwrap_or_default(),
-        not_after: timestamp(read.not_after),
+        not_after: timestamp(parsed.not_after),
         bundle: fingerprints(&trusted),
-        missing_names: names.iter().any(|name| !has_name(cluster, &read, name)),
-        fingerprint: read.fingerprint,
+        missing_names: names.iter().any(|name| !has_name(cluster, &parsed, name)),
+        fingerprint: parsed.fingerprint,
     })
 }
 
@@ -120,10 +121,12 @@ pub fn missing_names<'a>(
     names: &'a [String],
 ) -> Vec<&'a str> {
     let chain = read_pem(secret, "tls.crt");
-    let Some(read) = chain.first().and_then(ParsedCertificate::read) else {
+    let Some(parsed) = chain.first().and_then(ParsedCertificate::read) else {
         return Vec::new();
     };
-    let missing = names.iter().filter(|name| !has_name(cluster, &read, name));
+    let missing = names
+        .iter()
+        .filter(|name| !has_name(cluster, &parsed, name));
     missing.map(String::as_str).collect()
 }
 
@@ -135,11 +138,11 @@ fn has_name(cluster: &MainstayCluster, certificate: &ParsedCertificate, name: &s
         let domain = domain.strip_prefix(&cluster_name);
         domain.is_some_and(|domain| domain.starts_with("-peer."))
     });
-    let has_all = |domain: &str| {
+    let covers_all_members = |domain: &str| {
         let mut ordinals = 0..cluster.spec.replicas;
         ordinals.all(|ordinal| covers(certificate, &format!("{cluster_name}-{ordinal}.{domain}")))
     };
-    covers(certificate, name) || member_domain.is_some_and(has_all)
+    covers(certificate, name) || member_domain.is_some_and(covers_all_members)
 }
 
 fn covers(certificate: &ParsedCertificate, name: &str) -> bool {
@@ -153,14 +156,14 @@ fn covers(certificate: &ParsedCertificate, name: &str) -> bool {
 
 /// The fingerprint of the trusted CA that has signed a chain, directly or through intermediate certificates.
 fn issuer(chain: &[CertificateDer<'_>], trusted: &[CertificateDer<'_>]) -> Option<String> {
-    let (first, between) = chain.split_first()?;
+    let (first, intermediates) = chain.split_first()?;
     let mut signed = first;
     // At most one iteration for each certificate of the chain, so the loop ends even if certificates have signed each other.
     for _ in chain {
         if let Some(root) = signer(signed, trusted) {
             return Some(ParsedCertificate::read(root)?.fingerprint);
         }
-        signed = signer(signed, between)?;
+        signed = signer(signed, intermediates)?;
     }
     None
 }
@@ -205,8 +208,8 @@ fn read_pem(secret: &Secret, key: &str) -> Vec<CertificateDer<'static>> {
 }
 
 fn fingerprints(certificates: &[CertificateDer<'_>]) -> BTreeSet<String> {
-    let read = certificates.iter().filter_map(ParsedCertificate::read);
-    read.map(|certificate| certificate.fingerprint).collect()
+    let parsed = certificates.iter().filter_map(ParsedCertificate::read);
+    parsed.map(|certificate| certificate.fingerprint).collect()
 }
 
 fn timestamp(time: SystemTime) -> Timestamp {
@@ -225,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_names_of_all_members_replace_a_wildcard() {
+    fn a_certificate_with_the_names_of_all_members_needs_no_wildcard() {
         let mut cluster = MainstayCluster::new("db", MainstayClusterSpec::default());
         let has = |cluster: &MainstayCluster, names: &[&str], name: &str| {
             let certificate = ParsedCertificate {
@@ -246,7 +249,7 @@ mod tests {
         assert!(!has(&cluster, &members[..2], wildcard));
         cluster.spec.replicas = 5;
         assert!(!has(&cluster, &members, wildcard));
-        // This rule is only for the wildcard of the members, `*.db-peer.n.svc`.
+        // The names of the members can replace only the wildcard of the peer Service, `*.db-peer.n.svc`.
         let others = ["db-0.example.com"];
         cluster.spec.replicas = 1;
         assert!(!has(&cluster, &others, "*.example.com"));

@@ -7,8 +7,8 @@ use kube::Client;
 use kube::client::Body;
 use serde_json::{Value, json};
 
-/// A client of an API server that answers each request with the object that `find` returns for its path and query. `None`
-/// becomes the error `NotFound`.
+/// A client of a fake API server. The server calls `find` with the path and the query of each request, and responds with the
+/// returned object. `None` becomes the error `NotFound`.
 pub fn api_server(find: fn(&str, &str) -> Option<Value>) -> Client {
     let service = tower::service_fn(move |request: Request<Body>| {
         let uri = request.uri();

@@ -13,7 +13,7 @@ use mainstay_operator_member::pb::{MemberListResponse, StatusResponse};
 use mainstay_operator_member::{Address, Credentials, Error, Member, probe_port};
 
 /// The time limit of requests to a pod that is being deleted. Its IP address can disappear at any moment, and then nothing
-/// answers. With the usual time limits, the operator would notice the pod that replaces it several seconds too late.
+/// answers. With the usual time limits, the operator would notice the replacement pod several seconds too late.
 const STOPPING_POD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A pod that may run a member.
@@ -38,7 +38,7 @@ pub struct MemberResponses {
     pub status: Result<StatusResponse, String>,
     /// `Ok(None)` if the process has answered that it runs no member.
     pub info: Result<Option<MemberInfo>, String>,
-    /// `Ok(None)` if the member is ready, or `Ok` with the reason why it is not.
+    /// Why the member is not ready. `Ok(None)` if it is ready.
     pub unready_reason: Result<Option<String>, String>,
     pub metrics: Result<Metrics, String>,
     /// Whether the pod is being deleted.
@@ -53,10 +53,10 @@ pub async fn ask(
     let responses = pods.iter().map(|pod| async move {
         let (probe, is_stopping) = (pod.probe_address, pod.is_stopping);
         let (connection, info, unready_reason, metrics) = tokio::join!(
-            limit(is_stopping, connect(pod, credentials)),
-            limit(is_stopping, read_info(probe)),
-            limit(is_stopping, readiness(probe)),
-            limit(is_stopping, metrics::read(probe).map_err(to_text)),
+            limit_if_stopping(is_stopping, connect(pod, credentials)),
+            limit_if_stopping(is_stopping, read_info(probe)),
+            limit_if_stopping(is_stopping, readiness(probe)),
+            limit_if_stopping(is_stopping, metrics::read(probe).map_err(to_text)),
         );
         let (member, status) = match connection {
             Ok((member, status)) => (Ok(member), status),
@@ -76,7 +76,7 @@ pub async fn ask(
 }
 
 /// Runs a request. For a pod that is being deleted, it fails after [`STOPPING_POD_TIMEOUT`].
-async fn limit<T>(
+async fn limit_if_stopping<T>(
     is_stopping: bool,
     request: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {
@@ -126,16 +126,17 @@ pub async fn list(
     let mut reason = connection_error(responses);
     let member_list = |response: &MemberResponses, linearizable: bool| {
         let member = response.member.clone();
-        limit(response.is_stopping, async move {
+        limit_if_stopping(response.is_stopping, async move {
             member?.members(linearizable).await.map_err(to_text)
         })
     };
-    // Ask all in parallel and use the first list: a member without a quorum responds only after its timeout.
-    let asked = responses.values();
-    let asked = asked.filter(|response| may_confirm(response, is_quorum_lost));
-    let mut confirmed: FuturesUnordered<_> =
-        asked.map(|response| member_list(response, true)).collect();
-    while let Some(outcome) = confirmed.next().await {
+    // Ask the members in parallel and use the first list: a member without a quorum responds only after its timeout.
+    let members = responses.values();
+    let members = members.filter(|response| should_ask_linearizable(response, is_quorum_lost));
+    let mut requests: FuturesUnordered<_> = members
+        .map(|response| member_list(response, true))
+        .collect();
+    while let Some(outcome) = requests.next().await {
         match outcome {
             Ok(list) => return Ok((list, true)),
             Err(error) => reason = error,
@@ -155,7 +156,7 @@ pub async fn list(
 /// Whether to ask a member for a list that a quorum has confirmed. During an election, the member responds as soon as there is
 /// a new leader. But if the quorum is lost, every reconcile would wait for the timeout, and the clusters without a quorum
 /// would delay all others. So while the quorum is lost, the operator asks only members that report a leader.
-fn may_confirm(response: &MemberResponses, is_quorum_lost: bool) -> bool {
+fn should_ask_linearizable(response: &MemberResponses, is_quorum_lost: bool) -> bool {
     let status = response.status.as_ref();
     status.is_ok_and(|status| status.leader != 0 || !is_quorum_lost)
 }
@@ -169,7 +170,7 @@ fn connection_error(responses: &BTreeMap<u32, MemberResponses>) -> String {
     first.unwrap_or_else(|| "no member responds".to_owned())
 }
 
-/// The member id and the kind of each alarm in the status of a member. The status has them as texts such as
+/// The member id and the kind of each alarm in the status of a member. The status has each alarm as a text such as
 /// `memberID:1 alarm:NOSPACE`, without `memberID` if the id is 0. Unlike the `Alarm` call, the status needs no quorum.
 pub fn alarms(status: &StatusResponse) -> Vec<(u64, String)> {
     let texts = status.errors.iter();
@@ -195,9 +196,12 @@ mod tests {
 
     #[tokio::test]
     async fn if_no_member_responds_the_error_of_the_first_one_is_returned() {
-        let none = BTreeMap::new();
-        assert_eq!(list(&none, false).await.unwrap_err(), "no member responds");
-        let failed = |error: &str| MemberResponses {
+        let no_responses = BTreeMap::new();
+        assert_eq!(
+            list(&no_responses, false).await.unwrap_err(),
+            "no member responds"
+        );
+        let failure = |error: &str| MemberResponses {
             member: Err(error.to_owned()),
             status: Err(error.to_owned()),
             info: Err(String::new()),
@@ -205,13 +209,13 @@ mod tests {
             metrics: Err(String::new()),
             is_stopping: false,
         };
-        let responses = BTreeMap::from([(0, failed("wrong name")), (1, failed("refused"))]);
+        let responses = BTreeMap::from([(0, failure("wrong name")), (1, failure("refused"))]);
         assert_eq!(list(&responses, false).await.unwrap_err(), "wrong name");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_operator_waits_only_shortly_for_a_pod_that_is_being_deleted() {
-        // It accepts connections and never responds.
+    async fn the_operator_waits_only_briefly_for_a_pod_that_is_being_deleted() {
+        // This listener accepts connections and never responds.
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = silent.local_addr().unwrap();
         let time_to_ask = async |is_stopping| {
@@ -243,10 +247,10 @@ mod tests {
             metrics: Err(String::new()),
             is_stopping: false,
         };
-        assert!(!may_confirm(&with_leader(0), true));
-        assert!(may_confirm(&with_leader(7), true));
-        // There may be an election, which the request waits for.
-        assert!(may_confirm(&with_leader(0), false));
+        assert!(!should_ask_linearizable(&with_leader(0), true));
+        assert!(should_ask_linearizable(&with_leader(7), true));
+        // An election may be in progress. The request then waits for the new leader.
+        assert!(should_ask_linearizable(&with_leader(0), false));
     }
 
     #[test]

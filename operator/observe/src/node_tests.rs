@@ -12,7 +12,7 @@ use crate::{pods, volumes};
 const SILENT: &str = "silent";
 const DELETED: &str = "deleted";
 
-/// The object at this path. Each volume is on the disk of the node that has the same name.
+/// The object that the API server returns for `path`. Each volume is on the disk of the node that has the same name.
 fn find(path: &str, query: &str) -> Option<Value> {
     let node = json!({
         "metadata": {"name": SILENT},

@@ -1,6 +1,6 @@
 //! The state of the nodes that pods and volumes are on.
 //!
-//! A node counts as gone only if this is certain. If the operator is not allowed to read nodes, all count as present.
+//! A node counts as gone only if this is certain. If the operator is not allowed to read nodes, all nodes count as present.
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume};
 use kube::api::ListParams;
@@ -40,7 +40,8 @@ fn state_of(node: &Node) -> NodeState {
         .and_then(|status| status.conditions.as_ref())
         .into_iter()
         .flatten();
-    let is_silent = conditions.any(|known| known.type_ == "Ready" && known.status == "Unknown");
+    let is_silent =
+        conditions.any(|condition| condition.type_ == "Ready" && condition.status == "Unknown");
     if is_silent {
         NodeState::Silent
     } else {
@@ -48,8 +49,8 @@ fn state_of(node: &Node) -> NodeState {
     }
 }
 
-/// Whether a volume is on the disks of nodes that no longer exist. Unlike in [`state`], a node that is only out of service does
-/// not count as gone: it can come back with its disks.
+/// Whether a volume is on the disks of nodes that no longer exist. A node that is out of service can come back with its disks.
+/// So this function does not count such a node as gone, although [`state`] does.
 pub async fn are_volume_nodes_gone(client: &Client, volume: &str) -> bool {
     let found = Api::<PersistentVolume>::all(client.clone())
         .get_opt(volume)
@@ -135,7 +136,7 @@ mod tests {
 
     #[test]
     fn a_local_volume_is_bound_to_its_nodes() {
-        let on = |key: &str, values: &[&str]| json!({"matchExpressions": [{"key": key, "operator": "In", "values": values}]});
+        let term = |key: &str, values: &[&str]| json!({"matchExpressions": [{"key": key, "operator": "In", "values": values}]});
         for key in [
             "kubernetes.io/hostname",
             "topology.topolvm.io/node",
@@ -143,10 +144,10 @@ mod tests {
             "openebs.io/nodeid",
         ] {
             let expected = vec![format!("{key} in (a,b)")];
-            assert_eq!(selectors(json!([on(key, &["a", "b"])])), Some(expected));
+            assert_eq!(selectors(json!([term(key, &["a", "b"])])), Some(expected));
         }
-        let host = on("kubernetes.io/hostname", &["a"]);
-        let zone = on("topology.kubernetes.io/zone", &["z"]);
+        let host = term("kubernetes.io/hostname", &["a"]);
+        let zone = term("topology.kubernetes.io/zone", &["z"]);
         // All nodes of a zone can mount a zonal volume.
         assert_eq!(selectors(json!([zone])), None);
         assert_eq!(selectors(json!([host, zone])), None);

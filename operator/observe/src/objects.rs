@@ -152,7 +152,7 @@ mod tests {
             pod("a-00"),
             pod("aa-1"),
         ];
-        let known: Vec<_> = by_ordinal(pods, "a-").into_keys().collect();
-        assert_eq!(known, [0, 10]);
+        let ordinals: Vec<_> = by_ordinal(pods, "a-").into_keys().collect();
+        assert_eq!(ordinals, [0, 10]);
     }
 }

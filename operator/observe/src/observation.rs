@@ -45,14 +45,14 @@ pub struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// Whether a backup tool has restored the object without its owner, and the cluster takes it over.
+    /// Whether the cluster takes over this object. It can take over objects that a backup tool has restored without an owner.
     pub(crate) fn takes_over(&self, object: &ObjectMeta) -> bool {
         takes_over(&self.cluster.spec, self.selector, object)
     }
 
-    /// Removes from `objects` the operator's own TLS Secrets that seem to be restored by a backup tool. They have no owner, so
-    /// anybody could have created them, and their CAs must not be trusted. The operator then treats these Secrets as missing
-    /// and writes them again.
+    /// Removes a TLS Secret of the operator from `objects` if a backup tool seems to have restored it. Such a Secret has no
+    /// owner, so anybody could have created it, and its CA must not be trusted. The operator then treats the Secret as missing
+    /// and writes it again.
     fn drop_restored_secrets(&self, objects: &mut Objects) {
         for name in self.leaves.values().chain(self.authorities.values()) {
             let found = objects.secrets.get(name);
@@ -109,7 +109,8 @@ pub struct Observation {
     pub leader: Option<u64>,
 }
 
-/// Reads the current state of the cluster. The caller must fill in `drift`, `postponed` and `other_rollout`.
+/// Reads the current state of the cluster. The caller must set the fields `drift`, `postponed` and `other_rollout` of
+/// [`Observed`].
 pub async fn observe(source: &Source<'_>) -> Result<Observation, Error> {
     let cluster = source.cluster;
     let (name, namespace) = (cluster.name_any(), cluster.namespace().unwrap_or_default());
@@ -189,7 +190,7 @@ fn is_quorum_lost(cluster: &MainstayCluster) -> bool {
     let kind = ConditionType::QuorumLost.to_string();
     let status = cluster.status.iter();
     let mut conditions = status.flat_map(|status| &status.conditions);
-    // `Unknown` means that the pods are ready, but no quorum has answered.
+    // The status `Unknown` of the condition counts too: the pods are ready, but no quorum has answered.
     conditions.any(|condition| condition.type_ == kind && condition.status != "False")
 }
 
@@ -295,12 +296,12 @@ async fn member_view(
         Err(reason) => return MemberView::Unknown(reason),
     };
     let cluster_id = list.header.as_ref().map_or(0, |header| header.cluster_id);
-    let mut status = BTreeMap::new();
+    let mut statuses = BTreeMap::new();
     for response in responses.values() {
-        let Ok(found) = &response.status else {
+        let Ok(status) = &response.status else {
             continue;
         };
-        let Some(header) = &found.header else {
+        let Some(header) = &status.header else {
             continue;
         };
         if header.cluster_id != cluster_id {
@@ -309,13 +310,13 @@ async fn member_view(
                 "the members belong to different clusters, {one:x} and {other:x}"
             ));
         }
-        status.insert(header.member_id, member_status(found, response));
+        statuses.insert(header.member_id, member_status(status, response));
     }
     MemberView::Known(Members {
         cluster_id,
         linearizable,
         list: list.members.into_iter().map(to_member).collect(),
-        status,
+        status: statuses,
     })
 }
 
@@ -329,9 +330,9 @@ fn to_member(member: mainstay_operator_member::pb::Member) -> Member {
     }
 }
 
-fn member_status(found: &StatusResponse, response: &MemberResponses) -> MemberStatus {
+fn member_status(status: &StatusResponse, response: &MemberResponses) -> MemberStatus {
     let size = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
-    let alarms = members::alarms(found)
+    let alarms = members::alarms(status)
         .into_iter()
         .filter_map(|(member, kind)| {
             let kind = match kind.as_str() {
@@ -342,28 +343,28 @@ fn member_status(found: &StatusResponse, response: &MemberResponses) -> MemberSt
             Some(Alarm { member, kind })
         });
     MemberStatus {
-        version: found.version.clone(),
-        leader: found.leader,
-        term: found.raft_term,
-        applied: found.raft_applied_index,
-        revision: found.header.as_ref().map_or(0, |header| header.revision),
+        version: status.version.clone(),
+        leader: status.leader,
+        term: status.raft_term,
+        applied: status.raft_applied_index,
+        revision: status.header.as_ref().map_or(0, |header| header.revision),
         compacted: response
             .metrics
             .as_ref()
             .map_or(0, |metrics| metrics.compacted),
-        db_size: size(found.db_size),
-        db_size_in_use: size(found.db_size_in_use),
-        learner: found.is_learner,
+        db_size: size(status.db_size),
+        db_size_in_use: size(status.db_size_in_use),
+        learner: status.is_learner,
         alarms: alarms.collect(),
     }
 }
 
-/// The leader of the latest term in the responses.
+/// The leader that a member with the latest term reports. `None` if this member knows no leader.
 fn leader(responses: &BTreeMap<u32, MemberResponses>) -> Option<u64> {
-    let known = responses
+    let statuses = responses
         .values()
         .filter_map(|response| response.status.as_ref().ok());
-    let latest = known.max_by_key(|status| status.raft_term)?;
+    let latest = statuses.max_by_key(|status| status.raft_term)?;
     (latest.leader != 0).then_some(latest.leader)
 }
 
@@ -420,7 +421,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_that_answers_only_some_requests_does_not_look_empty() {
+    fn a_pod_that_answers_only_some_requests_does_not_seem_to_have_an_empty_volume() {
         let has_probe = |info| {
             let response = MemberResponses {
                 member: Err(String::new()),

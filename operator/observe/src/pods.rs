@@ -10,14 +10,14 @@ use mainstay_operator_plan::record;
 
 use crate::nodes::{self, NodeState};
 
-const REVISION: &str = "controller-revision-hash";
+const REVISION_LABEL: &str = "controller-revision-hash";
 
 pub async fn read(client: &Client, pods: &BTreeMap<u32, ApiPod>) -> BTreeMap<u32, Pod> {
-    let mut all = BTreeMap::new();
-    for (ordinal, found) in pods {
-        let mut pod = read_pod(found);
+    let mut observed_pods = BTreeMap::new();
+    for (ordinal, api_pod) in pods {
+        let mut pod = read_pod(api_pod);
         if !pod.ready
-            && let Some(node) = found
+            && let Some(node) = api_pod
                 .spec
                 .as_ref()
                 .and_then(|spec| spec.node_name.as_deref())
@@ -26,9 +26,9 @@ pub async fn read(client: &Client, pods: &BTreeMap<u32, ApiPod>) -> BTreeMap<u32
             pod.node_gone = state == NodeState::Gone;
             pod.silent_node = (state == NodeState::Silent).then(|| node.to_owned());
         }
-        all.insert(*ordinal, pod);
+        observed_pods.insert(*ordinal, pod);
     }
-    all
+    observed_pods
 }
 
 fn read_pod(pod: &ApiPod) -> Pod {
@@ -38,14 +38,18 @@ fn read_pod(pod: &ApiPod) -> Pod {
     let condition = |kind: &str| conditions.iter().find(|known| known.type_ == kind);
     let ready = condition("Ready").is_some_and(|known| known.status == "True");
     let created = pod.creation_timestamp().map(|time| time.0);
-    let since = condition("Ready").and_then(|known| known.last_transition_time.as_ref());
-    let since = since.map(|time| time.0).or(created);
+    let changed_at = condition("Ready").and_then(|known| known.last_transition_time.as_ref());
+    let changed_at = changed_at.map(|time| time.0).or(created);
     let unschedulable_reason = condition("PodScheduled")
         .filter(|known| known.status == "False")
         .and_then(|known| known.reason.clone());
     Pod {
         uid: pod.uid().unwrap_or_default(),
-        revision: pod.labels().get(REVISION).cloned().unwrap_or_default(),
+        revision: pod
+            .labels()
+            .get(REVISION_LABEL)
+            .cloned()
+            .unwrap_or_default(),
         phase: phase(status.phase.as_deref()),
         ready,
         deleting: pod.metadata.deletion_timestamp.is_some(),
@@ -63,10 +67,10 @@ fn read_pod(pod: &ApiPod) -> Pod {
         node_gone: false,
         silent_node: None,
         created,
-        unready_since: since
+        unready_since: changed_at
             .filter(|_| !ready)
             .filter(|time: &Timestamp| !time.is_zero()),
-        restores: restores(pod),
+        restores: has_restore_container(pod),
         lacks_space_to_fetch: fetch_error(pod).is_some_and(|error| error.contains(NO_SPACE)),
         annotations: pod.annotations().clone(),
     }
@@ -79,13 +83,16 @@ pub fn fetch_error(pod: &ApiPod) -> Option<String> {
     let mut containers = status.init_container_statuses.iter().flatten();
     let container =
         containers.find(|known| known.name == record::RESTORE_CONTAINER && !known.ready)?;
-    let ended = terminations(container).next()?;
-    let message = ended.message.as_deref().or(ended.reason.as_deref());
+    let termination = terminations(container).next()?;
+    let message = termination
+        .message
+        .as_deref()
+        .or(termination.reason.as_deref());
     let message = message.unwrap_or("no reason given").trim();
-    (ended.exit_code != 0).then(|| message.to_owned())
+    (termination.exit_code != 0).then(|| message.to_owned())
 }
 
-fn restores(pod: &ApiPod) -> bool {
+fn has_restore_container(pod: &ApiPod) -> bool {
     let containers = pod.spec.iter().flat_map(|spec| &spec.init_containers);
     let mut containers = containers.flatten();
     containers.any(|container| container.name == record::RESTORE_CONTAINER)
@@ -113,16 +120,16 @@ fn terminations(container: &ContainerStatus) -> impl Iterator<Item = &ContainerS
 }
 
 fn ran_out_of_memory(container: &ContainerStatus) -> bool {
-    terminations(container).any(|ended| ended.reason.as_deref() == Some("OOMKilled"))
+    terminations(container).any(|termination| termination.reason.as_deref() == Some("OOMKilled"))
 }
 
 /// When a container last failed because its disk was full. The termination message contains the last log lines
 /// (`terminationMessagePolicy`).
 fn disk_full_at(container: &ContainerStatus) -> Option<Timestamp> {
-    let was_disk_full = |ended: &&ContainerStateTerminated| {
-        let message = ended.message.as_deref();
+    let was_disk_full = |termination: &&ContainerStateTerminated| {
+        let message = termination.message.as_deref();
         message.is_some_and(|message| message.contains(NO_SPACE))
     };
-    let ended = terminations(container).find(was_disk_full)?;
-    ended.finished_at.as_ref().map(|time| time.0)
+    let termination = terminations(container).find(was_disk_full)?;
+    termination.finished_at.as_ref().map(|time| time.0)
 }

@@ -33,16 +33,16 @@ pub async fn find(
     objects: &Objects,
     pods: &BTreeMap<u32, Pod>,
 ) -> Vec<Problem> {
-    let foreign = certificates::foreign_secrets(source, objects).into_keys();
+    let foreign_secrets = certificates::foreign_secrets(source, objects).into_keys();
     let cluster = source.cluster.name_any();
-    let foreign = foreign.filter_map(|name| {
+    let ownership_problems = foreign_secrets.filter_map(|name| {
         let (what, secret) = (format!("Secret {name}"), objects.secrets.get(name)?);
         Some(Problem {
             reason: Reason::ObjectForeign,
             message: owner::foreign_object_message(&cluster, &what, &secret.metadata),
         })
     });
-    let mut problems: Vec<Problem> = foreign.collect();
+    let mut problems: Vec<Problem> = ownership_problems.collect();
     problems.extend(secret_problems(source, objects));
     problems.extend(volume_problems(source, objects).await);
     for (ordinal, pod) in pods {
@@ -55,18 +55,19 @@ pub async fn find(
 
 fn secret_problems(source: &Source<'_>, objects: &Objects) -> Vec<Problem> {
     let auth = source.cluster.spec.auth.iter().filter(|auth| auth.enabled);
-    let password = auth.filter_map(|auth| {
+    let missing_password = auth.filter_map(|auth| {
         let secret = &auth.root_secret;
         missing_in(objects, &secret.name, &[&secret.key])
     });
-    let all = missing_certificates(source, objects)
+    let messages = missing_certificates(source, objects)
         .into_iter()
-        .chain(password);
-    all.map(|message| Problem {
-        reason: Reason::SecretMissing,
-        message,
-    })
-    .collect()
+        .chain(missing_password);
+    messages
+        .map(|message| Problem {
+            reason: Reason::SecretMissing,
+            message,
+        })
+        .collect()
 }
 
 /// What is missing in Secrets that cert-manager or the user must fill.
@@ -88,8 +89,8 @@ pub fn missing_certificates(source: &Source<'_>, objects: &Objects) -> Vec<Strin
 /// Messages about DNS names that certificates lack. Without these names, members would not accept each other, or the operator
 /// could not connect to them.
 fn missing_names(source: &Source<'_>, objects: &Objects) -> Vec<String> {
-    let issued = source.issued.iter();
-    let messages = issued.filter_map(|(leaf, name)| {
+    let issued_secrets = source.issued.iter();
+    let messages = issued_secrets.filter_map(|(leaf, name)| {
         let (secret, names) = (objects.secrets.get(name)?, source.names.get(leaf)?);
         let missing = certificates::missing_names(source.cluster, secret, names);
         (!missing.is_empty()).then(|| {
@@ -147,10 +148,10 @@ async fn volume_problems(source: &Source<'_>, objects: &Objects) -> Vec<Problem>
         }];
     };
     // If the operator is not allowed to read storage classes, it only reports that the volume is pending.
-    let known = Api::<StorageClass>::all(source.client.clone())
+    let class_lookup = Api::<StorageClass>::all(source.client.clone())
         .get_opt(&class)
         .await;
-    let (reason, message) = match known {
+    let (reason, message) = match class_lookup {
         Ok(None) => (
             Reason::StorageClassUnknown,
             format!(
@@ -175,8 +176,8 @@ fn is_pending(claim: &PersistentVolumeClaim) -> bool {
         .and_then(|status| status.phase.as_deref());
     let created = claim.creation_timestamp().map(|time| time.0);
     // It is normal that a new volume is pending for a short time.
-    let waited = created.is_some_and(|time| Timestamp::now().duration_since(time) > PENDING_LIMIT);
-    claim.metadata.deletion_timestamp.is_none() && waited && matches!(phase, None | Some("Pending"))
+    let is_old = created.is_some_and(|time| Timestamp::now().duration_since(time) > PENDING_LIMIT);
+    claim.metadata.deletion_timestamp.is_none() && is_old && matches!(phase, None | Some("Pending"))
 }
 
 fn waiting_problem(
@@ -193,7 +194,7 @@ fn waiting_problem(
         let containers = found
             .and_then(|pod| pod.spec.as_ref())
             .map(|spec| &spec.containers);
-        let image = containers.and_then(|all| all.first()?.image.clone());
+        let image = containers.and_then(|containers| containers.first()?.image.clone());
         let message = format!(
             "pod {name} cannot pull its image {} ({reason}): correct spec.image or spec.version, or make the image available",
             image.unwrap_or_default()
@@ -205,8 +206,10 @@ fn waiting_problem(
     }
     if reason == "Unschedulable" {
         let conditions = status.and_then(|status| status.conditions.as_ref());
-        let text = conditions.and_then(|all| {
-            let scheduled = all.iter().find(|known| known.type_ == "PodScheduled")?;
+        let text = conditions.and_then(|conditions| {
+            let scheduled = conditions
+                .iter()
+                .find(|condition| condition.type_ == "PodScheduled")?;
             scheduled.message.clone()
         });
         let message = format!(
@@ -247,8 +250,8 @@ fn restore_failure(pod: &ApiPod) -> Option<Problem> {
 /// If a StatefulSet cannot create its pods, only its events contain the reason.
 async fn rejected_pods(source: &Source<'_>, objects: &Objects) -> Option<Problem> {
     let set = objects.workload.as_ref()?;
-    let wanted = set.spec.as_ref()?.replicas.unwrap_or(1);
-    if i32::try_from(objects.pods.len()).unwrap_or(i32::MAX) >= wanted {
+    let replicas = set.spec.as_ref()?.replicas.unwrap_or(1);
+    if i32::try_from(objects.pods.len()).unwrap_or(i32::MAX) >= replicas {
         return None;
     }
     let namespace = source.cluster.namespace().unwrap_or_default();
@@ -259,7 +262,7 @@ async fn rejected_pods(source: &Source<'_>, objects: &Objects) -> Option<Problem
     })
 }
 
-/// Why the API server rejected the last pod that a controller tried to create for the object with this UID.
+/// Why the API server last refused to create a pod for the StatefulSet or Job with this UID.
 pub async fn pod_creation_error(client: &Client, namespace: &str, uid: &str) -> Option<String> {
     let api: Api<Event> = Api::namespaced(client.clone(), namespace);
     let fields = format!("involvedObject.uid={uid},reason=FailedCreate");

@@ -12,9 +12,11 @@ use crate::observation::Source;
 /// Key of the record in the ConfigMap `<cluster>-members`.
 const RECORD: &str = "record.json";
 
-/// `None` if there is no record, or if a backup tool has restored the record of a former cluster. The operator replaces such a
-/// record. If the record cannot be read, the planner gets the problem and changes nothing. If the ConfigMap belongs to
-/// something else, the planner gets the problem and forms no cluster.
+/// Returns `None` if there is no record, or if a backup tool has restored the record of a former cluster. The operator
+/// replaces such a record.
+///
+/// Returns a [`Problem`] for the planner in two cases. If the record cannot be read, the planner changes nothing. If the
+/// ConfigMap belongs to something else, the planner forms no cluster.
 pub(crate) fn read(
     source: &Source<'_>,
     map: Option<&ConfigMap>,
@@ -26,10 +28,11 @@ pub(crate) fn read(
         let uid = source.cluster.metadata.uid.as_deref().unwrap_or_default();
         return match owns(uid, &map.metadata) || source.takes_over(&map.metadata) {
             true => Ok(None),
-            false => Err(foreign(source, map)),
+            false => Err(foreign_problem(source, map)),
         };
     };
-    let record: Record = serde_json::from_str(text).map_err(|error| unreadable(map, &error))?;
+    let record: Record =
+        serde_json::from_str(text).map_err(|error| unreadable_problem(map, &error))?;
     let is_restored = is_restored(source, map, &record);
     Ok((!is_restored).then(|| StoredRecord {
         record,
@@ -43,7 +46,7 @@ fn is_restored(source: &Source<'_>, map: &ConfigMap, record: &Record) -> bool {
     uid != Some(record.uid.as_str()) && source.takes_over(&map.metadata)
 }
 
-fn foreign(source: &Source<'_>, map: &ConfigMap) -> Problem {
+fn foreign_problem(source: &Source<'_>, map: &ConfigMap) -> Problem {
     let what = format!("ConfigMap {}", map.name_any());
     Problem {
         reason: Reason::ObjectForeign,
@@ -51,7 +54,7 @@ fn foreign(source: &Source<'_>, map: &ConfigMap) -> Problem {
     }
 }
 
-fn unreadable(map: &ConfigMap, error: &serde_json::Error) -> Problem {
+fn unreadable_problem(map: &ConfigMap, error: &serde_json::Error) -> Problem {
     let message = format!(
         "{RECORD} in ConfigMap {} cannot be read, so the operator changes nothing: {error}. If a newer version of the \
          operator has written it, install that version. Otherwise delete the ConfigMap while a quorum of members is \
@@ -119,7 +122,7 @@ mod tests {
         observe(&source).await.unwrap().observed
     }
 
-    /// This version of the operator does not know the format of the record.
+    /// Answers with a record in a format that this version of the operator does not know.
     fn find_new_format(path: &str, query: &str) -> Option<Value> {
         let data = json!({RECORD: r#"{"members": "in a new format"}"#});
         answer(path, query, json!([]), data)
@@ -128,10 +131,10 @@ mod tests {
     #[tokio::test]
     async fn a_cluster_whose_record_cannot_be_read_can_only_be_deleted() {
         let mut cluster = cluster();
-        let found = plan(&observed(&cluster, find_new_format).await);
-        assert_eq!(found.step, None);
-        let mut conditions = found.status.conditions.iter();
-        let stalled = conditions.find(|known| known.type_ == "Stalled").unwrap();
+        let first_plan = plan(&observed(&cluster, find_new_format).await);
+        assert_eq!(first_plan.step, None);
+        let mut conditions = first_plan.status.conditions.iter();
+        let stalled = conditions.find(|item| item.type_ == "Stalled").unwrap();
         assert_eq!(stalled.reason, "RecordLost");
         assert!(
             stalled.message.contains("ConfigMap db-members"),
@@ -143,8 +146,8 @@ mod tests {
         assert_eq!(deletion.step, Some(Step::RemoveFinalizer));
     }
 
-    /// Without this report, the operator would try to write its record again and again, and the conditions would change each
-    /// time.
+    /// If the problem were not reported, the operator would try to write its record again and again, and the conditions
+    /// would change each time.
     #[tokio::test]
     async fn a_config_map_of_another_owner_is_reported() {
         let cluster = cluster();

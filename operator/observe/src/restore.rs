@@ -1,4 +1,4 @@
-//! Finds the backup that a new cluster restores, and checks that the objects that the restore needs exist.
+//! Finds the backup that a new cluster restores. Also checks that the restore has all the objects that it needs.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::{Api, Client, ResourceExt};
@@ -125,8 +125,8 @@ mod tests {
                 other => panic!("{other:?}"),
             }
         };
-        let named = json!({"name": "store"});
-        let azure = json!({"account": "acc", "container": "all", "credentialsSecret": named});
+        let secret_ref = json!({"name": "store"});
+        let azure = json!({"account": "acc", "container": "all", "credentialsSecret": secret_ref});
         let azure = json!({"azure": azure});
         for key in ["accessKey", "sasToken"] {
             assert_eq!(problem(azure.clone(), Some(&secret(&[key]))), None, "{key}");
@@ -136,7 +136,7 @@ mod tests {
             message.contains("accessKey") && message.contains("sasToken"),
             "{message}"
         );
-        let s3 = json!({"s3": {"bucket": "all", "credentialsSecret": named}});
+        let s3 = json!({"s3": {"bucket": "all", "credentialsSecret": secret_ref}});
         let message = problem(s3.clone(), Some(&secret(&["accessKeyID"]))).unwrap();
         assert!(message.contains("has no secretAccessKey"), "{message}");
         assert!(problem(s3, None).unwrap().contains("does not exist"));

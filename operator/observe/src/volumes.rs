@@ -23,7 +23,7 @@ pub async fn read(
     claims: &BTreeMap<u32, PersistentVolumeClaim>,
     pods: &BTreeMap<u32, Pod>,
 ) -> BTreeMap<u32, Volume> {
-    let mut all = BTreeMap::new();
+    let mut volumes = BTreeMap::new();
     for (ordinal, claim) in claims {
         let mut volume = volume(claim);
         // If the pod runs, its volume is available. So look up the volume's nodes only for a missing or unschedulable pod.
@@ -35,12 +35,12 @@ pub async fn read(
         if let Some(name) = bound_to.filter(|_| may_be_lost) {
             volume.node_gone = nodes::are_volume_nodes_gone(client, name).await;
         }
-        all.insert(*ordinal, volume);
+        volumes.insert(*ordinal, volume);
     }
-    all
+    volumes
 }
 
-/// Claims that new members would use, but that lack the labels by which `objects` finds the claims of a cluster.
+/// Claims that new members would use, but that lack the labels of the cluster. [`objects::read`] does not find them.
 #[derive(Debug, Default)]
 pub struct UnlabelledClaims {
     /// The uids of claims that the cluster must adopt, by ordinal.
@@ -58,14 +58,14 @@ pub async fn find_unlabelled(
     objects: &Objects,
 ) -> Result<UnlabelledClaims, Error> {
     let mut unlabelled = UnlabelledClaims::default();
-    let future = future_members(source.cluster, record);
-    if source.cluster.spec.adopts_volumes() && record.is_none() && !future.is_empty() {
-        // The former cluster may have had more members than the spec.
-        let all = ObjectSelector {
+    let future_ordinals = future_members(source.cluster, record);
+    if source.cluster.spec.adopts_volumes() && record.is_none() && !future_ordinals.is_empty() {
+        // The former cluster may have had more members than the spec has, so list all claims in the namespace.
+        let any_labels = ObjectSelector {
             labels: "",
             ..*selector
         };
-        let claims = objects::list::<PersistentVolumeClaim>(source.client, &all).await?;
+        let claims = objects::list::<PersistentVolumeClaim>(source.client, &any_labels).await?;
         let mut claims = objects::by_ordinal(claims, &format!("data-{}-", selector.name));
         claims.retain(|ordinal, _| !objects.volumes.contains_key(ordinal));
         for (ordinal, claim) in &claims {
@@ -78,15 +78,15 @@ pub async fn find_unlabelled(
         }
         return Ok(unlabelled);
     }
-    let unknown = future
+    let ordinals_without_claim = future_ordinals
         .into_iter()
         .filter(|ordinal| !objects.volumes.contains_key(ordinal));
-    let found = unknown.map(async |ordinal| {
+    let lookups = ordinals_without_claim.map(async |ordinal| {
         let name = format!("data-{}-{ordinal}", selector.name);
         let claim = objects::get::<PersistentVolumeClaim>(source.client, selector, &name).await?;
         Ok::<_, Error>(claim.map(|_| ordinal))
     });
-    let found = try_join_all(found).await?;
+    let found = try_join_all(lookups).await?;
     unlabelled.foreign = found.into_iter().flatten().collect();
     Ok(unlabelled)
 }
@@ -136,7 +136,8 @@ fn volume(claim: &PersistentVolumeClaim) -> Volume {
         lost: status.phase.as_deref() == Some("Lost"),
         request: storage(requests).unwrap_or(0),
         capacity: storage(status.capacity.as_ref()).unwrap_or(0),
-        awaits_pod: conditions.any(|known| known.type_ == RESIZE_PENDING && known.status == "True"),
+        awaits_pod: conditions
+            .any(|condition| condition.type_ == RESIZE_PENDING && condition.status == "True"),
         deleting: claim.metadata.deletion_timestamp.is_some(),
         node_gone: false,
         copied: is_copy(claim),
@@ -210,14 +211,15 @@ mod tests {
         assert!(!is_foreign(json!({ "labels": tools })));
         // The StatefulSet controller copies the labels of the selector to claims.
         assert!(is_foreign(json!({"labels": {"app": "postgres"}})));
-        let named = |name: &str| json!({"labels": {"app": "db", "app.kubernetes.io/name": name}});
-        assert!(is_foreign(named("etcd")) && !is_foreign(named("mainstay")));
+        let with_app_name =
+            |name: &str| json!({"labels": {"app": "db", "app.kubernetes.io/name": name}});
+        assert!(is_foreign(with_app_name("etcd")) && !is_foreign(with_app_name("mainstay")));
         let owner = json!({"apiVersion": "v1", "kind": "A", "name": "a", "uid": "u"});
         assert!(is_foreign(json!({ "ownerReferences": [owner] })));
     }
 
     #[test]
-    fn an_enlarged_disk_can_wait_for_a_pod() {
+    fn a_claim_with_a_pending_file_system_resize_awaits_a_pod() {
         let claim = |pending: &str| -> PersistentVolumeClaim {
             let condition = json!({"type": "FileSystemResizePending", "status": pending});
             let owner =
@@ -257,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn the_age_of_a_claim_is_read() {
+    fn the_creation_time_of_a_claim_is_read() {
         let time = "2026-01-02T03:04:05Z";
         let claim = json!({"metadata": {"creationTimestamp": time}});
         let claim: PersistentVolumeClaim = serde_json::from_value(claim).unwrap();

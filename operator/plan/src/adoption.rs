@@ -52,9 +52,9 @@ fn last_volume(view: &ClusterView<'_>) -> Option<u32> {
 
 /// The number of pods that a new cluster starts with.
 pub(crate) fn initial_pod_count(view: &ClusterView<'_>) -> u32 {
-    let adopted = last_volume(view).filter(|_| is_requested(view));
-    let adopted = adopted.map_or(0, |last| last + 1);
-    adopted.max(view.observed.spec.replicas)
+    let last_adopted = last_volume(view).filter(|_| is_requested(view));
+    let adopted_count = last_adopted.map_or(0, |last| last + 1);
+    adopted_count.max(view.observed.spec.replicas)
 }
 
 /// Labels the claims that a person has created, because the operator finds claims by their labels. Then replaces the
@@ -81,8 +81,8 @@ fn prepare(view: &ClusterView<'_>) -> Option<Decision> {
 
 /// The first record of a cluster that adopts volumes: every member has the intent `hold` and reports its data.
 pub(crate) fn begin(view: &ClusterView<'_>) -> Option<Decision> {
-    if let Some(first) = prepare(view) {
-        return Some(first);
+    if let Some(preparation) = prepare(view) {
+        return Some(preparation);
     }
     let last = last_volume(view)?;
     let mut record = empty_record(view);
@@ -103,9 +103,9 @@ pub(crate) fn begin(view: &ClusterView<'_>) -> Option<Decision> {
 /// The members of a cluster without a record. `None` if no quorum answers, or if the status of the MainstayCluster does not
 /// have the cluster id that the members report.
 pub(crate) fn members_without_record<'a>(view: &ClusterView<'a>) -> Option<&'a Members> {
-    let formed = view.observed.status.as_ref()?.cluster_id.as_ref()?;
+    let known_id = view.observed.status.as_ref()?.cluster_id.as_ref()?;
     let members = view.confirmed_members();
-    members.filter(|members| *formed == format!("{:x}", members.cluster_id))
+    members.filter(|members| *known_id == format!("{:x}", members.cluster_id))
 }
 
 /// Writes a lost record again, if a quorum of the members answers.
@@ -117,13 +117,13 @@ pub(crate) fn rebuild(view: &ClusterView<'_>) -> Option<Decision> {
     let members = members_without_record(view)?;
     // An intent with a wrong incarnation would stop a running member. Older servers do not report their incarnation. So do not
     // write the record while a member answers but its incarnation is not known.
-    let is_unclear = |ordinal: u32| {
+    let has_unknown_incarnation = |ordinal: u32| {
         let listed = view
             .member_at(ordinal)
             .filter(|listed| view.status(listed.id).is_some());
         listed.is_some_and(|listed| incarnation_of(view, ordinal, listed, None).is_none())
     };
-    if (0..MAX_ORDINALS).any(is_unclear) {
+    if (0..MAX_ORDINALS).any(has_unknown_incarnation) {
         return None;
     }
     let mut record = empty_record(view);
@@ -134,7 +134,7 @@ pub(crate) fn rebuild(view: &ClusterView<'_>) -> Option<Decision> {
         let (version, digest) = (version.clone(), view.observed.spec.image.digest.clone());
         record.accepted_release = Some(Release { version, digest });
     }
-    compare_with_list(view, &mut record);
+    copy_member_list(view, &mut record);
     let message = "writing the record of the members again, because it was lost";
     adopting(message).with(Step::WriteRecord(Box::new(record)))
 }
@@ -189,46 +189,46 @@ fn contents(view: &ClusterView<'_>, ordinal: u32) -> Option<Option<(u64, DataIde
 
 fn unidentified_members(record: &Record) -> Vec<u32> {
     let members = record.members.iter();
-    let unknown = members.filter(|(_, member)| member.phase == MemberPhase::Identifying);
-    unknown.map(|(ordinal, _)| *ordinal).collect()
+    let unidentified = members.filter(|(_, member)| member.phase == MemberPhase::Identifying);
+    unidentified.map(|(ordinal, _)| *ordinal).collect()
 }
 
 /// Lets members continue with their data after they have reported what their volumes contain.
 pub(crate) fn identify(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
-    let unknown = unidentified_members(record);
-    let mut found = BTreeMap::new();
-    for ordinal in &unknown {
+    let unidentified = unidentified_members(record);
+    let mut data_by_ordinal = BTreeMap::new();
+    for ordinal in &unidentified {
         if let Some(Some(data)) = contents(view, *ordinal) {
-            found.insert(*ordinal, data);
+            data_by_ordinal.insert(*ordinal, data);
         }
     }
     let cluster = match record.cluster_id.as_deref() {
         Some(known) => u64::from_str_radix(known, 16).ok()?,
-        None if unknown.is_empty() => return None,
-        None => match agree_on_cluster(view, record, &unknown, &found) {
+        None if unidentified.is_empty() => return None,
+        None => match agree_on_cluster(view, record, &unidentified, &data_by_ordinal) {
             Ok(cluster) => cluster,
-            Err(next) => return next,
+            Err(decision) => return decision,
         },
     };
-    found.retain(|_, (_, data)| data.cluster == cluster);
-    if found.is_empty() {
-        return wrong_name(view, record).or_else(|| refuse_recovery(view, &unknown));
+    data_by_ordinal.retain(|_, (_, data)| data.cluster == cluster);
+    if data_by_ordinal.is_empty() {
+        return report_wrong_name(view, record).or_else(|| refuse_recovery(view, &unidentified));
     }
-    let ordinals: Vec<u32> = found.keys().copied().collect();
-    let forms_again =
+    let ordinals: Vec<u32> = data_by_ordinal.keys().copied().collect();
+    let forms_cluster_again =
         record.cluster_id.is_none() && volume_copies::only_one_may_continue(view, &ordinals);
-    if forms_again && let Some(refused) = refuse_other_data(view, &unknown) {
-        return Some(refused);
+    if forms_cluster_again && let Some(refusal) = refuse_other_data(view, &unidentified) {
+        return Some(refusal);
     }
     let step = view.update_record(|record| {
         record.cluster_id = Some(format!("{cluster:x}"));
-        if forms_again {
+        if forms_cluster_again {
             recovery::begin_with_newest_log(view, record);
         }
-        // `compare` finds out later which of the members in `found` are really voters.
+        // `compare` finds out later which of the members in `data_by_ordinal` are really voters.
         record.adopting = true;
-        for (ordinal, (id, data)) in &found {
+        for (ordinal, (id, data)) in &data_by_ordinal {
             let volume = view.volume(*ordinal).map(|volume| volume.uid.clone());
             let member = MemberRecord {
                 member_id: Some(format!("{id:x}")),
@@ -239,7 +239,7 @@ pub(crate) fn identify(view: &ClusterView<'_>) -> Option<Decision> {
             record.members.insert(*ordinal, member);
         }
     });
-    if forms_again {
+    if forms_cluster_again {
         let message = "the volumes are copies from different times: the member with the newest log forms the cluster, and \
                        the others get its data";
         return adopting(message).with(step);
@@ -254,7 +254,7 @@ pub(crate) fn identify(view: &ClusterView<'_>) -> Option<Decision> {
 
 /// Reports volumes of a cluster with another name or namespace. The data contains the peer URLs of the members, and each URL
 /// contains the name and the namespace of the cluster.
-fn wrong_name(view: &ClusterView<'_>, record: &Record) -> Option<Decision> {
+fn report_wrong_name(view: &ClusterView<'_>, record: &Record) -> Option<Decision> {
     let members = view.members().filter(|_| record.adopting)?;
     let url = members.list.first()?.peer_urls.first()?;
     if !quorum::voters(view).is_empty() {
@@ -286,16 +286,16 @@ pub(crate) fn has_no_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
 fn agree_on_cluster(
     view: &ClusterView<'_>,
     record: &Record,
-    unknown: &[u32],
-    found: &BTreeMap<u32, (u64, DataIdentity)>,
+    unidentified: &[u32],
+    data_by_ordinal: &BTreeMap<u32, (u64, DataIdentity)>,
 ) -> Result<u64, Option<Decision>> {
-    let silent: Vec<String> = unknown
+    let silent: Vec<String> = unidentified
         .iter()
         .filter(|ordinal| contents(view, **ordinal).is_none())
         .map(|ordinal| view.observed.cluster.member(*ordinal))
         .collect();
     let is_late = view.time_since(record.bootstrap.at) > STALL_TIMEOUT;
-    if !silent.is_empty() && (!is_late || found.is_empty()) {
+    if !silent.is_empty() && (!is_late || data_by_ordinal.is_empty()) {
         let activity = adopting(format!(
             "waiting for {} to report what their volumes contain",
             silent.join(", ")
@@ -305,18 +305,24 @@ fn agree_on_cluster(
             false => activity.wait(),
         });
     }
-    let mut clusters: BTreeSet<u64> = found.values().map(|(_, data)| data.cluster).collect();
+    let mut clusters: BTreeSet<u64> = data_by_ordinal
+        .values()
+        .map(|(_, data)| data.cluster)
+        .collect();
     match (clusters.pop_first(), clusters.is_empty()) {
-        (None, _) => Err(refuse_other_data(view, unknown).or_else(|| form_new_cluster(view))),
+        (None, _) => Err(refuse_other_data(view, unidentified).or_else(|| form_new_cluster(view))),
         (Some(cluster), true) => Ok(cluster),
-        _ => Err(adopting(several_clusters(view, found))
+        _ => Err(adopting(several_clusters_message(view, data_by_ordinal))
             .stalled(Reason::VolumesFound)
             .wait()),
     }
 }
 
-fn several_clusters(view: &ClusterView<'_>, found: &BTreeMap<u32, (u64, DataIdentity)>) -> String {
-    let rows = found.iter().map(|(ordinal, (_, data))| {
+fn several_clusters_message(
+    view: &ClusterView<'_>,
+    data_by_ordinal: &BTreeMap<u32, (u64, DataIdentity)>,
+) -> String {
+    let rows = data_by_ordinal.iter().map(|(ordinal, (_, data))| {
         let name = view.observed.cluster.member(*ordinal);
         format!("data-{name} of cluster {:x}", data.cluster)
     });
@@ -332,11 +338,11 @@ fn several_clusters(view: &ClusterView<'_>, found: &BTreeMap<u32, (u64, DataIden
 /// application, and its volume may have the only copy of that application's data.
 fn may_have_other_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let volume = view.volume(ordinal);
-    let exists = volume.filter(|volume| !volume.lost && !volume.node_gone);
-    exists.is_some_and(volume_copies::has_unknown_origin)
+    let volume = volume.filter(|volume| !volume.lost && !volume.node_gone);
+    volume.is_some_and(volume_copies::has_unknown_origin)
 }
 
-/// Refuses to use these volumes if they have no data of a member but may have other data.
+/// Refuses to use a volume at one of these ordinals if it has no data of a member but may have the data of another application.
 fn refuse_other_data(view: &ClusterView<'_>, ordinals: &[u32]) -> Option<Decision> {
     let refused = ordinals.iter().filter(|ordinal| {
         contents(view, **ordinal) == Some(None) && may_have_other_data(view, **ordinal)
@@ -370,13 +376,13 @@ fn form_new_cluster(view: &ClusterView<'_>) -> Option<Decision> {
 }
 
 /// Compares the record with the member list, once there is a quorum. A listed member that does not report its data within
-/// `STALL_TIMEOUT` is treated as one without data, unless its volume may have other data.
+/// `STALL_TIMEOUT` is treated as one without data, unless its volume may have the data of another application.
 pub(crate) fn compare(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
     view.confirmed_members()?;
     if record.adopting {
         let step = view.update_record(|record| {
-            compare_with_list(view, record);
+            copy_member_list(view, record);
             record.adopting = false;
         });
         return adopting("comparing the record with the member list").with(step);
@@ -391,8 +397,8 @@ pub(crate) fn compare(view: &ClusterView<'_>) -> Option<Decision> {
         );
         return adopting(message).stalled(Reason::VolumesFound).wait();
     }
-    if let Some(refused) = refuse_other_data(view, &[ordinal]) {
-        return Some(refused);
+    if let Some(refusal) = refuse_other_data(view, &[ordinal]) {
+        return Some(refusal);
     }
     let since = record.members.get(&ordinal)?.since;
     let is_late = view.time_since(since) > STALL_TIMEOUT;
@@ -425,7 +431,7 @@ fn phase_of(listed: Option<&Member>) -> MemberPhase {
 
 /// Replaces the members in the record by those in the member list. If the list has a gap in its ordinals, the record gets a
 /// member in phase `Held` at each missing ordinal.
-fn compare_with_list(view: &ClusterView<'_>, record: &mut Record) {
+fn copy_member_list(view: &ClusterView<'_>, record: &mut Record) {
     let last = (0..MAX_ORDINALS).rfind(|ordinal| view.member_at(*ordinal).is_some());
     let members = (0..=last.unwrap_or(0)).map(|ordinal| {
         let listed = view.member_at(ordinal);

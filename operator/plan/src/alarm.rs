@@ -40,7 +40,7 @@ fn free_space(view: &ClusterView<'_>) -> Option<Decision> {
     let members = view.confirmed_members()?;
     let mut alarms = view.alarms().iter();
     let alarm = alarms.find(|alarm| alarm.kind == AlarmKind::NoSpace)?;
-    let doing = |message: &str| activity(Phase::Repairing, Reason::FreeingSpace, message);
+    let activity_for = |message: &str| activity(Phase::Repairing, Reason::FreeingSpace, message);
     // Members refuse to compact the history while one of them is corrupt.
     if view.observed.spec.recovery.no_space == Repair::Manual || view.has_corrupt_member() {
         return None;
@@ -55,21 +55,21 @@ fn free_space(view: &ClusterView<'_>) -> Option<Decision> {
             at: view.now(),
             revision: status.revision,
         };
-        return doing("compacting the history")
+        return activity_for("compacting the history")
             .with(view.update_record(|record| record.last_compaction = Some(compaction)));
     };
     if status.compacted < compaction.revision {
         let revision = compaction.revision;
-        return doing("compacting the history").with(Step::Compact { revision });
+        return activity_for("compacting the history").with(Step::Compact { revision });
     }
     if has_free_space(view, members.status.values()) {
-        return doing("disarming the alarm").with(Step::Disarm(*alarm));
+        return activity_for("disarming the alarm").with(Step::Disarm(*alarm));
     }
     None
 }
 
 /// Whether the operator has begun to compact a full store in the last ten minutes. If so, members may restart outside the
-/// maintenance window, because a larger quota needs a restart.
+/// maintenance window: the user may have raised the quota, and a new quota needs a restart.
 pub(crate) fn was_full_recently(view: &ClusterView<'_>) -> bool {
     let compaction = view
         .record()

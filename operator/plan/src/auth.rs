@@ -18,7 +18,7 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         (AuthView::Disabled, true) => enable(view),
         (AuthView::Enabled, true) => update_password(view),
         (AuthView::Enabled, false) if must_disable(view) => {
-            doing("disabling authentication").with(Step::DisableAuth)
+            activity_for("disabling authentication").with(Step::DisableAuth)
         }
         (AuthView::Disabled, false) if is_managed(view) => {
             step_without_status(view.update_record(|record| {
@@ -55,7 +55,7 @@ pub(crate) fn pending(view: &ClusterView<'_>) -> Option<&'static str> {
     }
 }
 
-fn doing(message: &str) -> crate::decision::Activity {
+fn activity_for(message: &str) -> crate::decision::Activity {
     activity(Phase::Running, Reason::WaitingForMembers, message)
 }
 
@@ -68,11 +68,11 @@ fn enable(view: &ClusterView<'_>) -> Option<Decision> {
     if !view.all_serve() || secret_is_missing {
         return None;
     }
-    doing("enabling authentication").with(Step::EnableAuth)
+    activity_for("enabling authentication").with(Step::EnableAuth)
 }
 
-/// Sets the password from the Secret if a login with it failed. If the login worked, records the version of the Secret,
-/// so that the operator does not log in again in every reconcile.
+/// If the login with the password from the Secret failed, gives `root` this password. If the login worked, records the
+/// version of the Secret, so that the operator does not log in again in every reconcile.
 fn update_password(view: &ClusterView<'_>) -> Option<Decision> {
     let login = view.observed.password.as_ref()?;
     if login.is_valid {
@@ -81,5 +81,5 @@ fn update_password(view: &ClusterView<'_>) -> Option<Decision> {
             record.handled.insert(ROOT_SECRET.to_owned(), version);
         }));
     }
-    doing("setting the password of root from its Secret").with(Step::SetRootPassword)
+    activity_for("setting the password of root from its Secret").with(Step::SetRootPassword)
 }

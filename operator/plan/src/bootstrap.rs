@@ -38,8 +38,8 @@ pub(crate) fn obstacle(view: &ClusterView<'_>) -> Option<(Reason, String)> {
         });
     }
     let status = view.observed.status.as_ref();
-    let formed = status.and_then(|status| status.cluster_id.as_ref());
-    if let Some(id) = formed.filter(|_| !deletion::only_volumes_are_left(view)) {
+    let cluster_id = status.and_then(|status| status.cluster_id.as_ref());
+    if let Some(id) = cluster_id.filter(|_| !deletion::only_volumes_are_left(view)) {
         let name = &view.observed.cluster.name;
         let message = format!(
             "cluster {id} has been formed, but the ConfigMap {name}-members is gone. It is written again \
@@ -92,8 +92,8 @@ pub(crate) fn create_record(view: &ClusterView<'_>) -> Option<Decision> {
     if view.record().is_some() {
         return None;
     }
-    if let Some(rebuilt) = adoption::rebuild(view) {
-        return Some(rebuilt);
+    if let Some(decision) = adoption::rebuild(view) {
+        return Some(decision);
     }
     if let Some((reason, message)) = obstacle(view) {
         return activity(Phase::Pending, reason, message)
@@ -115,9 +115,11 @@ pub(crate) fn create_record(view: &ClusterView<'_>) -> Option<Decision> {
     let record = first_record(view, restore);
     let message = match &record.bootstrap.restore {
         None => format!("forming a cluster of {}", record.bootstrap.replicas),
-        Some(_) => "forming a cluster of one from the backup; it grows afterwards".to_owned(),
+        Some(_) => {
+            "forming a cluster of one member from the backup; it grows afterwards".to_owned()
+        }
     };
-    doing(&record, message).with(Step::WriteRecord(Box::new(record.clone())))
+    activity_for(&record, message).with(Step::WriteRecord(Box::new(record.clone())))
 }
 
 /// A restored cluster starts with one member. The others join as learners and get the data from it.
@@ -167,18 +169,20 @@ pub(crate) fn confirm_formed(view: &ClusterView<'_>) -> Option<Decision> {
     if record.cluster_id.is_some() {
         return None;
     }
-    let formed = view.confirmed_members().filter(|members| {
+    let all_members = view.confirmed_members().filter(|members| {
         let ordinals = record.members.keys();
         members.list.len() == record.members.len()
             && ordinals
                 .into_iter()
                 .all(|ordinal| view.member_at(*ordinal).is_some())
     });
-    let Some(members) = formed else {
-        if let Some(lost) = lost_volume(view, record) {
-            return doing(record, lost).stalled(Reason::VolumeLost).wait();
+    let Some(members) = all_members else {
+        if let Some(message) = lost_volume_message(view, record) {
+            return activity_for(record, message)
+                .stalled(Reason::VolumeLost)
+                .wait();
         }
-        let activity = doing(record, progress_message(view, record));
+        let activity = activity_for(record, progress_message(view, record));
         // Restoring a large backup takes long. So a restore has no time limit here; `finding.rs` reports its problems.
         let is_late =
             record.restoring().is_none() && view.time_since(record.bootstrap.at) > STALL_TIMEOUT;
@@ -198,12 +202,12 @@ pub(crate) fn confirm_formed(view: &ClusterView<'_>) -> Option<Decision> {
         }
         record.cluster_id = Some(id.clone());
     });
-    doing(record, format!("cluster {id} is formed")).with(step)
+    activity_for(record, format!("cluster {id} is formed")).with(step)
 }
 
-/// The message if a volume was lost with its node before the operator has seen the formed cluster. The member on that volume
-/// may have served already, so a person must decide whether the data was important.
-fn lost_volume(view: &ClusterView<'_>, record: &Record) -> Option<String> {
+/// The message to report if a volume was lost with its node before the operator saw that the cluster is formed. The member on
+/// that volume may have served requests already, so a person must decide whether the data was important.
+fn lost_volume_message(view: &ClusterView<'_>, record: &Record) -> Option<String> {
     let mut ordinals = record.members.keys();
     let is_lost = |ordinal: &&u32| {
         view.volume(**ordinal)
@@ -219,8 +223,8 @@ fn lost_volume(view: &ClusterView<'_>, record: &Record) -> Option<String> {
 /// A member that answers becomes a voter in the record. From then on, an empty data directory means that the member has lost
 /// its data.
 fn confirm_started(view: &ClusterView<'_>, ordinal: u32, member: &mut MemberRecord) {
-    let answers = member.id().is_some_and(|id| view.status(id).is_some());
-    if member.is_forming() && answers {
+    let is_answering = member.id().is_some_and(|id| view.status(id).is_some());
+    if member.is_forming() && is_answering {
         member.phase = MemberPhase::Voter;
         member.since = view.now();
         member.volume_uid = view.volume(ordinal).map(|volume| volume.uid.clone());
@@ -271,7 +275,7 @@ fn why_unreachable<'a>(view: &ClusterView<'a>) -> Option<&'a str> {
     }
 }
 
-fn doing(record: &Record, message: String) -> crate::decision::Activity {
+fn activity_for(record: &Record, message: String) -> crate::decision::Activity {
     match record.bootstrap.restore {
         None => activity(Phase::Bootstrapping, Reason::Bootstrapping, message),
         Some(_) => activity(Phase::Restoring, Reason::Restoring, message),

@@ -23,7 +23,7 @@ impl Calendar {
         parsed.map(Calendar).map_err(|error| error.to_string())
     }
 
-    /// The first time after `since`. `None` for a schedule that never matches, such as 30 February.
+    /// The first scheduled time after `since`. `None` for a schedule that never matches, such as 30 February.
     pub fn after(&self, since: Timestamp) -> Option<Timestamp> {
         let found = self.0.find_next(since);
         found.ok().map(|time| time.timestamp())

@@ -34,17 +34,17 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         return step_without_status(Step::ChangeTls(TlsStep::CreateCa(*plane)));
     }
     // If `tls.source` has changed, the certificates in use are still those that the previous CA signed. That CA stays trusted
-    // until `rotation` has replaced these certificates.
-    let mut used = tls
+    // until the rule `rotation::next` has replaced these certificates.
+    let mut leaves = tls
         .leaves
         .iter()
         .filter(|(leaf, _)| view.can_write_secrets(leaf.plane()));
-    let distrusted = used.find(|(leaf, certificate)| {
+    let untrusted_leaf = leaves.find(|(leaf, certificate)| {
         let authority = &tls.cas[&leaf.plane()];
         let issuer = &certificate.issuer;
         !issuer.is_empty() && !authority.bundle.contains(issuer)
     });
-    if let Some((leaf, _)) = distrusted {
+    if let Some((leaf, _)) = untrusted_leaf {
         return step_without_status(Step::ChangeTls(TlsStep::TrustCasInUse(leaf.plane())));
     }
     Leaf::ALL
@@ -62,8 +62,8 @@ fn renewal(view: &ClusterView<'_>, leaf: Leaf) -> Option<TlsStep> {
     };
     let has_other_ca = certificate.issuer != authority.signing.fingerprint;
     let is_needed = match has_other_ca && !can_replace(view, leaf, certificate) {
-        // Wait if possible: members that do not trust the current CA yet would refuse a new certificate. `rotation` replaces
-        // the old certificate when all members trust the current CA.
+        // Wait if possible: members that do not trust the current CA yet would refuse a new certificate. The CA rotation
+        // replaces the old certificate when all members trust the current CA.
         true => cannot_wait(view, certificate),
         false => has_other_ca || expires_soon(view, certificate) || certificate.missing_names,
     };
@@ -94,9 +94,9 @@ fn cannot_wait(view: &ClusterView<'_>, certificate: &Certificate) -> bool {
 }
 
 fn expires_soon(view: &ClusterView<'_>, certificate: &Certificate) -> bool {
-    let before = DAY * view.observed.spec.tls.renew_before_days;
-    let left = certificate.not_after.duration_since(view.now());
-    left <= jiff::SignedDuration::try_from(before).unwrap_or_default()
+    let renew_before = DAY * view.observed.spec.tls.renew_before_days;
+    let time_left = certificate.not_after.duration_since(view.now());
+    time_left <= jiff::SignedDuration::try_from(renew_before).unwrap_or_default()
 }
 
 /// Issues all certificates again if the annotation `ROTATE_CERTIFICATES` requests it. The request is done when all certificates
@@ -120,7 +120,7 @@ pub(crate) fn reissue_on_request(view: &ClusterView<'_>) -> Option<Decision> {
     // First record the fingerprints of the old certificates. The timestamps in certificates are not precise enough to
     // distinguish old and new ones.
     let key = format!("{}@{text}", annotation::ROTATE_CERTIFICATES);
-    let Some(former) = record.handled.get(&key) else {
+    let Some(old_fingerprints) = record.handled.get(&key) else {
         let leaves = view.observed.tls.leaves.values();
         let fingerprints = leaves.map(|certificate| certificate.fingerprint.as_str());
         let fingerprints = fingerprints.collect::<Vec<&str>>().join(",");
@@ -128,12 +128,15 @@ pub(crate) fn reissue_on_request(view: &ClusterView<'_>) -> Option<Decision> {
             record.handled.insert(key, fingerprints);
         }));
     };
-    let old = Leaf::ALL.iter().find(|leaf| {
+    let old_leaf = Leaf::ALL.iter().find(|leaf| {
         let certificate = view.observed.tls.leaves.get(leaf);
-        certificate
-            .is_some_and(|certificate| former.split(',').any(|old| old == certificate.fingerprint))
+        certificate.is_some_and(|certificate| {
+            old_fingerprints
+                .split(',')
+                .any(|old| old == certificate.fingerprint)
+        })
     });
-    if let Some(leaf) = old {
+    if let Some(leaf) = old_leaf {
         return step_without_status(Step::ChangeTls(TlsStep::IssueLeaf(*leaf)));
     }
     let text = text.clone();

@@ -58,38 +58,38 @@ pub(crate) fn all(
     ];
     let generation = generation(view, decision);
     rows.drain(..)
-        .map(|(kind, state)| row(view, kind, state, generation))
-        .map(|row| keep_during_step_without_status(view, decision, row))
+        .map(|(kind, state)| to_condition(view, kind, state, generation))
+        .map(|condition| keep_during_step_without_status(view, decision, condition))
         .collect()
 }
 
-/// If the decision has no activity (see `step_without_status`), keeps the old condition where the new one would say that all
-/// work is done. Often several steps belong together, and the cluster must not become ready between them.
+/// Keeps the old condition if the decision has no activity (see `step_without_status`) and the new condition would say that
+/// all work is done. Often several steps belong together, and the cluster must not become ready between them.
 ///
 /// Also keeps the old condition if it explains why there is no quorum, for example because a recovery is in progress. Without
 /// an activity, the new condition would say that the cluster has not been formed yet.
 fn keep_during_step_without_status(
     view: &ClusterView<'_>,
     decision: Option<&Decision>,
-    row: Condition,
+    new: Condition,
 ) -> Condition {
-    let has_no_status = decision.is_some_and(|decision| decision.activity.is_none());
-    let says_done = match row.type_.as_str() {
-        "Ready" => row.status == "True",
-        "Reconciling" | "Stalled" => row.status == "False",
+    let has_no_activity = decision.is_some_and(|decision| decision.activity.is_none());
+    let says_done = match new.type_.as_str() {
+        "Ready" => new.status == "True",
+        "Reconciling" | "Stalled" => new.status == "False",
         _ => false,
     };
     let says_not_formed =
-        row.reason == Reason::Bootstrapping.to_string() && view.record().is_some();
-    let former = view.observed.status.as_ref();
-    let former = former.filter(|_| has_no_status && (says_done || says_not_formed));
-    let mut former = former.into_iter().flat_map(|status| &status.conditions);
-    let same = former.find(|condition| condition.type_ == row.type_);
-    same.cloned().unwrap_or(row)
+        new.reason == Reason::Bootstrapping.to_string() && view.record().is_some();
+    let old_status = view.observed.status.as_ref();
+    let old_status = old_status.filter(|_| has_no_activity && (says_done || says_not_formed));
+    let mut old_conditions = old_status.into_iter().flat_map(|status| &status.conditions);
+    let old = old_conditions.find(|condition| condition.type_ == new.type_);
+    old.cloned().unwrap_or(new)
 }
 
 /// `lastTransitionTime` only changes when the status of the condition changes.
-fn row(
+fn to_condition(
     view: &ClusterView<'_>,
     kind: ConditionType,
     state: ConditionState,
@@ -137,7 +137,7 @@ fn available(
             // in Kubernetes.
             format!(
                 "the cluster has a quorum, {} of {} voters are ready",
-                view.serving(),
+                view.serving_count(),
                 view.voters().len()
             ),
         ),
@@ -165,12 +165,12 @@ fn reconciling(view: &ClusterView<'_>, decision: Option<&Decision>) -> Condition
             let status = if activity.stalled { "False" } else { "True" };
             state(status, activity.reason, activity.message.as_str())
         }
-        None => match volume::pending(view) {
-            Some(growing) => state("True", Reason::Resizing, growing),
+        None => match volume::resizing_message(view) {
+            Some(message) => state("True", Reason::Resizing, message),
             None => match objects::cluster_to_wait_for(view) {
-                Some(first) => {
+                Some(other_cluster) => {
                     let message = format!(
-                        "the pods will be replaced for the new version of the operator, after those of {first}"
+                        "the pods will be replaced for the new version of the operator, after those of {other_cluster}"
                     );
                     state("False", Reason::Reconciled, message)
                 }
@@ -245,31 +245,31 @@ fn tls(view: &ClusterView<'_>) -> ConditionState {
             "certificates are being issued",
         );
     }
-    let Some(first) = first_expiry(&view.observed.tls) else {
+    let Some(expiry) = first_expiry(&view.observed.tls) else {
         return state(
             "False",
             Reason::CertificatesPending,
             "certificates are being issued",
         );
     };
-    let until = first.strftime("%Y-%m-%d");
-    if first <= view.now() {
+    let date = expiry.strftime("%Y-%m-%d");
+    if expiry <= view.now() {
         return state(
             "False",
             Reason::CertificatesExpired,
-            format!("a certificate has expired on {until}"),
+            format!("a certificate has expired on {date}"),
         );
     }
     if let Some((days, advice)) = expiry_warning(view)
-        && view.time_until(first) <= DAY * days
+        && view.time_until(expiry) <= DAY * days
     {
-        let message = format!("a certificate expires on {until}: {advice}");
+        let message = format!("a certificate expires on {date}: {advice}");
         return state("True", Reason::CertificatesExpiring, message);
     }
     state(
         "True",
         Reason::CertificatesValid,
-        format!("valid until {until}"),
+        format!("valid until {date}"),
     )
 }
 
@@ -310,13 +310,13 @@ fn ready(
 ) -> ConditionState {
     let [available, degraded, tls] = others;
     let activity = decision.and_then(|decision| decision.activity.as_ref());
-    let requested = activity.filter(|activity| is_requested_pause(activity));
+    let pause = activity.filter(|activity| is_requested_pause(activity));
     let expired = Reason::CertificatesExpired;
-    if let Some(requested) = requested
+    if let Some(pause) = pause
         && degraded.status == "False"
         && tls.reason != expired
     {
-        return state("True", requested.reason, requested.message.as_str());
+        return state("True", pause.reason, pause.message.as_str());
     }
     if matches!(view.observed.members, MemberView::Unknown(_)) && available.status == "Unknown" {
         return state("Unknown", available.reason, available.message.as_str());

@@ -18,38 +18,38 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     if !is_in_progress(view) {
         return None;
     }
-    let doing = |text: &str| activity(Phase::Deleting, Reason::Deleting, text);
+    let activity_for = |text: &str| activity(Phase::Deleting, Reason::Deleting, text);
     if !view.observed.cluster.finalizer {
-        return doing("nothing is left to delete").wait();
+        return activity_for("nothing is left to delete").wait();
     }
     let workload = view.observed.workload.as_ref();
     if let Some(workload) = workload.filter(|workload| !workload.foreign) {
         if workload.deleting {
-            return doing("the StatefulSet is being deleted").wait();
+            return activity_for("the StatefulSet is being deleted").wait();
         }
         let uid = workload.uid.clone();
         if workload.replicas > 0 {
-            return doing("stopping the pods").with(Step::StopWorkload { uid });
+            return activity_for("stopping the pods").with(Step::StopWorkload { uid });
         }
         // The StatefulSet controller creates pods until it has processed the new number of replicas.
         let is_processed = !workload.update_revision.is_empty();
-        // Do not wait until the pods have ended: a pod on a silent node never ends.
+        // Do not wait until the pods have ended: a pod never ends if its node no longer reports to Kubernetes.
         if !is_processed || view.observed.pods.values().any(|pod| !pod.deleting) {
-            return doing("the pods are stopping").wait();
+            return activity_for("the pods are stopping").wait();
         }
-        return doing("deleting the StatefulSet").with(Step::DeleteWorkload { uid });
+        return activity_for("deleting the StatefulSet").with(Step::DeleteWorkload { uid });
     }
     if view.observed.spec.storage.when_deleted == Retention::Delete
         && owns_volumes(view)
-        && let Some(decision) = delete_volumes(view, doing)
+        && let Some(decision) = delete_volumes(view, activity_for)
     {
         return Some(decision);
     }
-    doing("everything is deleted").with(Step::RemoveFinalizer)
+    activity_for("the deletion is complete").with(Step::RemoveFinalizer)
 }
 
-/// Whether the volumes belong to this cluster. They belong to a former cluster, and are kept, while their adoption is not
-/// complete or if there is no record (except in a foreground deletion).
+/// Whether the volumes belong to this cluster. If their adoption is not complete, or if there is no record, they belong to a
+/// former cluster, and the operator keeps them. In a foreground deletion, the status is used if the record is missing.
 fn owns_volumes(view: &ClusterView<'_>) -> bool {
     if let Some(record) = view.record() {
         return !record.adopting;
@@ -78,19 +78,19 @@ pub(crate) fn is_refused(view: &ClusterView<'_>) -> bool {
 
 /// In a foreground deletion, Kubernetes deletes the objects of a cluster even if the cluster has deletion protection.
 /// Kubernetes would also delete objects that the operator creates meanwhile, so the operator waits until Kubernetes has
-/// finished. Then `adoption` continues with the volumes.
+/// finished. Then the module `adoption` takes over the volumes.
 pub(crate) fn wait_for_kubernetes(view: &ClusterView<'_>) -> Option<Decision> {
     if !is_refused(view) || !view.observed.cluster.foreground {
         return None;
     }
     let text = "Kubernetes is deleting the objects of this cluster. Then the operator creates them again, and the members \
                 continue with their volumes";
-    let doing = |text: &str| activity(Phase::Degraded, Reason::DeletionRefused, text);
+    let activity_for = |text: &str| activity(Phase::Degraded, Reason::DeletionRefused, text);
     match view.observed.pods.values().find_map(Pod::node_advice) {
-        Some(advice) => doing(&format!("{text}. A pod cannot stop: {advice}"))
+        Some(advice) => activity_for(&format!("{text}. A pod cannot stop: {advice}"))
             .stalled(Reason::MemberUnavailable)
             .wait(),
-        None => doing(text).wait(),
+        None => activity_for(text).wait(),
     }
 }
 
@@ -103,7 +103,10 @@ pub(crate) fn only_volumes_are_left(view: &ClusterView<'_>) -> bool {
 
 /// Deletes the volumes after all pods have stopped. Keeps the volume of a member in phase `Identifying`: that volume may have
 /// data that does not belong to this cluster.
-fn delete_volumes(view: &ClusterView<'_>, doing: impl Fn(&str) -> Activity) -> Option<Decision> {
+fn delete_volumes(
+    view: &ClusterView<'_>,
+    activity_for: impl Fn(&str) -> Activity,
+) -> Option<Decision> {
     let members = view.member_records();
     let is_ours = |ordinal: &u32| {
         let member = members.get(ordinal);
@@ -113,13 +116,13 @@ fn delete_volumes(view: &ClusterView<'_>, doing: impl Fn(&str) -> Activity) -> O
     let mut volumes = volumes.filter(|(ordinal, _)| is_ours(ordinal)).peekable();
     volumes.peek()?;
     if !view.observed.pods.is_empty() {
-        return doing("the pods are stopping; then the volumes are deleted").wait();
+        return activity_for("the pods are stopping; then the volumes are deleted").wait();
     }
     match volumes.find(|(_, volume)| !volume.deleting) {
-        Some((ordinal, volume)) => doing("deleting the volumes").with(Step::DeleteVolume {
+        Some((ordinal, volume)) => activity_for("deleting the volumes").with(Step::DeleteVolume {
             ordinal: *ordinal,
             uid: volume.uid.clone(),
         }),
-        None => doing("the volumes are being deleted").wait(),
+        None => activity_for("the volumes are being deleted").wait(),
     }
 }

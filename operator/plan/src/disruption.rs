@@ -6,8 +6,8 @@ use mainstay_operator_api::pod_template::DisruptionBudgetSpec;
 use crate::record::{MemberPhase, Record};
 use crate::view::quorum_size;
 
-/// `minAvailable` of the PodDisruptionBudget. `None` if the spec disables it, and for a single member: with a budget, its
-/// node could never be drained.
+/// `minAvailable` of the PodDisruptionBudget. `None` if the spec disables the budget. Also `None` for a cluster with one member:
+/// with a budget, the node of that member could never be drained.
 pub fn min_available(spec: &DisruptionBudgetSpec, record: &Record) -> Option<u32> {
     if !spec.enabled {
         return None;
@@ -22,8 +22,8 @@ pub fn min_available(spec: &DisruptionBudgetSpec, record: &Record) -> Option<u32
         )
     });
     let members = voters.count().max(record.target as usize);
-    let least = u32::try_from(quorum_size(members)).ok()?;
-    (members > 1).then_some(least)
+    let quorum = u32::try_from(quorum_size(members)).ok()?;
+    (members > 1).then_some(quorum)
 }
 
 #[cfg(test)]
@@ -53,15 +53,15 @@ mod tests {
 
     #[test]
     fn a_drain_leaves_a_quorum_of_current_and_planned_members() {
-        let least = |voters, target| {
+        let minimum = |voters, target| {
             let spec = DisruptionBudgetSpec { enabled: true };
             min_available(&spec, &record(voters, target))
         };
-        assert_eq!(least(1, 1), None);
-        assert_eq!(least(2, 2), Some(2));
-        assert_eq!(least(3, 3), Some(2));
-        assert_eq!(least(3, 5), Some(3));
-        assert_eq!(least(5, 3), Some(3));
+        assert_eq!(minimum(1, 1), None);
+        assert_eq!(minimum(2, 2), Some(2));
+        assert_eq!(minimum(3, 3), Some(2));
+        assert_eq!(minimum(3, 5), Some(3));
+        assert_eq!(minimum(5, 3), Some(3));
     }
 
     #[test]

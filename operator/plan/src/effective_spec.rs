@@ -14,7 +14,7 @@ pub fn effective_spec<'a>(
     record: Option<&Record>,
 ) -> Cow<'a, MainstayClusterSpec> {
     let mut effective = Cow::Borrowed(spec);
-    if let Some(release) = version::replacement(spec, record) {
+    if let Some(release) = version::fallback_release(spec, record) {
         let spec = effective.to_mut();
         (spec.version, spec.image.digest) = (release.version, release.digest);
     }

@@ -7,16 +7,16 @@ use crate::step::Event;
 
 pub(crate) fn transitions(
     former: Option<&MainstayClusterStatus>,
-    now: &MainstayClusterStatus,
+    current: &MainstayClusterStatus,
 ) -> Vec<Event> {
-    let before = |kind: &str| {
+    let former_condition = |kind: &str| {
         let conditions = former.into_iter().flat_map(|status| &status.conditions);
         conditions
             .into_iter()
             .find(|condition| condition.type_ == kind)
     };
-    let changed = now.conditions.iter().filter(|condition| {
-        before(&condition.type_)
+    let changed = current.conditions.iter().filter(|condition| {
+        former_condition(&condition.type_)
             .is_none_or(|old| old.status != condition.status || old.reason != condition.reason)
     });
     let mut events: Vec<Event> = Vec::new();
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_is_a_warning_if_any_of_its_conditions_is() {
+    fn an_event_is_a_warning_if_any_of_its_conditions_is_bad() {
         let conditions = [("Available", "False"), ("QuorumLost", "True")].map(|(kind, status)| {
             json!({
                 "type": kind, "status": status, "reason": "PodsDown", "message": "",

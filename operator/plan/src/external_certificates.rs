@@ -48,12 +48,12 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let mut planes = Plane::ALL
         .iter()
         .filter(|plane| view.can_write_secrets(**plane));
-    let next = planes.find_map(|plane| replace_certificates(view, *plane));
-    next.or_else(|| finish_request(view))
+    let decision = planes.find_map(|plane| replace_certificates(view, *plane));
+    decision.or_else(|| finish_request(view))
 }
 
-/// A request for new CAs is done when all issued certificates are used and only their CAs are trusted. Until then, old CAs are
-/// removed without waiting for clients.
+/// Marks a request for new CAs as done when all issued certificates are in use and only their CAs are trusted. While the request
+/// is open, the operator does not wait for clients before it removes old CAs.
 fn finish_request(view: &ClusterView<'_>) -> Option<Decision> {
     let text = rotation::request(view)?;
     let are_replaced = Plane::ALL.iter().all(|plane| are_replaced(view, *plane));
@@ -71,11 +71,11 @@ fn are_replaced(view: &ClusterView<'_>, plane: Plane) -> bool {
     let Some(issued) = issued(view, plane) else {
         return false;
     };
-    let trusted = trusted_by(&issued);
+    let new_cas = cas_of(&issued);
     issued.iter().all(|(leaf, new)| {
         let current = view.observed.tls.leaves.get(leaf);
         current.is_some_and(|current| {
-            current.fingerprint == new.fingerprint && current.bundle == trusted
+            current.fingerprint == new.fingerprint && current.bundle == new_cas
         })
     })
 }
@@ -99,58 +99,60 @@ fn issued<'a>(view: &ClusterView<'a>, plane: Plane) -> Option<Vec<(Leaf, &'a Cer
 }
 
 /// The CAs that come with these certificates.
-fn trusted_by(issued: &[(Leaf, &Certificate)]) -> BTreeSet<String> {
-    let trusted = issued.iter().flat_map(|(_, new)| &new.bundle);
-    trusted.cloned().collect()
+fn cas_of(issued: &[(Leaf, &Certificate)]) -> BTreeSet<String> {
+    let cas = issued.iter().flat_map(|(_, new)| &new.bundle);
+    cas.cloned().collect()
 }
 
 /// The next step to replace the certificates of a plane by the issued ones, in the order at the top of this file.
 fn replace_certificates(view: &ClusterView<'_>, plane: Plane) -> Option<Decision> {
     let issued = issued(view, plane)?;
-    let trusted = trusted_by(&issued);
-    let mut used = Vec::new();
+    let new_cas = cas_of(&issued);
+    let mut leaves = Vec::new();
     for (leaf, new) in &issued {
         match view.observed.tls.leaves.get(leaf) {
             None => return step_without_status(Step::ChangeTls(TlsStep::CopyLeaf(*leaf))),
-            Some(current) => used.push((*leaf, *new, current)),
+            Some(current) => leaves.push((*leaf, *new, current)),
         }
     }
-    let distrusting = used
+    let without_new_cas = leaves
         .iter()
-        .find(|(_, _, current)| !trusted.is_subset(&current.bundle));
-    if let Some((leaf, _, _)) = distrusting {
+        .find(|(_, _, current)| !new_cas.is_subset(&current.bundle));
+    if let Some((leaf, _, _)) = without_new_cas {
         return step_without_status(Step::ChangeTls(TlsStep::AddTrust(*leaf)));
     }
-    // Replace the server certificate last, because its replacement may have to wait for clients. It is the first in `used`, so
-    // search from the end.
-    let old = used
+    // Replace the server certificate last, because its replacement may have to wait for clients. This certificate is the first
+    // in `leaves`, so search from the end.
+    let old = leaves
         .iter()
         .rfind(|(_, new, current)| new.fingerprint != current.fingerprint);
     if let Some((leaf, new, current)) = old {
         let copy = step_without_status(Step::ChangeTls(TlsStep::CopyLeaf(*leaf)));
         // If the old certificate is about to expire, do not wait for a member that does not answer.
-        let expires = view.time_until(current.not_after) <= DAY;
-        if expires || planted(Fault::CopyUntrusted) {
+        let expires_soon = view.time_until(current.not_after) <= DAY;
+        if expires_soon || planted(Fault::CopyUntrusted) {
             return copy;
         }
-        // Without a certificate for clients, there is no Secret from which they get the new CA.
-        let has_clients = used.iter().any(|(leaf, _, _)| *leaf == Leaf::Client);
-        let next = match *leaf == Leaf::Server && new.issuer != current.issuer && has_clients {
-            true => after_client_update(view, trusted.clone(), FILE_UPDATE, copy),
+        // Without a certificate for clients, there is no Secret from which clients could get the new CA.
+        let has_clients = leaves.iter().any(|(leaf, _, _)| *leaf == Leaf::Client);
+        let step = match *leaf == Leaf::Server && new.issuer != current.issuer && has_clients {
+            true => after_client_update(view, new_cas.clone(), FILE_UPDATE, copy),
             false => copy,
         };
-        let is_trusted = |loaded: &LoadedCertificate| trusted.is_subset(&loaded.bundle);
-        return confirm(view, plane, is_trusted, next);
+        let is_trusted = |loaded: &LoadedCertificate| new_cas.is_subset(&loaded.bundle);
+        return after_members_load(view, plane, is_trusted, step);
     }
-    let (leaf, _, _) = used
+    let (leaf, _, _) = leaves
         .iter()
-        .find(|(_, _, current)| current.bundle != trusted)?;
-    let expected = used.iter().find(|(leaf, _, _)| leaf.is_loaded_by_members());
+        .find(|(_, _, current)| current.bundle != new_cas)?;
+    let expected = leaves
+        .iter()
+        .find(|(leaf, _, _)| leaf.is_loaded_by_members());
     let expected = expected.map(|(_, new, _)| new.fingerprint.clone())?;
-    let known = used.iter().flat_map(|(_, _, current)| &current.bundle);
-    let old_cas = known.filter(|ca| !trusted.contains(*ca)).cloned().collect();
-    let drop = drop_trust(view, *leaf, old_cas);
-    confirm(view, plane, |loaded| loaded.fingerprint == expected, drop)
+    let all_cas = leaves.iter().flat_map(|(_, _, current)| &current.bundle);
+    let old_cas = all_cas.filter(|ca| !new_cas.contains(*ca));
+    let drop = drop_trust(view, *leaf, old_cas.cloned().collect());
+    after_members_load(view, plane, |loaded| loaded.fingerprint == expected, drop)
 }
 
 /// Removes old CAs from the Secret of a leaf. In the plane `Client`, clients first get time to load their new certificates.
@@ -165,8 +167,8 @@ fn drop_trust(view: &ClusterView<'_>, leaf: Leaf, old_cas: BTreeSet<String>) -> 
     }
 }
 
-/// Gives clients some time to load files with these changed CAs, and then returns `step`. The end of this time is in the
-/// record. If a person has requested new CAs, the step does not wait.
+/// Gives clients some time to load their new files, and then returns `step`. `cas` has the fingerprints of the CAs that change.
+/// The deadline is in the record. If a person has requested new CAs, returns `step` immediately.
 fn after_client_update(
     view: &ClusterView<'_>,
     cas: BTreeSet<String>,
@@ -192,8 +194,8 @@ fn after_client_update(
     }
 }
 
-/// The issued certificate. `None` if it does not exist, or if it lacks required names: with such a certificate, the operator
-/// could not reach the members. Missing names are accepted if the certificate in use also lacks names, or is about to expire.
+/// The issued certificate, if it exists and can be used. If it lacks required names, the operator could not reach the members
+/// with it. So such a certificate is used only if the current one also lacks names, or is about to expire.
 fn usable<'a>(view: &ClusterView<'a>, leaf: Leaf) -> Option<&'a Certificate> {
     let tls = &view.observed.tls;
     let current = tls.leaves.get(&leaf);
@@ -205,7 +207,7 @@ fn usable<'a>(view: &ClusterView<'a>, leaf: Leaf) -> Option<&'a Certificate> {
 
 /// Returns `step` when `is_done` is true for every member. Until then, makes the remaining members load the new files. While
 /// they do so, this function returns `None`, so that the planner continues with its other rules.
-fn confirm(
+fn after_members_load(
     view: &ClusterView<'_>,
     plane: Plane,
     is_done: impl Fn(&LoadedCertificate) -> bool,

@@ -38,8 +38,8 @@ pub(crate) struct Failure {
 /// All failed members, the most certain failures first.
 pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Failure> {
     let members = view.member_records().into_iter();
-    let votes = |phase| matches!(phase, MemberPhase::Voter | MemberPhase::Bootstrapping);
-    let voters = members.filter(|(_, member)| votes(member.phase));
+    let is_voter = |phase| matches!(phase, MemberPhase::Voter | MemberPhase::Bootstrapping);
+    let voters = members.filter(|(_, member)| is_voter(member.phase));
     let ordinals: Vec<u32> = voters.map(|(ordinal, _)| ordinal).collect();
     let checks = [
         replacement_request,
@@ -54,8 +54,8 @@ pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Failure> {
     let mut failures: Vec<Failure> = Vec::new();
     for check in checks {
         for ordinal in &ordinals {
-            let known = failures.iter().any(|failure| failure.ordinal == *ordinal);
-            if let Some(failure) = check(view, *ordinal).filter(|_| !known) {
+            let is_known = failures.iter().any(|failure| failure.ordinal == *ordinal);
+            if let Some(failure) = check(view, *ordinal).filter(|_| !is_known) {
                 failures.push(failure);
             }
         }
@@ -116,7 +116,7 @@ pub(crate) fn copied_volume(view: &ClusterView<'_>, ordinal: u32) -> Option<Fail
 }
 
 /// Somebody has deleted the claim of the member. The member still serves, but its data is lost when its pod stops. The only
-/// member of a cluster cannot be replaced, so `finding.rs` says what to do.
+/// member of a cluster cannot be replaced, so in that case `finding.rs` tells the user what to do.
 fn deleted_claim(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
     let is_replaceable = view.voters().len() > 1;
     (is_replaceable && volume::is_claim_deleted(view, ordinal)).then(|| Failure {
@@ -127,12 +127,12 @@ fn deleted_claim(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
     })
 }
 
-/// The member has been down for longer than the spec allows, and its volume is on a node that no longer exists. Before that
-/// time has passed, the node may come back.
+/// The volume of the member is on a node that no longer exists, and the member has been down for longer than the spec allows.
+/// The operator waits that long because the node may come back.
 fn lost_node(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
     view.volume(ordinal).filter(|volume| volume.node_gone)?;
-    let is_late = is_late(view, view.pod(ordinal)?);
-    (is_late && !view.takes_part(ordinal)).then(|| Failure {
+    let is_down_too_long = is_down_too_long(view, view.pod(ordinal)?);
+    (is_down_too_long && !view.takes_part(ordinal)).then(|| Failure {
         ordinal,
         reason: Reason::VolumeLost,
         message: "its volume is on a node that no longer exists".to_owned(),
@@ -157,7 +157,7 @@ fn removed_member(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
 }
 
 /// Whether a pod has been down for longer than the spec allows.
-fn is_late(view: &ClusterView<'_>, pod: &Pod) -> bool {
+fn is_down_too_long(view: &ClusterView<'_>, pod: &Pod) -> bool {
     let limit = Duration::from_secs(view.observed.spec.recovery.replace_after_seconds.into());
     let since = pod.unready_since;
     since.is_some_and(|since| view.time_since(since) >= limit)
@@ -172,13 +172,13 @@ fn crash_loop(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
     if pod.node_gone || !crashes || pod.out_of_memory {
         return None;
     }
-    let is_late = is_late(view, pod);
+    let is_down_too_long = is_down_too_long(view, pod);
     let serves = view.takes_part(ordinal);
     // During a rollout, the new template may be the cause. Then a new volume does not help, and the old volume has an intact
     // copy of the data.
     let mut pods = view.observed.pods.values();
     let is_rolling_out = pods.any(|pod| view.is_outdated(pod));
-    (is_late && !serves && !is_rolling_out).then(|| Failure {
+    (is_down_too_long && !serves && !is_rolling_out).then(|| Failure {
         ordinal,
         reason: Reason::MemberCrashing,
         message: format!("it has crashed {} times", pod.restarts),
@@ -186,8 +186,8 @@ fn crash_loop(view: &ClusterView<'_>, ordinal: u32) -> Option<Failure> {
     })
 }
 
-/// Whether the failed member still serves, for example because only its claim was deleted. Then it is replaced last: until all
-/// other members are voters again, the cluster needs it.
+/// Whether the failed member still serves, for example because only its claim was deleted. Such a member is replaced last:
+/// the cluster needs it until all other members are voters again.
 fn still_serves(view: &ClusterView<'_>, failure: &Failure) -> bool {
     let members = view.member_records();
     let id = members.get(&failure.ordinal).and_then(|member| member.id());
@@ -220,21 +220,24 @@ fn can_replace(view: &ClusterView<'_>, failure: &Failure) -> bool {
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
     view.confirmed_members()?;
-    let stuck = view.stuck_learner();
+    let stuck_learner = view.stuck_learner();
     let is_changing = record.in_flight().is_some() || !view.learners().is_empty();
-    if is_changing && stuck.is_none() {
+    if is_changing && stuck_learner.is_none() {
         return None;
     }
     let mut members = record.members.values();
-    let is_complete = stuck.is_none() && members.all(|member| member.phase != MemberPhase::Held);
+    let no_member_is_missing =
+        stuck_learner.is_none() && members.all(|member| member.phase != MemberPhase::Held);
     let failures: Vec<Failure> = all(view)
         .into_iter()
-        .filter(|failure| failure.may_replace && (is_complete || !still_serves(view, failure)))
+        .filter(|failure| {
+            failure.may_replace && (no_member_is_missing || !still_serves(view, failure))
+        })
         .collect();
     let replaceable = failures.iter().find(|failure| can_replace(view, failure));
     let failure = replaceable.or(failures.first())?;
     let name = view.observed.cluster.member(failure.ordinal);
-    let doing = |message: String| activity(Phase::Repairing, failure.reason, message);
+    let activity_for = |message: String| activity(Phase::Repairing, failure.reason, message);
     if replaceable.is_none() {
         let is_only_member = view.voters().len() == 1;
         let message = match is_only_member {
@@ -247,18 +250,18 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
                 failure.message
             ),
         };
-        return doing(message).stalled(failure.reason).wait();
+        return activity_for(message).stalled(failure.reason).wait();
     }
-    let begun = begin(view, failure)?;
-    match stuck {
-        Some((ordinal, _)) if begun.step.is_some() => {
+    let decision = begin(view, failure)?;
+    match stuck_learner {
+        Some((ordinal, _)) if decision.step.is_some() => {
             // There can be only one learner at a time. So the stuck learner is removed now and added again later.
             let text = "it does not run; it is removed for now because another member has failed";
             let name = view.observed.cluster.member(ordinal);
             let step = membership_change::set_phase(view, ordinal, MemberPhase::Replacing);
-            doing(format!("{name}: {text}")).with(step)
+            activity_for(format!("{name}: {text}")).with(step)
         }
-        _ => Some(begun),
+        _ => Some(decision),
     }
 }
 
@@ -271,14 +274,16 @@ pub(crate) fn replace_learner(view: &ClusterView<'_>, ordinal: u32) -> Option<De
 /// Begins to replace a member, unless too many were replaced recently.
 fn begin(view: &ClusterView<'_>, failure: &Failure) -> Option<Decision> {
     let name = view.observed.cluster.member(failure.ordinal);
-    let doing = |message: String| activity(Phase::Repairing, failure.reason, message);
+    let activity_for = |message: String| activity(Phase::Repairing, failure.reason, message);
     let recent = recent_replacements(view, &view.record()?.replacements);
     if recent.len() >= MAX_REPLACEMENTS {
         let message = format!(
-            "{name}: {}. {MAX_REPLACEMENTS} members were replaced within an hour; the next one waits",
+            "{name}: {}. {MAX_REPLACEMENTS} members were replaced within an hour; the next replacement waits",
             failure.message
         );
-        return doing(message).stalled(Reason::TooManyReplacements).wait();
+        return activity_for(message)
+            .stalled(Reason::TooManyReplacements)
+            .wait();
     }
     let volume = view
         .volume(failure.ordinal)
@@ -295,7 +300,7 @@ fn begin(view: &ClusterView<'_>, failure: &Failure) -> Option<Decision> {
             member.since = view.now();
         }
     });
-    doing(format!("{name}: {}; replacing it", failure.message)).with(step)
+    activity_for(format!("{name}: {}; replacing it", failure.message)).with(step)
 }
 
 fn recent_replacements(view: &ClusterView<'_>, replacements: &[Timestamp]) -> Vec<Timestamp> {

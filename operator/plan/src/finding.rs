@@ -39,9 +39,8 @@ pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Finding> {
     findings.extend(deletion::is_refused(view).then(|| {
         finding(
             Reason::DeletionRefused,
-            "somebody has deleted this cluster, which spec.deletionProtection refuses. It keeps running, but the \
-             deletion cannot be cancelled: take a backup, restore it into a new cluster, and then set \
-             deletionProtection to false",
+            "somebody has deleted this cluster, but spec.deletionProtection keeps it running. The deletion cannot be \
+             cancelled: take a backup, restore it into a new cluster, and then set deletionProtection to false",
         )
     }));
     findings.extend(damaged_snapshot(view));
@@ -106,10 +105,10 @@ fn small_volume_for_restore(view: &ClusterView<'_>) -> Option<Finding> {
     if size < spec.storage.max_bytes() {
         return None;
     }
-    let larger = quantity::gibibytes(volume::next_size(size));
+    let next_size = quantity::gibibytes(volume::next_size(size));
     let message = format!(
         "{name}: its volume is too small to restore the backup. Set spec.storage.size to {RESTORE_FACTOR} times the size of \
-         the backup, and at least to {larger}. The operator then enlarges the volume and starts the restore again"
+         the backup, and at least to {next_size}. The operator then enlarges the volume and starts the restore again"
     );
     Some(finding(Reason::VolumeFull, message))
 }
@@ -145,13 +144,14 @@ fn full_store(view: &ClusterView<'_>) -> Option<Finding> {
 
 /// The members have different data, and it is not known which of them are corrupt.
 fn no_majority_of_data(view: &ClusterView<'_>) -> Option<Finding> {
+    // The member id 0 means "unknown".
     let (member, kind) = (0, AlarmKind::Corrupt);
     let is_active = view.alarms().contains(&Alarm { member, kind });
     is_active.then(|| {
         finding(
             Reason::DataCorrupt,
-            "the members have different data, and no majority has the same, so the cluster refuses writes. Restore a \
-             backup into a new cluster. Or choose the member whose data you want to keep, make it the leader \
+            "the members have different data, and no majority has the same data, so the cluster refuses writes. Restore \
+             a backup into a new cluster. Or choose the member whose data you want to keep, make it the leader \
              (kubectl mainstay move-leader), replace the others (kubectl mainstay member replace), and then run \
              etcdctl alarm disarm",
         )
@@ -159,9 +159,9 @@ fn no_majority_of_data(view: &ClusterView<'_>) -> Option<Finding> {
 }
 
 fn full_volumes(view: &ClusterView<'_>) -> Option<Finding> {
-    let ordinals = volume::nearly_full(view);
-    let mut growing = ordinals.iter();
-    let is_growing = growing.any(|ordinal| volume::is_growing(view, *ordinal));
+    let ordinals = volume::nearly_full_members(view);
+    let mut nearly_full = ordinals.iter();
+    let is_growing = nearly_full.any(|ordinal| volume::is_growing(view, *ordinal));
     let names: Vec<String> = ordinals
         .into_iter()
         .map(|ordinal| view.observed.cluster.member(ordinal))
@@ -187,7 +187,7 @@ fn full_volumes(view: &ClusterView<'_>) -> Option<Finding> {
 
 /// Members whose claims somebody has deleted. Skips the members in `failed_members`: they already have a finding.
 fn deleted_claims(view: &ClusterView<'_>, failed_members: &[u32]) -> Option<Finding> {
-    let mut ordinals = volume::with_deleted_claims(view);
+    let mut ordinals = volume::members_with_deleted_claims(view);
     ordinals.retain(|ordinal| !failed_members.contains(ordinal));
     let names: Vec<String> = ordinals
         .into_iter()
@@ -197,7 +197,7 @@ fn deleted_claims(view: &ClusterView<'_>, failed_members: &[u32]) -> Option<Find
         let message = format!(
             "somebody has deleted the PersistentVolumeClaims of {}. Kubernetes deletes the data when their pods stop, so do \
              not delete these pods; the operator does not stop them. Take a backup. In a cluster with a quorum, set \
-             replicas to 3: then the operator copies the data to other members and replaces these",
+             replicas to 3: then the operator copies the data to new members and replaces the members with deleted claims",
             names.join(", ")
         );
         finding(Reason::VolumeLost, message)
@@ -218,11 +218,11 @@ fn unknown_members(view: &ClusterView<'_>) -> Option<Finding> {
         .members
         .iter()
         .filter(|(_, member)| member.phase == MemberPhase::Adding);
-    let adding: Vec<u32> = adding.map(|(ordinal, _)| *ordinal).collect();
+    let pending_ordinals: Vec<u32> = adding.map(|(ordinal, _)| *ordinal).collect();
     let foreign = list.iter().filter(|member| {
         let is_expected = view
             .ordinal(member)
-            .is_some_and(|ordinal| adding.contains(&ordinal));
+            .is_some_and(|ordinal| pending_ordinals.contains(&ordinal));
         !ids.contains(&member.id) && !is_expected
     });
     let foreign: Vec<String> = foreign
@@ -249,11 +249,11 @@ fn unavailable(view: &ClusterView<'_>, failed_members: &[u32]) -> Vec<Finding> {
         return Vec::new();
     };
     let voters = record.members.iter().filter(|(ordinal, member)| {
-        let votes = matches!(
+        let is_voter = matches!(
             member.phase,
             MemberPhase::Voter | MemberPhase::Bootstrapping
         );
-        votes && !failed_members.contains(ordinal)
+        is_voter && !failed_members.contains(ordinal)
     });
     let absent = voters.filter(|(ordinal, _)| {
         !view

@@ -56,7 +56,7 @@ fn begin(view: &ClusterView<'_>) -> Option<Decision> {
     // If the record has no cluster id yet, let a rule with a lower priority record the id first. Only then does the operator
     // know which claims have data.
     record.cluster_id.as_ref()?;
-    if !volume::with_deleted_claims(view).is_empty() {
+    if !volume::members_with_deleted_claims(view).is_empty() {
         // Rules with a lower priority replace the members whose claims were deleted. `report_refused` reports those that cannot
         // be replaced.
         return None;
@@ -67,7 +67,7 @@ fn begin(view: &ClusterView<'_>) -> Option<Decision> {
 /// Reports that the operator refuses to hibernate the cluster, because the data on a deleted claim would be lost.
 pub(crate) fn report_refused(view: &ClusterView<'_>) -> Option<Decision> {
     let is_requested = view.observed.spec.hibernated && !view.record()?.hibernated;
-    if !is_requested || volume::with_deleted_claims(view).is_empty() {
+    if !is_requested || volume::members_with_deleted_claims(view).is_empty() {
         return None;
     }
     let message = "the cluster is not hibernated: somebody has deleted a PersistentVolumeClaim, and its data would be \
@@ -84,7 +84,7 @@ fn stop(view: &ClusterView<'_>) -> Option<Decision> {
         .workload
         .as_ref()
         .map_or(0, |workload| workload.replicas);
-    if replicas > 0 && !volume::with_deleted_claims(view).is_empty() {
+    if replicas > 0 && !volume::members_with_deleted_claims(view).is_empty() {
         let message = "the pods keep running: somebody has deleted a PersistentVolumeClaim, and its data would be lost \
                        when the pod stops";
         return activity(Phase::Hibernating, Reason::Hibernating, message)
@@ -108,7 +108,7 @@ fn stop(view: &ClusterView<'_>) -> Option<Decision> {
 }
 
 /// Reports that the cluster is hibernated: there is nothing more to do.
-pub(crate) fn hibernated(view: &ClusterView<'_>) -> Option<Decision> {
+pub(crate) fn report_hibernated(view: &ClusterView<'_>) -> Option<Decision> {
     view.record().filter(|record| record.hibernated)?;
     let message = "no pods run, the volumes are kept; set hibernated to false to start the cluster";
     activity(Phase::Hibernated, Reason::Hibernated, message).wait()

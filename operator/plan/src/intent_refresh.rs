@@ -1,6 +1,7 @@
-//! Makes members that still follow the intent `hold` load their new intent, which lets them run.
+//! A member may still follow the intent `hold` although its new intent lets it run. This rule annotates the member's pod, so
+//! that the kubelet updates the intent file immediately.
 //!
-//! The kubelet updates the mounted files of a pod only about once a minute. A member with the intent `hold` would wait that
+//! Without the annotation, the kubelet updates the mounted files of a pod only about once a minute. The member would wait that
 //! long before it continues, for example after its volume was adopted or after it was chosen as the survivor of a recovery.
 
 use mainstay_intent::Mode;
@@ -18,7 +19,7 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let may_run = |ordinal: u32| {
         let intent = intents.get(&ordinal);
         let member = record.members.get(&ordinal);
-        // The pod of a member that is being added is replaced, and the next pod has the new intent.
+        // A member in the phase `Adding` gets a new pod, and that pod starts with the new intent.
         let keeps_pod = member.is_some_and(|member| member.phase != MemberPhase::Adding);
         keeps_pod && intent.is_some_and(|intent| intent.mode != Mode::Hold)
     };

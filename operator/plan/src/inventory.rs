@@ -1,5 +1,5 @@
-//! While the cluster is healthy, records the volume of each member and the version that all members run. This
-//! is needed later, for example to detect a lost volume.
+//! Records the volume of each member and the version that all members run, while the cluster is healthy. The operator
+//! needs these facts later, for example to detect a lost volume.
 
 use crate::decision::{Decision, step_without_status};
 use crate::failure;
@@ -40,18 +40,18 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
 
 /// Whether all pods have the newest template, and that template matches the spec.
 fn all_pods_match_spec(view: &ClusterView<'_>) -> bool {
-    let is_applied = !view.observed.drift.contains(&crate::step::Part::Workload);
-    let is_processed = view
+    let spec_is_applied = !view.observed.drift.contains(&crate::step::Part::Workload);
+    let template_is_processed = view
         .observed
         .workload
         .as_ref()
         .is_some_and(|workload| !workload.update_revision.is_empty());
     let members = view.member_records();
     // Every member must have a pod, except a stuck learner (one that has been down for a long time).
-    let stuck = view.stuck_learner().map(|(ordinal, _)| ordinal);
+    let stuck_ordinal = view.stuck_learner().map(|(ordinal, _)| ordinal);
     let pods_are_updated = members.keys().all(|ordinal| match view.pod(*ordinal) {
         Some(pod) => !view.is_outdated(pod),
-        None => stuck == Some(*ordinal),
+        None => stuck_ordinal == Some(*ordinal),
     });
-    is_applied && is_processed && pods_are_updated
+    spec_is_applied && template_is_processed && pods_are_updated
 }

@@ -18,9 +18,9 @@ pub(crate) fn move_away_from(view: &ClusterView<'_>, id: u64) -> Option<Step> {
     let best = candidates.max_by_key(|member| {
         let ordinal = view.ordinal(member);
         let pod = ordinal.and_then(|ordinal| view.pod(ordinal));
-        let updated = pod.is_some_and(|pod| !view.is_outdated(pod));
+        let is_up_to_date = pod.is_some_and(|pod| !view.is_outdated(pod));
         let applied = view.status(member.id).map_or(0, |status| status.applied);
-        (updated, applied, std::cmp::Reverse(ordinal))
+        (is_up_to_date, applied, std::cmp::Reverse(ordinal))
     })?;
     Some(Step::MoveLeader {
         from: id,
@@ -41,18 +41,18 @@ pub(crate) fn move_on_request(view: &ClusterView<'_>) -> Option<Decision> {
         return None;
     }
     let name = text.split('/').next().unwrap_or_default();
-    let done = || {
+    let mark_done = || {
         let (key, text) = (annotation::MOVE_LEADER.to_owned(), text.clone());
         step_without_status(view.update_record(|record| {
             record.handled.insert(key, text);
         }))
     };
     let Some(member) = view.voters().into_iter().find(|member| member.name == name) else {
-        return done();
+        return mark_done();
     };
     let leader = view.leader()?;
     if leader == member.id {
-        return done();
+        return mark_done();
     }
     if !view.serves(member) {
         return None;

@@ -15,7 +15,7 @@ pub(crate) fn why_closed(view: &ClusterView<'_>) -> Option<String> {
         return None;
     }
     let schedule = &window.schedule;
-    match next_opening(window, view.now()) {
+    match window_start(window, view.now()) {
         Ok(Some(at)) if at <= view.now() => None,
         Ok(Some(at)) => Some(format!(
             "the maintenance window opens at {}",
@@ -30,8 +30,8 @@ pub(crate) fn why_closed(view: &ClusterView<'_>) -> Option<String> {
     }
 }
 
-/// When the current window opened, or when the next one opens.
-fn next_opening(window: &MaintenanceWindow, now: Timestamp) -> Result<Option<Timestamp>, String> {
+/// The start of the window that is open now. If none is open, the start of the next window.
+fn window_start(window: &MaintenanceWindow, now: Timestamp) -> Result<Option<Timestamp>, String> {
     let calendar = Calendar::parse(&window.schedule)?;
     let duration = SignedDuration::from_mins(window.duration_minutes.into());
     let since = now.checked_sub(duration).unwrap_or(now);
@@ -48,14 +48,14 @@ mod tests {
             schedule: schedule.to_owned(),
             duration_minutes: 90,
         };
-        let opening = |now: &str| next_opening(&window("0 23 * * 6"), now.parse().unwrap());
+        let opening = |now: &str| window_start(&window("0 23 * * 6"), now.parse().unwrap());
         let saturday = |day: u8| format!("2026-01-{day:02}T23:00:00Z").parse().unwrap();
         assert_eq!(opening("2026-01-03T22:59:00Z"), Ok(Some(saturday(3))));
         assert_eq!(opening("2026-01-03T23:00:00Z"), Ok(Some(saturday(3))));
         assert_eq!(opening("2026-01-04T00:29:59Z"), Ok(Some(saturday(3))));
         assert_eq!(opening("2026-01-04T00:30:00Z"), Ok(Some(saturday(10))));
         let now = "2026-01-04T00:30:00Z".parse().unwrap();
-        assert_eq!(next_opening(&window("0 0 30 2 *"), now), Ok(None));
-        assert!(next_opening(&window("0 99 * * *"), now).is_err());
+        assert_eq!(window_start(&window("0 0 30 2 *"), now), Ok(None));
+        assert!(window_start(&window("0 99 * * *"), now).is_err());
     }
 }

@@ -16,10 +16,10 @@ use crate::{failure, leader};
 
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let (ordinal, member) = view.record()?.in_flight()?;
-    let next = advance(view, ordinal, member)?;
-    // A learner that does not run does not delay other work. A later rule, `report_stuck`, reports it.
-    let ends_reconcile = next.step.is_some() || view.stuck_learner().is_none();
-    ends_reconcile.then_some(next)
+    let decision = advance(view, ordinal, member)?;
+    // A stuck learner (one that does not run) must not block the later rules. One of them, `report_stuck`, reports the learner.
+    let ends_reconcile = decision.step.is_some() || view.stuck_learner().is_none();
+    ends_reconcile.then_some(decision)
 }
 
 /// Reports a learner that does not run, when there is nothing else to do.
@@ -46,30 +46,40 @@ fn advance(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Optio
 }
 
 /// The activity while a member is added.
-fn growing(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord, text: &str) -> Activity {
+fn addition_activity(
+    view: &ClusterView<'_>,
+    ordinal: u32,
+    member: &MemberRecord,
+    text: &str,
+) -> Activity {
     let name = view.observed.cluster.member(ordinal);
     let message = format!("{name}: {text}");
     let is_late = view.time_since(member.since) > STALL_TIMEOUT;
-    let growing = if member.is_replacement {
+    let addition = if member.is_replacement {
         activity(Phase::Repairing, Reason::Replacing, message)
     } else {
         activity(Phase::ScalingUp, Reason::ScalingUp, message)
     };
     if is_late {
-        growing.stalled(Reason::MemberStalled)
+        addition.stalled(Reason::MemberStalled)
     } else {
-        growing
+        addition
     }
 }
 
-fn shrinking(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord, text: &str) -> Activity {
+fn removal_activity(
+    view: &ClusterView<'_>,
+    ordinal: u32,
+    member: &MemberRecord,
+    text: &str,
+) -> Activity {
     let message = format!("{}: {text}", view.observed.cluster.member(ordinal));
-    let shrinking = activity(Phase::ScalingDown, Reason::ScalingDown, message);
+    let removal = activity(Phase::ScalingDown, Reason::ScalingDown, message);
     let is_late = view.time_since(member.since) > STALL_TIMEOUT;
     if is_late {
-        shrinking.stalled(Reason::MemberStalled)
+        removal.stalled(Reason::MemberStalled)
     } else {
-        shrinking
+        removal
     }
 }
 
@@ -91,11 +101,11 @@ fn cancel_addition(view: &ClusterView<'_>, ordinal: u32) -> Step {
 }
 
 fn add(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<Decision> {
-    let doing = |text: &str| growing(view, ordinal, member, text);
+    let activity_for = |text: &str| addition_activity(view, ordinal, member, text);
     if let Some(listed) = view.member_at(ordinal) {
         if !listed.learner {
             let text = "the member list has a voter with its URL that the operator did not add";
-            return doing(text).stalled(Reason::UnknownMember).wait();
+            return activity_for(text).stalled(Reason::UnknownMember).wait();
         }
         let id = format!("{:x}", listed.id);
         let step = view.update_record(|record| {
@@ -105,10 +115,10 @@ fn add(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<De
                 member.member_id = Some(id);
             }
         });
-        return doing("it was added as a learner").with(step);
+        return activity_for("it was added as a learner").with(step);
     }
     if is_surplus(view, ordinal) {
-        return shrinking(view, ordinal, member, "it is no longer needed")
+        return removal_activity(view, ordinal, member, "it is no longer needed")
             .with(cancel_addition(view, ordinal));
     }
     if let Some(pod) = former_pod(view, ordinal, member) {
@@ -119,33 +129,34 @@ fn add(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<De
                     member.former_pod = Some(uid);
                 }
             });
-            return doing("recording its old pod").with(step);
+            return activity_for("recording its old pod").with(step);
         }
         if pod.deleting && !pod.node_gone {
-            return wait_until_stopped(view, ordinal, pod, "its old pod is stopping", doing);
+            return wait_until_stopped(view, ordinal, pod, "its old pod is stopping", activity_for);
         }
-        return doing("stopping its old pod").with(Step::DeletePod {
+        return activity_for("stopping its old pod").with(Step::DeletePod {
             ordinal,
             uid: pod.uid.clone(),
             force: pod.node_gone,
         });
     }
     if !view.learners().is_empty() {
-        return doing("waiting until the other learner is promoted or removed").wait();
+        return activity_for("waiting until the other learner is promoted or removed").wait();
     }
-    if view.serving() < quorum_size(view.voters().len()) {
-        return doing("it will be added when a quorum of voters is healthy").wait();
+    if view.serving_count() < quorum_size(view.voters().len()) {
+        return activity_for("it will be added when a quorum of voters is healthy").wait();
     }
     let peer_url = view.observed.cluster.peer_url(ordinal);
-    doing("adding it as a learner").with(Step::AddLearner { ordinal, peer_url })
+    activity_for("adding it as a learner").with(Step::AddLearner { ordinal, peer_url })
 }
 
 fn join(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<Decision> {
-    let doing = |text: &str| growing(view, ordinal, member, text);
+    let activity_for = |text: &str| addition_activity(view, ordinal, member, text);
     let Some(listed) = member.id().and_then(|id| view.member_by_id(id)) else {
         // Somebody else has removed the member. Its data cannot be used again.
         let step = begin_incarnation(view, ordinal);
-        return doing("somebody has removed it from the cluster; it is added again").with(step);
+        return activity_for("somebody has removed it from the cluster; it is added again")
+            .with(step);
     };
     if !listed.learner {
         let volume = view.volume(ordinal).map(|volume| volume.uid.clone());
@@ -156,24 +167,24 @@ fn join(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<D
                 member.volume_uid = volume;
             }
         });
-        return doing("it is a voter now").with(step);
+        return activity_for("it is a voter now").with(step);
     }
     if is_surplus(view, ordinal) {
-        return shrinking(view, ordinal, member, "it is no longer needed")
+        return removal_activity(view, ordinal, member, "it is no longer needed")
             .with(cancel_addition(view, ordinal));
     }
-    if let Some(replaced) = failure::replace_learner(view, ordinal) {
-        return Some(replaced);
+    if let Some(replacement) = failure::replace_learner(view, ordinal) {
+        return Some(replacement);
     }
-    // The old volume may still be in the list while Kubernetes deletes it.
+    // The operator may still see the old volume while Kubernetes deletes it.
     let volume = view.volume(ordinal).filter(|volume| !volume.deleting);
     if volume.is_some_and(|volume| volume.node_gone) {
         let text = "its volume was on a node that no longer exists; it gets a new one";
-        return doing(text).with(set_phase(view, ordinal, MemberPhase::Replacing));
+        return activity_for(text).with(set_phase(view, ordinal, MemberPhase::Replacing));
     }
     let probe = view.observed.probes.get(&ordinal);
     if probe.is_some_and(|probe| probe.has_lost_its_data()) {
-        return doing("it has lost its data while joining").with(set_phase(
+        return activity_for("it has lost its data while joining").with(set_phase(
             view,
             ordinal,
             MemberPhase::Replacing,
@@ -181,21 +192,23 @@ fn join(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<D
     }
     if view.is_corrupt(listed.id) {
         let text = "its data differs from that of the others; it gets the data again";
-        return doing(text).with(set_phase(view, ordinal, MemberPhase::Replacing));
+        return activity_for(text).with(set_phase(view, ordinal, MemberPhase::Replacing));
     }
     match missing_entries(view, listed.id) {
         None => match view.pod(ordinal).and_then(Pod::node_advice) {
-            Some(advice) => doing(&advice).stalled(Reason::MemberUnavailable).wait(),
-            None => doing(&why_waiting(view, ordinal)).wait(),
+            Some(advice) => activity_for(&advice)
+                .stalled(Reason::MemberUnavailable)
+                .wait(),
+            None => activity_for(&why_waiting(view, ordinal)).wait(),
         },
         Some(behind) if behind > 0 => {
-            doing(&format!("catching up, {behind} entries behind")).wait()
+            activity_for(&format!("catching up, {behind} entries behind")).wait()
         }
-        Some(_) if view.serving() + 1 < quorum_size(view.voters().len() + 1) => {
-            doing("it becomes a voter once enough other members are healthy").wait()
+        Some(_) if view.serving_count() + 1 < quorum_size(view.voters().len() + 1) => {
+            activity_for("it becomes a voter once enough other members are healthy").wait()
         }
-        Some(_) if planted(Fault::NeverPromote) => doing("caught up").wait(),
-        Some(_) => doing("making it a voter").with(Step::Promote { id: listed.id }),
+        Some(_) if planted(Fault::NeverPromote) => activity_for("caught up").wait(),
+        Some(_) => activity_for("making it a voter").with(Step::Promote { id: listed.id }),
     }
 }
 
@@ -203,7 +216,7 @@ fn join(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<D
 /// with the old intent, it would delete its data and start again when the new intent arrives. So this pod must be
 /// gone before the new member is added.
 ///
-/// Kubernetes never has two pods with the same name. So if the record names a former pod, each other pod is newer and has
+/// Kubernetes never has two pods with the same name. So if the record names a former pod, any other pod is newer and has
 /// the new intent. The creation time alone is not precise enough: a new pod that is created a few seconds after the change
 /// of the record would count as old, and the operator would delete it too.
 fn former_pod<'a>(view: &ClusterView<'a>, ordinal: u32, member: &MemberRecord) -> Option<&'a Pod> {
@@ -216,24 +229,24 @@ fn former_pod<'a>(view: &ClusterView<'a>, ordinal: u32, member: &MemberRecord) -
     (!is_new).then_some(pod)
 }
 
-/// Waits for a pod to stop. If its node does not answer, this waits until a person tells Kubernetes whether the node
-/// is off. But if another member has failed, that one is replaced first.
+/// Waits for a pod to stop. If its node does not answer, the pod stays until a person tells Kubernetes that the node is off.
+/// If the node does not answer and another member has failed, the operator stops waiting and replaces that member first.
 fn wait_until_stopped(
     view: &ClusterView<'_>,
     ordinal: u32,
     pod: &Pod,
     text: &str,
-    doing: impl Fn(&str) -> Activity,
+    activity_for: impl Fn(&str) -> Activity,
 ) -> Option<Decision> {
     if pod.silent_node.is_some() && failure::has_other_failure(view, ordinal) {
-        return doing("it waits, because another member has failed and is replaced first")
+        return activity_for("it waits, because another member has failed and is replaced first")
             .with(set_phase(view, ordinal, MemberPhase::Held));
     }
     match pod.node_advice() {
-        Some(advice) => doing(&format!("{text}: {advice}"))
+        Some(advice) => activity_for(&format!("{text}: {advice}"))
             .stalled(Reason::MemberUnavailable)
             .wait(),
-        None => doing(text).wait(),
+        None => activity_for(text).wait(),
     }
 }
 
@@ -243,8 +256,8 @@ fn wait_until_stopped(
 fn missing_entries(view: &ClusterView<'_>, id: u64) -> Option<u64> {
     let learner = view.status(id).filter(|status| status.leader != 0)?;
     let leader = view.status(view.leader()?)?;
-    let wanted = leader.applied - leader.applied / 10;
-    Some(wanted.saturating_sub(learner.applied))
+    let required_index = leader.applied - leader.applied / 10;
+    Some(required_index.saturating_sub(learner.applied))
 }
 
 fn why_waiting(view: &ClusterView<'_>, ordinal: u32) -> String {
@@ -281,9 +294,12 @@ pub(crate) fn begin_incarnation(view: &ClusterView<'_>, ordinal: u32) -> Step {
     })
 }
 
-/// The next step to remove a member from the member list. `Ok(None)` if the list does not contain it any more. `Err` says what
+/// The next step to remove a member from the member list. `Ok(None)` if the member is no longer in the list. `Err` says what
 /// the operator waits for.
-fn removal(view: &ClusterView<'_>, member: &MemberRecord) -> Result<Option<Step>, &'static str> {
+fn next_removal_step(
+    view: &ClusterView<'_>,
+    member: &MemberRecord,
+) -> Result<Option<Step>, &'static str> {
     if view.confirmed_members().is_none() {
         return Err("waiting for a quorum");
     }
@@ -294,8 +310,8 @@ fn removal(view: &ClusterView<'_>, member: &MemberRecord) -> Result<Option<Step>
         return Err("it will be removed when the others are a quorum without it");
     }
     if view.leader() == Some(listed.id) && view.serves(listed) {
-        let moved = leader::move_away_from(view, listed.id);
-        return moved
+        let step = leader::move_away_from(view, listed.id);
+        return step
             .map(Some)
             .ok_or("it is the leader, and no other member can take over");
     }
@@ -327,22 +343,24 @@ fn record_id(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Opt
 }
 
 fn leave(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<Decision> {
-    let doing = |text: &str| shrinking(view, ordinal, member, text);
+    let activity_for = |text: &str| removal_activity(view, ordinal, member, text);
     if let Some(step) = record_id(view, ordinal, member) {
-        return doing("recording its id").with(step);
+        return activity_for("recording its id").with(step);
     }
-    match removal(view, member) {
+    match next_removal_step(view, member) {
         Err(why) => match cancel_removal(view, ordinal, member) {
-            Some(step) => doing("it stays for now because another member has failed").with(step),
-            None => doing(why).wait(),
+            Some(step) => {
+                activity_for("it stays for now because another member has failed").with(step)
+            }
+            None => activity_for(why).wait(),
         },
         Ok(Some(step @ Step::MoveLeader { .. })) => {
-            doing("moving the leadership to another member").with(step)
+            activity_for("moving the leadership to another member").with(step)
         }
-        Ok(Some(step)) => doing("removing it from the cluster").with(step),
+        Ok(Some(step)) => activity_for("removing it from the cluster").with(step),
         Ok(None) => {
             let step = set_phase(view, ordinal, MemberPhase::Removed);
-            doing("it was removed from the cluster").with(step)
+            activity_for("it was removed from the cluster").with(step)
         }
     }
 }
@@ -350,10 +368,10 @@ fn leave(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<
 /// Waits until the pod of a removed member is gone (`objects::scale_workload` stops it). Then deletes the volume, if the
 /// spec says so.
 fn clean_up(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<Decision> {
-    let doing = |text: &str| shrinking(view, ordinal, member, text);
+    let activity_for = |text: &str| removal_activity(view, ordinal, member, text);
     if view.member_at(ordinal).is_some() {
         let text = "the member list has a new member with its URL that the operator did not add";
-        return doing(text).stalled(Reason::UnknownMember).wait();
+        return activity_for(text).stalled(Reason::UnknownMember).wait();
     }
     let replicas = view
         .observed
@@ -361,29 +379,29 @@ fn clean_up(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Opti
         .as_ref()
         .map_or(0, |workload| workload.replicas);
     if replicas > ordinal {
-        return doing("its pod is stopped once the cluster has a quorum").wait();
+        return activity_for("its pod is stopped once the cluster has a quorum").wait();
     }
     if let Some(pod) = view.pod(ordinal) {
-        return wait_until_stopped(view, ordinal, pod, "its pod is stopping", doing);
+        return wait_until_stopped(view, ordinal, pod, "its pod is stopping", activity_for);
     }
     if let Some(volume) = view.volume(ordinal)
         && view.observed.spec.storage.when_scaled == Retention::Delete
     {
         if volume.deleting {
-            return doing("its volume is being deleted").wait();
+            return activity_for("its volume is being deleted").wait();
         }
         let uid = volume.uid.clone();
-        return doing("deleting its volume").with(Step::DeleteVolume { ordinal, uid });
+        return activity_for("deleting its volume").with(Step::DeleteVolume { ordinal, uid });
     }
     let step = view.update_record(|record| {
         record.members.remove(&ordinal);
     });
-    doing("its removal is complete").with(step)
+    activity_for("its removal is complete").with(step)
 }
 
 /// Replaces a member: removes it from the cluster, deletes its pod and volume, and starts a new incarnation.
 fn replace(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Option<Decision> {
-    let doing = |text: &str| {
+    let activity_for = |text: &str| {
         let message = format!("{}: {text}", view.observed.cluster.member(ordinal));
         let replacing = activity(Phase::Repairing, Reason::Replacing, message);
         let is_late = view.time_since(member.since) > STALL_TIMEOUT;
@@ -393,45 +411,45 @@ fn replace(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> Optio
             replacing
         }
     };
-    let early = view
+    let volume_to_delete_early = view
         .volume(ordinal)
         .filter(|volume| planted(Fault::DeleteEarly) && !volume.deleting);
-    if let Some(volume) = early {
+    if let Some(volume) = volume_to_delete_early {
         let uid = volume.uid.clone();
-        return doing("deleting its volume").with(Step::DeleteVolume { ordinal, uid });
+        return activity_for("deleting its volume").with(Step::DeleteVolume { ordinal, uid });
     }
-    match removal(view, member) {
+    match next_removal_step(view, member) {
         Err(why) => {
             return match cancel_removal(view, ordinal, member) {
                 Some(step) => {
-                    doing("it stays for now because another member has failed").with(step)
+                    activity_for("it stays for now because another member has failed").with(step)
                 }
-                None => doing(why).wait(),
+                None => activity_for(why).wait(),
             };
         }
         Ok(Some(step @ Step::MoveLeader { .. })) => {
-            return doing("moving the leadership to another member").with(step);
+            return activity_for("moving the leadership to another member").with(step);
         }
-        Ok(Some(step)) => return doing("removing it from the cluster").with(step),
+        Ok(Some(step)) => return activity_for("removing it from the cluster").with(step),
         Ok(None) => {}
     }
     if view.member_at(ordinal).is_some() {
         let text = "the member list has another member with its URL";
-        return doing(text).stalled(Reason::UnknownMember).wait();
+        return activity_for(text).stalled(Reason::UnknownMember).wait();
     }
     let old_volume = view
         .volume(ordinal)
         .filter(|volume| member.volume_uid.as_ref() == Some(&volume.uid) || volume.node_gone);
     if let Some(volume) = old_volume
-        && let Some(deletion) = delete_volume_and_pod(view, ordinal, volume, doing)
+        && let Some(deletion) = delete_volume_and_pod(view, ordinal, volume, activity_for)
     {
         return Some(deletion);
     }
     if failure::has_other_failure(view, ordinal) {
         let step = set_phase(view, ordinal, MemberPhase::Held);
-        return doing("it will be added when the others are healthy").with(step);
+        return activity_for("it will be added when the others are healthy").with(step);
     }
-    doing("adding it again, without its old data").with(begin_incarnation(view, ordinal))
+    activity_for("adding it again, without its old data").with(begin_incarnation(view, ordinal))
 }
 
 /// Deletes the volume and the pod of a removed member. Returns `None` while the pod is still stopping, so that the caller
@@ -441,16 +459,16 @@ fn delete_volume_and_pod(
     view: &ClusterView<'_>,
     ordinal: u32,
     volume: &Volume,
-    doing: impl Fn(&str) -> Activity,
+    activity_for: impl Fn(&str) -> Activity,
 ) -> Option<Decision> {
     if !volume.deleting {
         let uid = volume.uid.clone();
-        return doing("deleting its volume").with(Step::DeleteVolume { ordinal, uid });
+        return activity_for("deleting its volume").with(Step::DeleteVolume { ordinal, uid });
     }
     // Kubernetes deletes the claim when no pod uses it.
     match view.pod(ordinal) {
         Some(pod) if !pod.deleting || pod.node_gone => {
-            doing("stopping its pod").with(Step::DeletePod {
+            activity_for("stopping its pod").with(Step::DeletePod {
                 ordinal,
                 uid: pod.uid.clone(),
                 force: pod.node_gone,
@@ -458,10 +476,10 @@ fn delete_volume_and_pod(
         }
         Some(pod) if pod.silent_node.is_some() => {
             let text = "its volume is deleted when its pod has stopped";
-            wait_until_stopped(view, ordinal, pod, text, doing)
+            wait_until_stopped(view, ordinal, pod, text, activity_for)
         }
         Some(_) => None,
-        None => doing("its volume is being deleted").wait(),
+        None => activity_for("its volume is being deleted").wait(),
     }
 }
 

@@ -76,16 +76,16 @@ pub(crate) fn apply_workload(view: &ClusterView<'_>) -> Option<Decision> {
 }
 
 /// Whether the StatefulSet of a healthy cluster differs from the rendered one although the spec has not changed. The usual
-/// cause is that a newer version of the operator renders another template. Then healthy clusters replace their pods one after
-/// another, so that not all of them restart at the same time. A cluster that is not healthy is not delayed: it may need the new
+/// cause is that a newer version of the operator renders another template. Then only one healthy cluster at a time replaces its
+/// pods, so that the clusters do not all restart together. A cluster that is not healthy is not delayed: it may need the new
 /// template to recover.
 pub fn is_operator_upgrade(observed: &Observed) -> bool {
     let view = ClusterView::new(observed);
-    let reported = observed.status.as_ref();
-    let reported = reported.and_then(|status| status.observed_generation);
+    let status = observed.status.as_ref();
+    let reported_generation = status.and_then(|status| status.observed_generation);
     let differs = observed.workload.is_some() && observed.drift.contains(&Part::Workload);
     differs
-        && reported == Some(observed.cluster.generation)
+        && reported_generation == Some(observed.cluster.generation)
         && view.is_settled()
         && view.all_serve()
 }
@@ -111,8 +111,8 @@ pub fn is_rolling_out(observed: &Observed) -> bool {
 
 /// The cluster that must finish its rollout before this one starts. `None` if this one does not have to wait.
 pub(crate) fn cluster_to_wait_for<'a>(view: &ClusterView<'a>) -> Option<&'a str> {
-    let first = view.observed.other_rollout.as_deref()?;
-    is_operator_upgrade(view.observed).then_some(first)
+    let other_cluster = view.observed.other_rollout.as_deref()?;
+    is_operator_upgrade(view.observed).then_some(other_cluster)
 }
 
 /// Scales the StatefulSet to the number of pods in the record. Scaling down requires that the surplus ordinals

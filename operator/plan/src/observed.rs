@@ -33,7 +33,7 @@ pub struct Observed {
     pub pods: BTreeMap<u32, Pod>,
     /// The PersistentVolumeClaims `data-<cluster>-<ordinal>`, by ordinal.
     pub volumes: BTreeMap<u32, Volume>,
-    /// Ordinals that have no member but do have a claim, which does not belong to the cluster. A new pod would use this claim.
+    /// Ordinals that have no member but have a foreign claim: one that does not belong to the cluster. A new pod would use it.
     pub foreign_volumes: BTreeSet<u32>,
     /// The uids of claims that the cluster must adopt but that lack the labels of the operator, by ordinal. People
     /// create such claims when they move volumes to another Kubernetes cluster.
@@ -43,14 +43,14 @@ pub struct Observed {
     pub probes: BTreeMap<u32, Probe>,
     pub tls: TlsView,
     pub auth: AuthView,
-    /// The result of a login with the password in the Secret of `root`. `None` if the record already has this
-    /// version of the Secret.
+    /// The result of a login with the password in the Secret of `root`. `None` if the record already has the
+    /// current version of the Secret.
     pub password: Option<PasswordView>,
     pub restore: RestoreView,
     /// Problems that `observe` has found, such as missing Secrets.
     pub problems: Vec<Problem>,
     /// The cluster that must finish its rollout before this one starts, as `namespace/name`. After an upgrade of the
-    /// operator, clusters replace their pods one after another.
+    /// operator, only one cluster at a time replaces its pods.
     pub other_rollout: Option<String>,
 }
 
@@ -70,7 +70,7 @@ pub struct Cluster {
     pub deleting: bool,
     /// Whether this is a foreground deletion: Kubernetes deletes the objects of the cluster before the MainstayCluster.
     pub foreground: bool,
-    /// Whether it has the finalizer of the operator.
+    /// Whether the MainstayCluster has the finalizer of the operator.
     pub finalizer: bool,
     pub annotations: BTreeMap<String, String>,
 }
@@ -268,7 +268,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Whether less than `1 / parts` of it is free.
+    /// Whether the free space is less than `size / parts`.
     pub fn is_nearly_full(&self, parts: u64) -> bool {
         self.free < self.size / parts
     }
@@ -369,7 +369,7 @@ impl Leaf {
         }
     }
 
-    /// Whether members load it. The others are for clients.
+    /// Whether members load this certificate. The other certificates are for clients.
     pub fn is_loaded_by_members(self) -> bool {
         matches!(self, Leaf::Server | Leaf::Peer)
     }
@@ -454,7 +454,7 @@ pub enum RestoreView {
     /// The spec names no backup.
     #[default]
     None,
-    /// The backup can be restored. Contains its location, which is copied into the record for `act`.
+    /// The backup can be restored. Contains its location, which is copied into the record for `operator/act`.
     Ready(String),
     /// The backup cannot be restored, for this reason.
     Missing(String),

@@ -49,21 +49,21 @@ pub(crate) fn state(view: &ClusterView<'_>) -> Quorum {
     {
         return Quorum::VolumesLost(message);
     }
-    let with_data = voters
+    let voters_with_data = voters
         .iter()
         .filter(|ordinal| !is_data_gone(view, **ordinal))
         .count();
     let needed = quorum_size(voters.len());
-    if with_data < needed {
+    if voters_with_data < needed {
         let lost: Vec<String> = voters
             .iter()
             .filter(|ordinal| is_data_gone(view, **ordinal))
             .map(|ordinal| view.observed.cluster.member(*ordinal))
             .collect();
         return Quorum::VolumesLost(format!(
-            "the volumes of {} are lost, or are on nodes that no longer exist: {with_data} of {} voters have their data, {needed} are needed. \
-             The operator changes nothing. Restore a backup into a new cluster, or form a cluster from a \
-             surviving member with the annotation mainstay.dev/recover-quorum: \"{}\"",
+            "the volumes of {} are lost, or are on nodes that no longer exist: {voters_with_data} of {} voters have \
+             their data, {needed} are needed. The operator changes nothing. Restore a backup into a new cluster, or form a \
+             cluster from a surviving member with the annotation mainstay.dev/recover-quorum: \"{}\"",
             lost.join(", "),
             voters.len(),
             record.recoveries
@@ -132,21 +132,21 @@ fn without_record(view: &ClusterView<'_>) -> Quorum {
     }
 }
 
-/// The ordinals of the voters, according to the members that answer, or to the record if none answers.
+/// The ordinals of the voters, as the members report them. If no member answers, the voters in the record.
 pub(crate) fn voters(view: &ClusterView<'_>) -> Vec<u32> {
     let records = view.member_records();
     if let Some(members) = view.members() {
-        let votes = |ordinal: &u32| {
+        let is_voter = |ordinal: &u32| {
             let url = view.observed.cluster.peer_url(*ordinal);
             let mut rows = members.list.iter().filter(|member| !member.learner);
             rows.any(|member| member.peer_urls.contains(&url))
         };
         if view.record().is_some_and(|record| record.adopting) {
-            return (0..adoption::MAX_ORDINALS).filter(votes).collect();
+            return (0..adoption::MAX_ORDINALS).filter(is_voter).collect();
         }
-        return records.into_keys().filter(votes).collect();
+        return records.into_keys().filter(is_voter).collect();
     }
-    let votes = |phase: MemberPhase| {
+    let is_voter = |phase: MemberPhase| {
         matches!(
             phase,
             MemberPhase::Bootstrapping
@@ -158,12 +158,12 @@ pub(crate) fn voters(view: &ClusterView<'_>) -> Vec<u32> {
     };
     let voters = records
         .into_iter()
-        .filter(|(ordinal, member)| votes(member.phase) && !was_removed(view, *ordinal));
+        .filter(|(ordinal, member)| is_voter(member.phase) && !was_removed(view, *ordinal));
     voters.map(|(ordinal, _)| ordinal).collect()
 }
 
-/// Whether the data of a member is lost or on a node that no longer exists. Such a node may come back, so the member is
-/// not replaced immediately.
+/// Whether the data of a member is lost, or is on a node whose Node object was deleted. In the second case the node can
+/// register again, so the member is not replaced immediately.
 pub(crate) fn is_data_gone(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let volume = view.volume(ordinal);
     has_lost_its_volume(view, ordinal)
@@ -172,17 +172,17 @@ pub(crate) fn is_data_gone(view: &ClusterView<'_>, ordinal: u32) -> bool {
 }
 
 /// Whether the member has certainly lost its volume: its claim was replaced or is in phase `Lost`, the member reports that its
-/// directory is empty, or `never_joined` is true.
+/// directory is empty, or `has_failed_to_join` is true.
 pub(crate) fn has_lost_its_volume(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let member = view.member_records().get(&ordinal).copied();
-    let known = member.and_then(|member| member.volume_uid.as_ref());
+    let recorded_uid = member.and_then(|member| member.volume_uid.as_ref());
     let volume = view.volume(ordinal);
-    let is_volume_gone = match (known, volume) {
-        (Some(known), Some(volume)) => *known != volume.uid || volume.lost,
+    let is_volume_gone = match (recorded_uid, volume) {
+        (Some(uid), Some(volume)) => *uid != volume.uid || volume.lost,
         (None, Some(volume)) => volume.lost,
         (_, None) => false,
     };
-    let has_voted = member.is_some_and(|member| {
+    let was_voter = member.is_some_and(|member| {
         matches!(
             member.phase,
             MemberPhase::Voter | MemberPhase::Leaving | MemberPhase::Replacing
@@ -190,29 +190,29 @@ pub(crate) fn has_lost_its_volume(view: &ClusterView<'_>, ordinal: u32) -> bool 
     });
     let probe = view.observed.probes.get(&ordinal);
     let reports_loss = probe
-        .is_some_and(|probe| probe.has_lost_its_data() || has_voted && probe.looks_for_a_cluster());
-    is_volume_gone || reports_loss || never_joined(view, ordinal)
+        .is_some_and(|probe| probe.has_lost_its_data() || was_voter && probe.looks_for_a_cluster());
+    is_volume_gone || reports_loss || has_failed_to_join(view, ordinal)
 }
 
 /// Whether a member has been running for a long time but has not joined the cluster that the others have formed. A new member
 /// would have joined, so this one was in the cluster before and has lost its directory. A member with a ready pod has joined,
 /// even if it does not answer the operator.
-fn never_joined(view: &ClusterView<'_>, ordinal: u32) -> bool {
-    let formed = view
+fn has_failed_to_join(view: &ClusterView<'_>, ordinal: u32) -> bool {
+    let is_formed = view
         .record()
         .is_some_and(|record| record.cluster_id.is_some());
     let member = view.member_records().get(&ordinal).copied();
-    let Some(member) = member.filter(|member| formed && member.is_forming()) else {
+    let Some(member) = member.filter(|member| is_formed && member.is_forming()) else {
         return false;
     };
-    let runs = view
+    let runs_but_is_unready = view
         .pod(ordinal)
         .is_some_and(|pod| pod.phase == PodPhase::Running && !pod.is_down() && !pod.ready);
     let answers = member.id().is_some_and(|id| view.status(id).is_some());
-    runs && !answers && view.time_since(member.since) > STALL_TIMEOUT
+    runs_but_is_unready && !answers && view.time_since(member.since) > STALL_TIMEOUT
 }
 
-/// Without a quorum, the reconcile ends here.
+/// Without a quorum, this rule waits, so no rule with a lower priority runs.
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     if planted(Fault::ActBlindly) {
         return None;

@@ -18,9 +18,9 @@ use crate::observed::{Cluster, Plane};
 pub const SNAPSHOT_PATH: &str = "/var/lib/mainstay/restore.db";
 /// The init container that downloads or copies the backup file.
 pub const RESTORE_CONTAINER: &str = "restore";
-/// A restore raises the revision by this number. So a client that used the old cluster learns that its revision is
-/// compacted and reads everything again. Otherwise the client would not notice that the restore has undone the changes made
-/// after the backup. etcd recommends the same for clusters that store the data of Kubernetes.
+/// A restore raises the revision by this number, and marks all earlier revisions as compacted. So a client of the old cluster
+/// learns that its revision is compacted, and reads everything again. Otherwise the client would not notice that the restore
+/// has undone the changes made after the backup. etcd recommends the same for clusters that store the data of Kubernetes.
 pub const BUMP_REVISION: u64 = 1_000_000_000;
 /// The incarnation of the first members of a cluster.
 pub const FIRST_INCARNATION: u64 = 1;
@@ -34,14 +34,14 @@ pub struct Record {
     /// Hexadecimal. `None` until the cluster has formed.
     #[serde(rename = "clusterID", default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
-    /// The planned number of members. It can take several membership changes to reach it.
+    /// The planned number of members. The cluster can need several membership changes to reach this number.
     pub target: u32,
     /// By ordinal, from 0 on, without gaps.
     pub members: BTreeMap<u32, MemberRecord>,
     /// The last incarnation at each ordinal, including ordinals that have no member now.
     #[serde(rename = "lives", default)]
     pub last_incarnations: BTreeMap<u32, u64>,
-    /// No member had a higher incarnation than this before the record was created. Every new incarnation gets a higher number.
+    /// An upper limit for the incarnations that existed before the record was created. Every new incarnation is above it.
     #[serde(rename = "formerLives", default)]
     pub incarnation_floor: u64,
     /// The operator has found the members by their volumes, and has not yet compared them with the member list.
@@ -68,14 +68,14 @@ pub struct Record {
     /// The times of replacements in the last hour.
     #[serde(default)]
     pub replacements: Vec<Timestamp>,
-    /// The last time that the operator enlarged volumes.
+    /// The last enlargement of volumes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub growth: Option<VolumeGrowth>,
     /// The last compaction that was made because the store was full.
     #[serde(rename = "freed", default, skip_serializing_if = "Option::is_none")]
     pub last_compaction: Option<Compaction>,
-    /// What the operator has already done, so that it does not repeat it. For a request by an annotation, the entry has the key
-    /// and the value of that annotation. `auth.rs` and `certificate.rs` also add entries with other keys.
+    /// The actions that the operator has done and must not repeat. For a request by an annotation, the entry has the key and
+    /// the value of that annotation. `auth.rs` and `certificate.rs` also add entries with other keys.
     #[serde(rename = "obeyed", default)]
     pub handled: BTreeMap<String, String>,
 }
@@ -122,8 +122,8 @@ pub struct MemberRecord {
     pub phase: MemberPhase,
     /// When the phase began.
     pub since: Timestamp,
-    /// Uid of the old pod, which still existed after this incarnation had begun and may have the old intent. Any other pod at
-    /// this ordinal is newer.
+    /// Uid of the pod of the previous incarnation, if that pod still existed after this incarnation had begun. That pod may have
+    /// the old intent. Any other pod at this ordinal is newer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_pod: Option<String>,
     /// Hexadecimal.
@@ -268,9 +268,9 @@ impl Record {
     /// were added as learners get a cluster id: for them, the id is known before they start.
     pub fn intents(&self, cluster: &Cluster) -> BTreeMap<u32, Intent> {
         let listed = self.members.iter().filter(|(_, member)| member.is_listed());
-        let listed = list(cluster, listed.map(|(ordinal, _)| *ordinal));
-        let founders = list(cluster, 0..self.bootstrap.replicas);
-        let rows = self.members.iter().map(|(ordinal, member)| {
+        let listed = member_list(cluster, listed.map(|(ordinal, _)| *ordinal));
+        let founders = member_list(cluster, 0..self.bootstrap.replicas);
+        let intents = self.members.iter().map(|(ordinal, member)| {
             let initial_cluster = if member.is_forming() {
                 &founders
             } else {
@@ -278,19 +278,19 @@ impl Record {
             };
             (*ordinal, self.intent(*ordinal, member, initial_cluster))
         });
-        rows.collect()
+        intents.collect()
     }
 
     /// Members with the intent `hold` get no initial cluster: a server refuses an initial cluster in which it is not listed
     /// itself.
     fn intent(&self, ordinal: u32, member: &MemberRecord, initial_cluster: &str) -> Intent {
         let mode = self.mode(ordinal, member);
-        let joins = member.origin == Origin::Join && mode == Mode::Join;
-        let joins = joins || planted(Fault::SetClusterIdWhileRunning);
+        let gets_id = member.origin == Origin::Join && mode == Mode::Join;
+        let gets_id = gets_id || planted(Fault::SetClusterIdWhileRunning);
         let restores = mode == Mode::Restore;
         Intent {
             mode,
-            cluster_id: parse_id(self.cluster_id.as_deref().filter(|_| joins)),
+            cluster_id: parse_id(self.cluster_id.as_deref().filter(|_| gets_id)),
             incarnation: member.incarnation,
             initial_cluster: (mode != Mode::Hold).then(|| initial_cluster.to_owned()),
             snapshot: restores.then(|| SNAPSHOT_PATH.into()),
@@ -320,8 +320,8 @@ impl Record {
         }
     }
 
-    /// Starts the next incarnation at this ordinal and returns its number. It is higher than that of any data that may
-    /// still be on the volume.
+    /// Starts the next incarnation at this ordinal and returns its number. Any data that is still on the volume has a lower
+    /// incarnation.
     pub fn begin_incarnation(&mut self, ordinal: u32) -> u64 {
         let current = self.members.get(&ordinal);
         let current = current.map_or(0, |member| member.incarnation);
@@ -346,7 +346,7 @@ impl Record {
 }
 
 /// The members in the format of `--initial-cluster`.
-fn list(cluster: &Cluster, ordinals: impl Iterator<Item = u32>) -> String {
+fn member_list(cluster: &Cluster, ordinals: impl Iterator<Item = u32>) -> String {
     let members = ordinals.map(|ordinal| {
         let (name, url) = (cluster.member(ordinal), cluster.peer_url(ordinal));
         format!("{name}={url}")
@@ -360,7 +360,7 @@ impl MemberRecord {
         !matches!(self.phase, MemberPhase::Removed | MemberPhase::Adding)
     }
 
-    /// Whether the member is in the list that a joining member gets.
+    /// Whether the member is in the initial cluster that a joining member gets.
     pub fn is_listed(&self) -> bool {
         !matches!(self.phase, MemberPhase::Removed | MemberPhase::Held)
     }

@@ -18,7 +18,7 @@ use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
 use crate::{objects, rollout, volume};
 
-fn doing(message: impl Into<String>) -> Activity {
+fn recovering(message: impl Into<String>) -> Activity {
     activity(Phase::Recovering, Reason::Recovering, message)
 }
 
@@ -29,11 +29,11 @@ pub(crate) fn begin(view: &ClusterView<'_>) -> Option<Decision> {
     if !matches!(state, Quorum::PodsDown(_) | Quorum::VolumesLost(_)) {
         return None;
     }
-    let survivor = match (survivor_with_data(view), &state) {
+    let survivor = match (checked_survivor(view), &state) {
         (Some(Ok(survivor)), _) => survivor,
         (Some(Err(why)), _) => {
-            let refused = activity(Phase::QuorumLost, Reason::RecoveryRefused, why);
-            return refused.stalled(Reason::RecoveryRefused).wait();
+            let refusal = activity(Phase::QuorumLost, Reason::RecoveryRefused, why);
+            return refusal.stalled(Reason::RecoveryRefused).wait();
         }
         (None, Quorum::VolumesLost(_)) if may_recover_automatically(view) => None,
         (None, _) => return None,
@@ -45,8 +45,8 @@ pub(crate) fn begin(view: &ClusterView<'_>) -> Option<Decision> {
     {
         let why = "no voter has its volume, so no member can form a cluster. Restore a backup \
                    into a new cluster";
-        let refused = activity(Phase::QuorumLost, Reason::RecoveryRefused, why);
-        return refused.stalled(Reason::RecoveryRefused).wait();
+        let refusal = activity(Phase::QuorumLost, Reason::RecoveryRefused, why);
+        return refusal.stalled(Reason::RecoveryRefused).wait();
     }
     let number = record.recoveries + 1;
     let step = view.update_record(|record| {
@@ -57,11 +57,11 @@ pub(crate) fn begin(view: &ClusterView<'_>) -> Option<Decision> {
             survivor,
         });
     });
-    doing(format!("recovery {number}: stopping all members")).with(step)
+    recovering(format!("recovery {number}: stopping all members")).with(step)
 }
 
 /// The number of the first recovery of an adopted cluster. If the annotation `RECOVER_QUORUM` exists already, it was meant for
-/// the former cluster. So the result is higher than the number in that annotation.
+/// the former cluster and must not start a recovery. So the result is higher than the number in that annotation.
 pub(crate) fn first_number(view: &ClusterView<'_>) -> u32 {
     let annotations = &view.observed.cluster.annotations;
     let former = annotations.get(annotation::RECOVER_QUORUM);
@@ -69,7 +69,8 @@ pub(crate) fn first_number(view: &ClusterView<'_>) -> u32 {
     former.map_or(0, |number| number.saturating_add(1))
 }
 
-/// Begins a recovery of an adopted cluster. It uses the newest data on the volumes, so it needs no request by a person.
+/// Begins a recovery of an adopted cluster whose volumes may be copies from different times (see `volume_copies.rs`).
+/// No person has to request this recovery: a quorum of the volumes exists, and the member with the newest log continues.
 pub(crate) fn begin_with_newest_log(view: &ClusterView<'_>, record: &mut Record) {
     record.recoveries = record.recoveries.saturating_add(1);
     record.recovery = Some(Recovery {
@@ -140,7 +141,7 @@ fn requested_survivor(view: &ClusterView<'_>) -> Option<Result<Option<u32>, Stri
 }
 
 /// Like [`requested_survivor`], but refuses a member without data.
-fn survivor_with_data(view: &ClusterView<'_>) -> Option<Result<Option<u32>, String>> {
+fn checked_survivor(view: &ClusterView<'_>) -> Option<Result<Option<u32>, String>> {
     let survivor = match requested_survivor(view)? {
         Ok(Some(survivor)) if has_no_data(view, survivor) => Err(format!(
             "{} names {}, whose volume is lost or empty: name a member that has its data",
@@ -165,13 +166,13 @@ fn has_no_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
 /// Continues with another survivor if a person names one in the annotation. A person does that if the former survivor cannot
 /// start.
 fn change_survivor(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decision> {
-    let survivor = survivor_with_data(view)?.ok()??;
+    let survivor = checked_survivor(view)?.ok()??;
     if recovery.survivor == Some(survivor) {
         return None;
     }
     let step = view.update_record(|record| {
-        // The former survivor must stop first: it may be forming a cluster now. The new number changes the refresh annotation
-        // in `fence`, so the pods get the intent `hold` again without delay.
+        // The former survivor must stop first: it may be forming a cluster now. With a new recovery number, `fence` gives the
+        // refresh annotation of the pods a new value. So the pods get the intent `hold` again without delay.
         if recovery.phase == RecoveryPhase::Forming {
             record.recoveries += 1;
         }
@@ -182,7 +183,7 @@ fn change_survivor(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decisi
         });
     });
     let name = view.observed.cluster.member(survivor);
-    doing(format!("{name} was named as the survivor")).with(step)
+    recovering(format!("{name} was named as the survivor")).with(step)
 }
 
 /// Discards a request for a recovery if the cluster has a quorum. Otherwise the request would start a recovery later, as
@@ -198,7 +199,7 @@ pub(crate) fn resume(view: &ClusterView<'_>) -> Option<Decision> {
     let recovery = view.record()?.recovery.as_ref()?;
     if let Some(decision) = help_pods_start(view) {
         let activity = decision.activity;
-        let activity = activity.unwrap_or_else(|| doing("updating the StatefulSet"));
+        let activity = activity.unwrap_or_else(|| recovering("updating the StatefulSet"));
         return Some(Decision {
             step: decision.step,
             activity: Some(activity),
@@ -210,8 +211,8 @@ pub(crate) fn resume(view: &ClusterView<'_>) -> Option<Decision> {
     }
 }
 
-/// Runs the rules that help pods to start, because the recovery must wait for members that cannot start. Such members may need
-/// a corrected spec or larger volumes.
+/// Runs the rules that help pods to start. A member that cannot start blocks the recovery. Such a member may need a corrected
+/// spec or a larger volume.
 fn help_pods_start(view: &ClusterView<'_>) -> Option<Decision> {
     objects::apply_workload(view)
         .or_else(|| objects::scale_workload(view))
@@ -222,8 +223,8 @@ fn help_pods_start(view: &ClusterView<'_>) -> Option<Decision> {
 
 /// Waits until every running pod follows the intent `hold`, then chooses the survivor.
 fn fence(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decision> {
-    if let Some(changed) = change_survivor(view, recovery) {
-        return Some(changed);
+    if let Some(decision) = change_survivor(view, recovery) {
+        return Some(decision);
     }
     let record = view.record()?;
     let is_held = |ordinal: &u32| {
@@ -231,7 +232,7 @@ fn fence(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decision> {
         probe.is_some_and(|probe| probe.is_held())
     };
     let refresh = format!("hold-{}", record.recoveries);
-    let stale: Vec<u32> = view
+    let to_refresh: Vec<u32> = view
         .observed
         .pods
         .iter()
@@ -240,9 +241,9 @@ fn fence(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decision> {
         })
         .map(|(ordinal, _)| *ordinal)
         .collect();
-    if !stale.is_empty() {
-        return doing("stopping all members").with(Step::AnnotatePods {
-            ordinals: stale,
+    if !to_refresh.is_empty() {
+        return recovering("stopping all members").with(Step::AnnotatePods {
+            ordinals: to_refresh,
             key: annotation::POD_REFRESH.to_owned(),
             value: refresh,
         });
@@ -273,30 +274,31 @@ fn fence(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decision> {
         .or_else(|| member_with_newest_log(view).or_else(|| only_member_with_volume(view)))
     else {
         let advice = survivor_advice(view);
-        return doing(format!("no member reports the end of its log: {advice}"))
+        return recovering(format!("no member reports the end of its log: {advice}"))
             .stalled(Reason::RecoveryRefused)
             .wait();
     };
     if !is_held(&survivor) {
         let name = view.observed.cluster.member(survivor);
         let advice = survivor_advice(view);
-        let activity = doing(format!(
+        let activity = recovering(format!(
             "waiting for {name}, the survivor, to start with its data. If it cannot, {advice}"
         ));
         return activity.stalled(Reason::MemberStalled).wait();
     }
-    choose_survivor(view, survivor)
+    begin_forming(view, survivor)
 }
 
-/// Whether the server in this pod ends again and again. It cannot confirm that it follows the intent `hold`.
+/// Whether the server in this pod exits again and again. Such a server cannot confirm that it follows the intent `hold`.
 fn is_crashing(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let pod = view.pod(ordinal);
     let pod = pod.filter(|pod| !pod.node_gone && pod.silent_node.is_none());
     pod.is_some_and(|pod| pod.waiting.as_deref() == Some("CrashLoopBackOff"))
 }
 
-/// Whether the recovery can continue without a member that crashes. After `STALL_TIMEOUT`, its pod has the intent `hold`, so the
-/// server cannot return to the old cluster. The member may have the newest log, so a person must have named another survivor.
+/// Whether the recovery can continue without a member that crashes. There are two conditions:
+/// - `STALL_TIMEOUT` has passed. By then the pod has the intent `hold`, so the server cannot return to the old cluster.
+/// - A person has named another survivor. Only a person can decide that, because the crashing member may have the newest log.
 fn may_ignore(view: &ClusterView<'_>, recovery: &Recovery, ordinal: u32) -> bool {
     let is_late = view.time_since(recovery.since) > STALL_TIMEOUT;
     let other_is_named = recovery.survivor.is_some_and(|named| named != ordinal);
@@ -306,12 +308,12 @@ fn may_ignore(view: &ClusterView<'_>, recovery: &Recovery, ordinal: u32) -> bool
 /// Text for a message: how to name the survivor in the annotation. If the annotation was refused, the text also says why.
 fn survivor_advice(view: &ClusterView<'_>) -> String {
     let recoveries = view.record().map_or(0, |record| record.recoveries);
-    let refused = match survivor_with_data(view) {
+    let refusal = match checked_survivor(view) {
         Some(Err(why)) => format!(" ({why})"),
         _ => String::new(),
     };
     format!(
-        "name the survivor with the annotation {}: \"{recoveries}:<ordinal>\"{refused}",
+        "name the survivor with the annotation {}: \"{recoveries}:<ordinal>\"{refusal}",
         annotation::RECOVER_QUORUM
     )
 }
@@ -327,8 +329,8 @@ fn member_with_newest_log(view: &ClusterView<'_>) -> Option<u32> {
     candidates.max().map(|(_, ordinal)| ordinal.0)
 }
 
-/// The members that are voters, or may have become voters since the record was written. A member that was being
-/// removed does not count: it may have lost its membership. Only a person may name it as the survivor.
+/// The members that the operator may choose as the survivor: voters, and members that may have become voters since the record
+/// was written. A member that was being removed may have lost its membership, so only a person may name it as the survivor.
 fn candidates(view: &ClusterView<'_>) -> impl Iterator<Item = u32> {
     let stays = |phase| {
         use MemberPhase::{Bootstrapping, Joining, Voter};
@@ -356,7 +358,7 @@ fn only_member_with_volume(view: &ClusterView<'_>) -> Option<u32> {
 }
 
 /// Gives the survivor a new incarnation. All other members are added again later.
-fn choose_survivor(view: &ClusterView<'_>, survivor: u32) -> Option<Decision> {
+fn begin_forming(view: &ClusterView<'_>, survivor: u32) -> Option<Decision> {
     let step = view.update_record(|record| {
         let incarnation = record.begin_incarnation(survivor);
         for (ordinal, member) in &mut record.members {
@@ -378,7 +380,7 @@ fn choose_survivor(view: &ClusterView<'_>, survivor: u32) -> Option<Decision> {
             survivor: Some(survivor),
         });
     });
-    doing(format!(
+    recovering(format!(
         "{} is the survivor",
         view.observed.cluster.member(survivor)
     ))
@@ -394,12 +396,12 @@ fn wait_for(
 ) -> Option<Decision> {
     let mut pods = ordinals.iter().filter_map(|ordinal| view.pod(*ordinal));
     if let Some(advice) = pods.find_map(Pod::node_advice) {
-        let activity = doing(format!("{message}: {advice}"));
+        let activity = recovering(format!("{message}: {advice}"));
         return activity.stalled(Reason::MemberUnavailable).wait();
     }
     match view.time_since(recovery.since) > STALL_TIMEOUT {
-        true => doing(message).stalled(Reason::MemberStalled).wait(),
-        false => doing(message).wait(),
+        true => recovering(message).stalled(Reason::MemberStalled).wait(),
+        false => recovering(message).wait(),
     }
 }
 
@@ -423,7 +425,7 @@ fn form(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decision> {
     let step = view.update_record(|record| {
         record.cluster_id = Some(format!("{:x}", members.cluster_id));
         record.recovery = None;
-        // All other members are held, so there is nothing left to identify.
+        // An adoption ends here too: all other members are held, so there is no need to find out which of them are voters.
         record.adopting = false;
         if let Some(member) = record.members.get_mut(&survivor) {
             member.phase = MemberPhase::Voter;
@@ -434,7 +436,7 @@ fn form(view: &ClusterView<'_>, recovery: &Recovery) -> Option<Decision> {
             member.volume_uid = view.volume(survivor).map(|volume| volume.uid.clone());
         }
     });
-    doing(format!(
+    recovering(format!(
         "{name} has formed a cluster of one; the other members join it"
     ))
     .with(step)

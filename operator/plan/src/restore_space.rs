@@ -51,7 +51,7 @@ pub(crate) fn enlarge(view: &ClusterView<'_>) -> Option<Decision> {
         return None;
     }
     let name = view.observed.cluster.member(ordinal);
-    let doing = |text: &str| {
+    let resizing = |text: &str| {
         let message = format!("{name}: {text}");
         activity(Phase::Restoring, Reason::Resizing, message)
     };
@@ -60,16 +60,16 @@ pub(crate) fn enlarge(view: &ClusterView<'_>) -> Option<Decision> {
         // grows.
         return lacks_space(view, ordinal)
             .then(|| {
-                doing("its volume is too small for the backup; stopping the pod to enlarge it")
+                resizing("its volume is too small for the backup; stopping the pod to enlarge it")
             })?
             .with(Step::ScaleWorkload { replicas: 0 });
     }
     if view.pod(ordinal).is_some() {
-        return doing("its pod is stopping; then its volume is enlarged").wait();
+        return resizing("its pod is stopping; then its volume is enlarged").wait();
     }
     if volume.request < desired {
         let text = format!("enlarging its volume to {}", Bytes(desired));
-        return doing(&text).with(Step::GrowVolume {
+        return resizing(&text).with(Step::GrowVolume {
             ordinal,
             uid: volume.uid.clone(),
             to: desired,
@@ -79,20 +79,20 @@ pub(crate) fn enlarge(view: &ClusterView<'_>) -> Option<Decision> {
         "its volume is being enlarged, then the restore starts again. If this takes long, see the events of \
          PersistentVolumeClaim data-{name}"
     );
-    doing(&text).wait()
+    resizing(&text).wait()
 }
 
-/// A deleted claim cannot be enlarged, and Kubernetes keeps it until its pod stops. So the operator stops the pod if the
-/// restore has failed for lack of space. The next pod gets a new claim.
-fn release_deleted_claim(view: &ClusterView<'_>, ordinal: u32, pods: u32) -> Option<Decision> {
+/// A claim that is marked for deletion cannot be enlarged, and Kubernetes keeps it until its pod stops. So the operator stops
+/// the pod if the restore has failed for lack of space. The next pod gets a new claim.
+fn release_deleted_claim(view: &ClusterView<'_>, ordinal: u32, replicas: u32) -> Option<Decision> {
     let name = view.observed.cluster.member(ordinal);
     let message = format!(
         "{name}: somebody has deleted PersistentVolumeClaim data-{name}. The restore starts again on a new volume when \
          the pod has stopped and the claim is gone"
     );
-    let doing = activity(Phase::Restoring, Reason::Restoring, message);
-    if pods == 0 {
-        return doing.wait();
+    let restoring = activity(Phase::Restoring, Reason::Restoring, message);
+    if replicas == 0 {
+        return restoring.wait();
     }
-    lacks_space(view, ordinal).then(|| doing.with(Step::ScaleWorkload { replicas: 0 }))?
+    lacks_space(view, ordinal).then(|| restoring.with(Step::ScaleWorkload { replicas: 0 }))?
 }

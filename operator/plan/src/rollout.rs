@@ -17,30 +17,31 @@ use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
 use crate::volume;
 
-/// Replaces pods that have an old template and run no process. This is always safe. It is necessary if pods crashed or could
-/// not start with a template, and a user has corrected that template. Without a quorum no other rule would replace these pods.
+/// Replaces pods that have an old template and run no process. This is always safe. The rule is needed when a user has corrected
+/// a template with which pods crashed or could not start. Without a quorum, no other rule would replace these pods.
 pub(crate) fn replace_stuck_pods(view: &ClusterView<'_>) -> Option<Decision> {
-    // If enough pods are ready but no member answers, the operator may be wrong about a pod that crashed.
-    let is_known = !matches!(quorum::state(view), Quorum::Unknown(_));
+    // The state of the quorum is unknown if enough pods are ready but no member answers. Then a pod that crashed may be running
+    // again, although the operator sees it as down.
+    let knows_quorum = !matches!(quorum::state(view), Quorum::Unknown(_));
     let mut stuck = view.observed.pods.iter().filter(|(ordinal, pod)| {
-        let is_down = pod.has_never_started() || is_known && pod.is_down();
+        let is_down = pod.has_never_started() || knows_quorum && pod.is_down();
         view.is_outdated(pod)
             && !pod.deleting
             && is_down
             && !view.takes_part(**ordinal)
-            && !loses_data(view, **ordinal)
+            && !stop_loses_data(view, **ordinal)
     });
     let (ordinal, pod) = stuck.next()?;
     let name = view.observed.cluster.member(*ordinal);
-    let doing = rolling(format!(
+    let activity = rolling(format!(
         "{name}: replacing the pod, which has an old template and does not run"
     ));
-    doing.with(delete(*ordinal, pod))
+    activity.with(delete(*ordinal, pod))
 }
 
-/// Whether Kubernetes deletes the data of a member when its pod stops. During a recovery, each volume may be the one that
-/// the new cluster needs.
-fn loses_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
+/// Whether Kubernetes deletes the data of a member when its pod stops. During a recovery, every claim that is marked for deletion
+/// counts, because the new cluster may need the data on any volume.
+fn stop_loses_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let recovers = view
         .record()
         .is_some_and(|record| record.recovery.is_some());
@@ -48,8 +49,8 @@ fn loses_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
     recovers && is_deleting || volume::is_claim_deleted(view, ordinal)
 }
 
-/// Replaces the next pod with an old template. A pod that restored a snapshot does not wait for the maintenance window,
-/// because it has access to the backups until it is replaced.
+/// Replaces the next pod that has an old template. A pod that restored a snapshot is replaced even outside the maintenance
+/// window, because such a pod keeps its access to the backups as long as it exists.
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     let outdated: Vec<(u32, &Pod)> = member_pods(view)
         .filter(|(_, pod)| view.is_outdated(pod))
@@ -67,12 +68,12 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     if let Some((ordinal, pod)) = unhealthy.first().filter(|_| !planted(Fault::StopUnguarded)) {
         return wait_for_new_pod(view, *ordinal, pod);
     }
-    // If Kubernetes reports a pod as ready, its member serves, even if it has not answered the operator in time.
-    let idle = outdated
+    // If Kubernetes reports a pod as ready, its member serves, even if the member has not answered the operator in time.
+    let non_serving = outdated
         .iter()
         .find(|(ordinal, pod)| !pod.ready && !view.takes_part(*ordinal));
-    if let Some((ordinal, pod)) = idle {
-        return replace_idle_pod(view, *ordinal, pod);
+    if let Some((ordinal, pod)) = non_serving {
+        return replace_non_serving_pod(view, *ordinal, pod);
     }
     let outdated = match maintenance_window::why_closed(view) {
         Some(_) => outdated
@@ -99,7 +100,7 @@ pub(crate) fn why_postponed(view: &ClusterView<'_>) -> Option<String> {
     Some(format!("pods are replaced later: {why}"))
 }
 
-/// If `step` moves the leadership away from a pod so that the next step can replace it, returns this pod.
+/// If `step` moves the leadership away from a pod so that the next step can replace it, returns that pod.
 pub fn pod_to_replace_after<'a>(observed: &'a Observed, step: &Step) -> Option<&'a Pod> {
     let Step::MoveLeader { from, .. } = step else {
         return None;
@@ -154,7 +155,7 @@ fn replace_leader(view: &ClusterView<'_>, outdated: &[(u32, &Pod)]) -> Option<De
 
 /// Replaces the pod of a member that does not seem to serve. The operator may be wrong, so the other members must be a quorum
 /// without this one.
-fn replace_idle_pod(view: &ClusterView<'_>, ordinal: u32, pod: &Pod) -> Option<Decision> {
+fn replace_non_serving_pod(view: &ClusterView<'_>, ordinal: u32, pod: &Pod) -> Option<Decision> {
     if pod.deleting {
         return rolling("waiting for a pod to stop".to_owned()).wait();
     }
@@ -203,14 +204,15 @@ fn delete(ordinal: u32, pod: &Pod) -> Step {
     }
 }
 
-/// The pods of the members in the record, with two exceptions. The pod of a learner that does not run is omitted, so that no
-/// other pod waits for it. Pods whose claims somebody has deleted are omitted, because they must not stop.
+/// The pods of the members in the record, except:
+/// - the pod of a learner that does not run, so that no other pod waits for it
+/// - a pod whose claim somebody has deleted, because that pod must not stop
 fn member_pods<'a>(view: &ClusterView<'a>) -> impl Iterator<Item = (u32, &'a Pod)> {
     let mut members = view.member_records();
     if let Some((ordinal, _)) = view.stuck_learner() {
         members.remove(&ordinal);
     }
-    for ordinal in volume::with_deleted_claims(view) {
+    for ordinal in volume::members_with_deleted_claims(view) {
         members.remove(&ordinal);
     }
     let pods = view.observed.pods.iter();

@@ -32,16 +32,16 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     {
         return None;
     }
-    let resumed = record.rotation.iter().filter_map(|(plane, rotation)| {
+    let decisions = record.rotation.iter().filter_map(|(plane, rotation)| {
         let authority = view.observed.tls.cas.get(plane)?;
         Some((*plane, resume(view, *plane, rotation, authority)?))
     });
     // A CA whose Secrets cannot be written comes last, so that it does not delay the other one.
-    let resumed = resumed
+    let most_urgent = decisions
         .min_by_key(|(plane, decision)| (!view.can_write_secrets(*plane), priority(decision)));
-    let resumed = resumed.map(|(_, decision)| decision);
-    if resumed.is_some() || !can_begin(view) {
-        return resumed;
+    let decision = most_urgent.map(|(_, decision)| decision);
+    if decision.is_some() || !can_begin(view) {
+        return decision;
     }
     if let Some(text) = request(view) {
         return match record.rotation.is_empty() {
@@ -49,11 +49,12 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
             false => stop_waiting_for_clients(view),
         };
     }
-    let mut idle = Plane::ALL
+    let mut idle_planes = Plane::ALL
         .iter()
         .filter(|plane| !record.rotation.contains_key(plane));
-    let due = idle.find(|plane| is_due(view, **plane) && !waits_for_window(view, **plane))?;
-    begin(view, &[*due], None)
+    let due_plane =
+        idle_planes.find(|plane| is_due(view, **plane) && !waits_for_window(view, **plane))?;
+    begin(view, &[*due_plane], None)
 }
 
 /// The priority of a decision; the lowest number comes first. If the CAs of both planes are being replaced, the operator
@@ -90,7 +91,7 @@ fn stop_waiting_for_clients(view: &ClusterView<'_>) -> Option<Decision> {
 }
 
 /// The time that clients get to load new files: `tls.renewBeforeDays`, but at most a ninth of `tls.caDays`. A rotation has
-/// two such waits. It becomes due when the old CA has enough validity left for three waits.
+/// two such waits. It becomes due so early that the old CA is still valid for the length of three waits.
 pub(crate) fn time_for_clients(tls: &TlsSpec) -> Duration {
     DAY * tls
         .renew_before_days
@@ -105,8 +106,8 @@ fn min_duration(
     authority: &Authority,
 ) -> Duration {
     let left = view.time_until(authority.signing.not_after);
-    let waits = plane == Plane::Client && rotation.phase != RotationPhase::Dropping;
-    if !waits || rotation.requested || left <= DAY {
+    let waits_for_clients = plane == Plane::Client && rotation.phase != RotationPhase::Dropping;
+    if !waits_for_clients || rotation.requested || left <= DAY {
         return Duration::ZERO;
     }
     // If the CA expires soon, the phase takes at most half of the time between its beginning and the expiry.
@@ -147,15 +148,15 @@ fn is_due(view: &ClusterView<'_>, plane: Plane) -> bool {
         return false;
     };
     let tls = &view.observed.spec.tls;
-    let before =
+    let renew_before =
         DAY * (tls.renew_before_days * CA_RENEWAL_FACTOR).min(tls.ca_days / CA_RENEWAL_FACTOR);
     let left = authority.signing.not_after.duration_since(view.now());
-    let expires = left <= jiff::SignedDuration::try_from(before).unwrap_or_default();
+    let expires_soon = left <= jiff::SignedDuration::try_from(renew_before).unwrap_or_default();
     let leaves = leaves(plane);
     let mut leaves = leaves
         .iter()
         .filter_map(|leaf| view.observed.tls.leaves.get(leaf));
-    expires || leaves.any(|leaf| leaf.issuer != authority.signing.fingerprint)
+    expires_soon || leaves.any(|leaf| leaf.issuer != authority.signing.fingerprint)
 }
 
 /// Whether the rotation waits for the maintenance window. It does not wait if the CA expires within `tls.renewBeforeDays`,
@@ -170,9 +171,9 @@ fn waits_for_window(view: &ClusterView<'_>, plane: Plane) -> bool {
         let leaf = view.observed.tls.leaves.get(&leaf);
         leaf.is_none_or(|leaf| leaf.issuer == signing.fingerprint)
     });
-    let soon = DAY * view.observed.spec.tls.renew_before_days;
+    let renew_before = DAY * view.observed.spec.tls.renew_before_days;
     is_signed_by_ca
-        && view.time_until(signing.not_after) > soon
+        && view.time_until(signing.not_after) > renew_before
         && maintenance_window::why_closed(view).is_some()
 }
 
@@ -312,16 +313,16 @@ fn reissue(
         // The rule `certificate::next` issues the new certificates.
         return Progress::Wait("new certificates are being issued".to_owned());
     }
-    let used = leaves(plane)
+    let member_leaf = leaves(plane)
         .into_iter()
         .find(|leaf| leaf.is_loaded_by_members());
-    let used = used
+    let new_fingerprint = member_leaf
         .and_then(|leaf| view.observed.tls.leaves.get(&leaf))
         .map(|leaf| leaf.fingerprint.clone());
     wait_until_loaded(
         view,
         plane,
-        |loaded| Some(&loaded.fingerprint) == used.as_ref(),
+        |loaded| Some(&loaded.fingerprint) == new_fingerprint.as_ref(),
         "use the new certificate",
     )
 }
@@ -349,16 +350,16 @@ fn wait_until_loaded(
     is_done: impl Fn(&LoadedCertificate) -> bool,
     text: &str,
 ) -> Progress {
-    let missing = not_loaded(view, plane, is_done);
-    if missing.is_empty() {
+    let pending_members = not_loaded(view, plane, is_done);
+    if pending_members.is_empty() {
         return Progress::Done;
     }
     let value = refresh_value(view);
-    let ordinals = without_refresh(view, &missing, &value);
+    let ordinals = without_refresh(view, &pending_members, &value);
     if !ordinals.is_empty() {
         return Progress::Refresh(ordinals, value);
     }
-    let names: Vec<String> = missing
+    let names: Vec<String> = pending_members
         .iter()
         .map(|ordinal| view.observed.cluster.member(*ordinal))
         .collect();
@@ -422,12 +423,12 @@ fn refresh_value(view: &ClusterView<'_>) -> String {
 }
 
 fn begin_next_phase(view: &ClusterView<'_>, plane: Plane, rotation: &Rotation) -> Option<Decision> {
-    let following = match rotation.phase {
+    let next_phase = match rotation.phase {
         RotationPhase::Trusting => Some(RotationPhase::Reissuing),
         RotationPhase::Reissuing => Some(RotationPhase::Dropping),
         RotationPhase::Dropping => None,
     };
-    step_without_status(view.update_record(|record| match following {
+    step_without_status(view.update_record(|record| match next_phase {
         Some(phase) => {
             let next = Rotation {
                 phase,

@@ -1,5 +1,5 @@
-//! The rules of the planner, in order of priority. The first rule that wants a step, or wants to wait, ends
-//! the reconcile. So each rule can rely on the checks of the rules above it.
+//! The rules of the planner, in order of priority. If a rule wants a step, or wants to wait, the rules below it do not run.
+//! So each rule can rely on the checks of the rules above it.
 
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
@@ -69,8 +69,8 @@ const RULES: &[Rule] = &[
     hibernation::report_refused,
 ];
 
-/// The rules whose failed writes can be postponed, because most other work does not need their objects. `retry_postponed` asks
-/// these rules again.
+/// The rules that write Kubernetes objects. If such a write fails, the operator can postpone it, because most other rules can
+/// continue without it. Later, `retry_postponed` asks the rules in this list again.
 const WRITERS: &[Rule] = &[
     external_certificates::next,
     certificate::next,
@@ -126,16 +126,16 @@ fn paused(view: &ClusterView<'_>) -> Option<Decision> {
 /// The record of the members exists but cannot be read. Without it, every change could be wrong.
 fn unreadable_record(view: &ClusterView<'_>) -> Option<Decision> {
     let mut problems = view.observed.problems.iter();
-    let found = problems.find(|problem| problem.reason == Reason::RecordLost)?;
-    activity(Phase::Degraded, found.reason, found.message.as_str())
-        .stalled(found.reason)
+    let problem = problems.find(|problem| problem.reason == Reason::RecordLost)?;
+    activity(Phase::Degraded, problem.reason, problem.message.as_str())
+        .stalled(problem.reason)
         .wait()
 }
 
 /// A hibernated cluster can still rotate its CAs.
 fn hibernated(view: &ClusterView<'_>) -> Option<Decision> {
     view.record().filter(|record| record.hibernated)?;
-    rotation::next(view).or_else(|| hibernation::hibernated(view))
+    rotation::next(view).or_else(|| hibernation::report_hibernated(view))
 }
 
 /// The member list differs from the record. No member is changed until a person has resolved the difference.

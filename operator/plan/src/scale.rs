@@ -26,21 +26,21 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
                 .wait();
         }
         let message = format!("scaling up from {count} to {desired} members");
-        let growing = activity(Phase::ScalingUp, Reason::ScalingUp, message);
+        let scale_up = activity(Phase::ScalingUp, Reason::ScalingUp, message);
         if !view.all_serve() {
-            return growing.stalled(Reason::WaitingForMembers).wait();
+            return scale_up.stalled(Reason::WaitingForMembers).wait();
         }
-        return growing.with(with_target(
+        return scale_up.with(with_target(
             membership_change::begin_incarnation(view, count),
             desired,
         ));
     }
     let last = count.checked_sub(1)?;
     let message = format!("scaling down from {count} to {desired} members");
-    let shrinking = activity(Phase::ScalingDown, Reason::ScalingDown, message);
+    let scale_down = activity(Phase::ScalingDown, Reason::ScalingDown, message);
     let id = record.members.get(&last)?.id()?;
     if !view.can_remove(id) {
-        return shrinking.stalled(Reason::WaitingForMembers).wait();
+        return scale_down.stalled(Reason::WaitingForMembers).wait();
     }
     let step = view.update_record(|record: &mut Record| {
         if let Some(member) = record.members.get_mut(&last) {
@@ -48,10 +48,10 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
             member.since = view.now();
         }
     });
-    shrinking.with(with_target(step, desired))
+    scale_down.with(with_target(step, desired))
 }
 
-/// Adds the target number of members to the step.
+/// If the step writes the record, sets the target number of members in that record.
 fn with_target(step: Step, desired: u32) -> Step {
     match step {
         Step::WriteRecord(mut record) => {

@@ -16,18 +16,18 @@ pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> Main
     let findings = finding::all(view);
     let quorum = quorum::state(view);
     let old = view.observed.status.as_ref();
-    let serving = view.serving();
-    let desired = view.observed.spec.replicas;
+    let serving_count = view.serving_count();
+    let replicas = view.observed.spec.replicas;
     let record = view.record();
-    let listed = view.confirmed_members().map(|members| members.list.len());
-    let recorded = record.map_or(0, |record| record.members.len());
+    let listed_count = view.confirmed_members().map(|members| members.list.len());
+    let recorded_count = record.map_or(0, |record| record.members.len());
     let conditions = condition::all(view, decision, &findings, &quorum);
     MainstayClusterStatus {
         observed_generation: generation(view, decision),
         phase: Some(phase(view, decision, &findings, &quorum)),
-        ready: Some(format!("{serving}/{desired}")),
-        replicas: to_i32(listed.unwrap_or(recorded)),
-        ready_replicas: to_i32(serving),
+        ready: Some(format!("{serving_count}/{replicas}")),
+        replicas: to_i32(listed_count.unwrap_or(recorded_count)),
+        ready_replicas: to_i32(serving_count),
         selector: Some(format!(
             "app.kubernetes.io/name=mainstay,app.kubernetes.io/instance={}",
             view.observed.cluster.name
@@ -58,11 +58,11 @@ pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> Main
 /// the planned step (`decision::step_without_status`), or the StatefulSet controller has not processed the template yet.
 /// Otherwise a changed cluster would look ready before anything was done.
 pub(crate) fn generation(view: &ClusterView<'_>, decision: Option<&Decision>) -> Option<i64> {
-    let has_no_status = decision.is_some_and(|decision| decision.activity.is_none());
+    let is_step_without_status = decision.is_some_and(|decision| decision.activity.is_none());
     let workload = view.observed.workload.as_ref();
     let is_unprocessed = workload.is_some_and(|workload| workload.update_revision.is_empty());
     let old = view.observed.status.as_ref();
-    match has_no_status || is_unprocessed {
+    match is_step_without_status || is_unprocessed {
         true => old.and_then(|status| status.observed_generation),
         false => Some(view.observed.cluster.generation),
     }
@@ -109,10 +109,7 @@ fn largest_db_size(view: &ClusterView<'_>) -> Option<u64> {
 
 /// The earliest expiry of all CAs and certificates.
 pub(crate) fn first_expiry(tls: &TlsView) -> Option<jiff::Timestamp> {
-    let cas = tls
-        .cas
-        .values()
-        .map(|authority| authority.signing.not_after);
+    let cas = tls.cas.values().map(|ca| ca.signing.not_after);
     let leaves = tls.leaves.values().map(|certificate| certificate.not_after);
     cas.chain(leaves).min()
 }
@@ -120,11 +117,11 @@ pub(crate) fn first_expiry(tls: &TlsView) -> Option<jiff::Timestamp> {
 fn members(view: &ClusterView<'_>) -> Vec<MemberStatus> {
     let records = view.member_records().into_iter();
     records
-        .map(|(ordinal, member)| row(view, ordinal, member))
+        .map(|(ordinal, member)| member_status(view, ordinal, member))
         .collect()
 }
 
-fn row(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> MemberStatus {
+fn member_status(view: &ClusterView<'_>, ordinal: u32, member: &MemberRecord) -> MemberStatus {
     let id = member.id();
     let status = id.and_then(|id| view.status(id));
     let listed = id.and_then(|id| view.member_by_id(id));

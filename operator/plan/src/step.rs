@@ -23,8 +23,8 @@ pub struct Plan {
     pub requeue: Duration,
 }
 
-/// One change to the cluster. Each step can be repeated safely: `act` checks what exists before it adds
-/// something, and deletes objects only by uid.
+/// One change to the cluster. Each step can be repeated safely: the crate `act` checks what exists before
+/// it adds something, and deletes objects only by uid.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
     AddFinalizer,
@@ -67,7 +67,7 @@ pub enum Step {
         ordinal: u32,
         uid: String,
     },
-    /// Raises the requested size of a claim to `to` bytes.
+    /// Raises the requested size of a claim. `to` is the new size in bytes.
     GrowVolume {
         ordinal: u32,
         uid: String,
@@ -86,8 +86,8 @@ pub enum Step {
         key: String,
         value: String,
     },
-    /// Creates all CAs and certificates of a new cluster. Keeps those that exist. If it creates only some of them,
-    /// `ChangeTls` creates the others.
+    /// Creates all CAs and certificates of a new cluster. Keeps those that exist. If this step creates only some of
+    /// them, `ChangeTls` creates the others.
     CreateCertificates,
     ChangeTls(TlsStep),
     /// Compacts the history up to this revision.
@@ -114,7 +114,8 @@ pub enum Step {
 }
 
 impl Step {
-    /// The objects that the step writes. Empty unless most other work can continue while they cannot be written.
+    /// The objects that the step writes, if they are optional. Objects are optional if most other steps can run even when
+    /// this write fails. Empty if the step writes no optional objects.
     pub fn optional_objects(&self) -> Vec<ObjectGroup> {
         match self {
             Step::Apply(parts) => parts.iter().copied().map(ObjectGroup::Part).collect(),
@@ -152,7 +153,7 @@ impl fmt::Display for ObjectGroup {
     }
 }
 
-/// An object that `act` renders from the spec and the record.
+/// An object that the crate `act` renders from the spec and the record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Part {
     PeerService,
@@ -168,8 +169,8 @@ pub enum Part {
 /// A change to one Secret that contains certificates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TlsStep {
-    /// Creates the Secret `<cluster>-ca` or `<cluster>-peer-ca` if it does not exist. If there are certificates
-    /// already, because the CA Secret was deleted, the new bundle also contains the CAs that they trust.
+    /// Creates the Secret `<cluster>-ca` or `<cluster>-peer-ca` if it does not exist. If somebody has deleted the
+    /// Secret, certificates exist already. Then the new bundle also contains the CAs from the bundles of these certificates.
     CreateCa(Plane),
     /// Issues a certificate with the signing CA, and stores it together with the bundle of the CA.
     IssueLeaf(Leaf),
@@ -190,7 +191,8 @@ pub enum TlsStep {
     /// Prepares the use of new certificates from cert-manager or a user: takes the CAs from the Secrets of the new
     /// certificates, and adds them to the bundle of a certificate in use.
     AddTrust(Leaf),
-    /// Ends what `AddTrust` began: when the new certificates are in use, the bundle keeps only the CAs from their Secrets.
+    /// Follows `AddTrust` when the new certificates are in use. The bundle then keeps only the CAs from the Secrets of the new
+    /// certificates.
     DropTrust(Leaf),
 }
 

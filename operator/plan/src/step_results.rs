@@ -17,7 +17,7 @@ const ATTEMPTS: u32 = 3;
 pub struct StepResults {
     /// The generation of the spec for which the steps were planned.
     generation: i64,
-    /// The last step, and how often it succeeded or failed in a row.
+    /// The last step, and how many times in a row it has had the same outcome.
     last: Option<(Step, u32)>,
     /// Why the last step failed. `None` if it succeeded.
     failure: Option<Problem>,
@@ -48,7 +48,7 @@ impl StepResults {
         }
     }
 
-    /// Records a step that was carried out. Returns how often it had this outcome in a row.
+    /// Records a step that was carried out. Returns how many times in a row the step has had this outcome.
     pub fn record(&mut self, step: &Step, outcome: Result<(), Problem>) -> u32 {
         let is_same_outcome = self.failure.is_some() == outcome.is_err();
         let count = match &self.last {
@@ -58,15 +58,15 @@ impl StepResults {
         self.last = Some((step.clone(), count));
         self.failure = outcome.err();
         for objects in step.optional_objects() {
-            let known = self
+            let index = self
                 .postponed
                 .iter()
-                .position(|(known, _)| *known == objects);
-            let was_postponed = known.map(|index| self.postponed.remove(index)).is_some();
+                .position(|(postponed, _)| *postponed == objects);
+            let was_postponed = index.map(|index| self.postponed.remove(index)).is_some();
             let fails_again = was_postponed && self.failure.is_some();
             if count >= ATTEMPTS || fails_again {
                 let failure = self.failure.clone();
-                let problem = failure.unwrap_or_else(|| without_effect(objects));
+                let problem = failure.unwrap_or_else(|| reverted_write_problem(objects));
                 self.postponed.push((objects, problem));
             }
         }
@@ -83,7 +83,7 @@ impl StepResults {
     }
 }
 
-fn without_effect(objects: ObjectGroup) -> Problem {
+fn reverted_write_problem(objects: ObjectGroup) -> Problem {
     let message = format!(
         "the operator has written {objects} several times, but the result still differs from the spec: another controller or a \
          person seems to change it back"

@@ -15,15 +15,15 @@ pub(crate) fn correct(view: &ClusterView<'_>) -> Option<Decision> {
     if record.cluster_id.is_some() || record.adopting {
         return None;
     }
-    let doing = |text: &str| activity(Phase::Bootstrapping, Reason::Bootstrapping, text);
+    let bootstrapping = |text: &str| activity(Phase::Bootstrapping, Reason::Bootstrapping, text);
     let Some(workload) = &view.observed.workload else {
         // The old StatefulSet is gone, so it cannot create the claims again after the operator has deleted them.
         let mut volumes = view.observed.volumes.iter();
         let (ordinal, volume) = volumes.find(|(_, volume)| !volume.bound && !volume.lost)?;
         let message = "replacing volume claims that have no volume yet";
         return match volume.deleting {
-            true => doing(message).wait(),
-            false => doing(message).with(Step::DeleteVolume {
+            true => bootstrapping(message).wait(),
+            false => bootstrapping(message).with(Step::DeleteVolume {
                 ordinal: *ordinal,
                 uid: volume.uid.clone(),
             }),
@@ -31,7 +31,7 @@ pub(crate) fn correct(view: &ClusterView<'_>) -> Option<Decision> {
     };
     let class_differs = workload.storage_class != view.observed.spec.storage.storage_class_name;
     (class_differs && !workload.foreign && !workload.deleting)
-        .then(|| doing("replacing the StatefulSet to change the storage class"))?
+        .then(|| bootstrapping("replacing the StatefulSet to change the storage class"))?
         .with(Step::RecreateWorkload {
             uid: workload.uid.clone(),
         })

@@ -8,7 +8,10 @@ use crate::step::Step;
 use crate::view::ClusterView;
 
 /// If the version in the spec is refused: the last accepted version, which members run instead.
-pub(crate) fn replacement(spec: &MainstayClusterSpec, record: Option<&Record>) -> Option<Release> {
+pub(crate) fn fallback_release(
+    spec: &MainstayClusterSpec,
+    record: Option<&Record>,
+) -> Option<Release> {
     let record = record?;
     let running = record.version.as_deref()?;
     refusal(running, &spec.version)?;
@@ -74,8 +77,8 @@ mod tests {
     fn versions_are_parsed_or_ignored() {
         assert_eq!(parse("1.2.3"), Some((1, 2)));
         assert_eq!(parse("v0.10.0-rc.1"), Some((0, 10)));
-        for odd in ["dev", "1.2", "1.x.3", ""] {
-            assert_eq!(parse(odd), None, "{odd}");
+        for invalid in ["dev", "1.2", "1.x.3", ""] {
+            assert_eq!(parse(invalid), None, "{invalid}");
         }
     }
 }

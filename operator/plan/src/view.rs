@@ -57,7 +57,8 @@ impl<'a> ClusterView<'a> {
 
     /// Whether the operator has failed to write these objects, and does its other work first.
     pub fn is_postponed(&self, objects: ObjectGroup) -> bool {
-        // Never postpone the objects of a new cluster, which needs all of them, or a missing StatefulSet, which creates the pods.
+        // A new cluster needs all its objects, and the pods need their StatefulSet. So never postpone the objects of a new
+        // cluster, or a StatefulSet that is missing.
         let is_needed = self.record().is_none()
             || objects == ObjectGroup::Part(Part::Workload) && self.observed.workload.is_none();
         let is_retried = self.retried_objects == Some(objects);
@@ -150,11 +151,11 @@ impl<'a> ClusterView<'a> {
         let record = self.record()?;
         let ordinals = record.members.keys().chain(record.last_incarnations.keys());
         let mut ordinals = ordinals.chain(self.observed.pods.keys());
-        let is_at = |ordinal: &&u32| {
+        let matches_peer_url = |ordinal: &&u32| {
             let url = self.observed.cluster.peer_url(**ordinal);
             member.peer_urls.contains(&url)
         };
-        ordinals.find(is_at).copied()
+        ordinals.find(matches_peer_url).copied()
     }
 
     pub fn status(&self, id: u64) -> Option<&'a MemberStatus> {
@@ -181,21 +182,21 @@ impl<'a> ClusterView<'a> {
     /// Kubernetes still reports its pod as down.
     pub fn takes_part(&self, ordinal: u32) -> bool {
         let records = self.member_records();
-        let known = records.get(&ordinal).and_then(|member| member.id());
-        let id = known.or_else(|| self.member_at(ordinal).map(|member| member.id));
+        let recorded_id = records.get(&ordinal).and_then(|member| member.id());
+        let id = recorded_id.or_else(|| self.member_at(ordinal).map(|member| member.id));
         let status = id.and_then(|id| self.status(id));
         status.is_some_and(|status| status.leader != 0)
     }
 
     /// The number of voters that serve.
-    pub fn serving(&self) -> usize {
+    pub fn serving_count(&self) -> usize {
         let voters = self.voters();
         voters.iter().filter(|member| self.serves(member)).count()
     }
 
     pub fn all_serve(&self) -> bool {
         let voters = self.voters();
-        !voters.is_empty() && self.serving() == voters.len()
+        !voters.is_empty() && self.serving_count() == voters.len()
     }
 
     /// Whether the cluster keeps a quorum if this voter is removed.
@@ -214,8 +215,8 @@ impl<'a> ClusterView<'a> {
         let others = voters.iter().filter(|member| member.id != id);
         let serving = others.filter(|member| self.serves(member)).count();
         let is_quorum = serving >= quorum_size(voters.len());
-        let too_few = voters.len() <= 2 && serving + 1 == voters.len();
-        is_quorum || too_few || planted(Fault::StopUnguarded)
+        let is_small_and_others_serve = voters.len() <= 2 && serving + 1 == voters.len();
+        is_quorum || is_small_and_others_serve || planted(Fault::StopUnguarded)
     }
 
     /// The active alarms, as reported by the member that has applied the most entries. The others may not know yet
@@ -276,26 +277,26 @@ impl<'a> ClusterView<'a> {
             .collect()
     }
 
-    /// Whether the member list equals the record: all are voters, and no membership change is in progress. A
-    /// learner that does not run is ignored.
+    /// Whether the member list equals the record: all members are voters, and no membership change is in progress. A stuck
+    /// learner is ignored.
     pub fn is_settled(&self) -> bool {
         let (Some(record), Some(members)) = (self.record(), self.confirmed_members()) else {
             return false;
         };
-        let ignored = self.stuck_learner().and_then(|(_, member)| member.id());
+        let stuck_id = self.stuck_learner().and_then(|(_, member)| member.id());
         let ids: Vec<Option<u64>> = record.members.values().map(MemberRecord::id).collect();
-        let fits = |member: &Member| {
-            let is_voter = !member.learner || Some(member.id) == ignored;
-            is_voter && ids.contains(&Some(member.id))
+        let matches_record = |member: &Member| {
+            let is_voter_or_stuck = !member.learner || Some(member.id) == stuck_id;
+            is_voter_or_stuck && ids.contains(&Some(member.id))
         };
-        (record.in_flight().is_none() || ignored.is_some())
+        (record.in_flight().is_none() || stuck_id.is_some())
             && record.recovery.is_none()
             && members.list.len() == ids.len()
-            && members.list.iter().all(fits)
+            && members.list.iter().all(matches_record)
     }
 
-    /// The learner that has been down for longer than [`STALL_TIMEOUT`]. Other work does not wait for it. A learner that runs may
-    /// need hours to catch up, so it never counts as stuck.
+    /// The learner that has been down for longer than [`STALL_TIMEOUT`]. The planner's rules do not wait for it. A running
+    /// learner may need hours to catch up, so it never counts as stuck.
     pub fn stuck_learner(&self) -> Option<(u32, &'a MemberRecord)> {
         let (ordinal, member) = self.record()?.in_flight()?;
         let is_late = |since: Timestamp| self.time_since(since) > STALL_TIMEOUT;
@@ -309,7 +310,7 @@ impl<'a> ClusterView<'a> {
     }
 }
 
-/// If a pod waits for one of these reasons, its container has never started.
+/// If a pod is waiting with one of these reasons, its container has never started.
 const NEVER_STARTED: &[&str] = &[
     "ErrImagePull",
     "ImagePullBackOff",
@@ -332,7 +333,7 @@ impl Pod {
         !self.ready && self.waiting.as_deref() == Some("Unschedulable")
     }
 
-    /// If the node does not answer: a message with the commands that tell Kubernetes that the node is off.
+    /// Advice for a person if the pod's node does not answer. It lists the commands that mark the node as off in Kubernetes.
     pub(crate) fn node_advice(&self) -> Option<String> {
         let node = self.silent_node.as_deref()?;
         Some(format!(

@@ -20,7 +20,7 @@ use crate::step::{ObjectGroup, Part, Step};
 use crate::view::ClusterView;
 use crate::{restore_space, volume_copies};
 
-/// Volumes are enlarged automatically when less than `1 / GROW_FREE_DIVISOR` of one is free.
+/// All volumes are enlarged automatically when less than `1 / GROW_FREE_DIVISOR` of any volume is free.
 const GROW_FREE_DIVISOR: u64 = 5;
 /// The status reports a full volume when less than `1 / FULL_FREE_DIVISOR` of it is free.
 const FULL_FREE_DIVISOR: u64 = 10;
@@ -30,8 +30,8 @@ const MIN_GROWTH: u64 = 1 << 30;
 /// The desired size of each volume, in bytes.
 pub(crate) fn desired_size(spec: &MainstayClusterSpec, record: Option<&Record>) -> u64 {
     let growth = record.and_then(|record| record.growth.as_ref());
-    let grown = growth.map_or(0, |growth| growth.bytes);
-    spec.storage.bytes().max(grown)
+    let grown_size = growth.map_or(0, |growth| growth.bytes);
+    spec.storage.bytes().max(grown_size)
 }
 
 /// Whether the volume has the desired size. False while it is being resized.
@@ -55,16 +55,16 @@ fn is_enlarged_after(view: &ClusterView<'_>, time: Timestamp) -> bool {
     growth.is_some_and(|growth| growth.completed.is_none_or(|completed| completed >= time))
 }
 
-/// Whether less than `1 / parts` of the volume is free, or its member has ended because the volume was full.
-fn is_nearly_full(view: &ClusterView<'_>, ordinal: u32, parts: u64) -> bool {
+/// Whether less than `1 / divisor` of the volume is free, or its member has exited because the volume was full.
+fn is_nearly_full(view: &ClusterView<'_>, ordinal: u32, divisor: u64) -> bool {
     let pod = view.pod(ordinal).filter(|pod| !pod.ready);
-    if let Some(ended) = pod.and_then(|pod| pod.out_of_disk) {
+    if let Some(exit_time) = pod.and_then(|pod| pod.out_of_disk) {
         // Ignore the exit if the volume was enlarged after it: perhaps the member has just not restarted yet.
-        return is_growing(view, ordinal) || !is_enlarged_after(view, ended);
+        return is_growing(view, ordinal) || !is_enlarged_after(view, exit_time);
     }
     let probe = view.observed.probes.get(&ordinal);
     let disk = probe.and_then(|probe| probe.disk);
-    disk.is_some_and(|disk| disk.is_nearly_full(parts))
+    disk.is_some_and(|disk| disk.is_nearly_full(divisor))
 }
 
 /// The next size for volumes that are too small. It is at least twice `current`, because clients may write quickly, and because
@@ -131,8 +131,8 @@ fn complete_growth(view: &ClusterView<'_>) -> Option<Step> {
 }
 
 /// The message for the first of these ordinals whose claim does not belong to the cluster. The StatefulSet would use
-/// this claim, and Kubernetes would change the owner of its files. Its volume may hold the only copy of these files, so the
-/// message does not advise to delete the claim.
+/// this claim, and Kubernetes would change the owner of the files on the volume. The volume may hold the only copy of these
+/// files, so the message does not advise to delete the claim.
 pub(crate) fn foreign_claim(view: &ClusterView<'_>, mut ordinals: Range<u32>) -> Option<String> {
     let foreign = &view.observed.foreign_volumes;
     let ordinal = ordinals.find(|ordinal| foreign.contains(ordinal))?;
@@ -158,15 +158,15 @@ pub(crate) fn foreign_claim(view: &ClusterView<'_>, mut ordinals: Range<u32>) ->
 }
 
 /// The members whose volumes are nearly full.
-pub(crate) fn nearly_full(view: &ClusterView<'_>) -> Vec<u32> {
+pub(crate) fn nearly_full_members(view: &ClusterView<'_>) -> Vec<u32> {
     let members = view.member_records().into_keys();
     members
         .filter(|ordinal| is_nearly_full(view, *ordinal, FULL_FREE_DIVISOR))
         .collect()
 }
 
-/// Whether somebody has deleted the claim of a member that has data. Kubernetes cannot cancel this: it waits until the pod
-/// stops, and then deletes the claim with the data.
+/// Whether somebody has deleted the claim of a member that has data. The deletion cannot be cancelled: Kubernetes waits
+/// until the pod stops, and then deletes the claim with the data.
 pub(crate) fn is_claim_deleted(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let is_formed = view
         .record()
@@ -184,13 +184,13 @@ pub(crate) fn is_claim_deleted(view: &ClusterView<'_>, ordinal: u32) -> bool {
     let volume = view.volume(ordinal).filter(|volume| volume.deleting);
     // Kubernetes may still report the claim of the previous incarnation.
     volume.is_some_and(|volume| {
-        let known = member.volume_uid.as_ref();
-        known.is_none_or(|known| *known == volume.uid)
+        let recorded_uid = member.volume_uid.as_ref();
+        recorded_uid.is_none_or(|uid| *uid == volume.uid)
     })
 }
 
 /// The members whose data would be lost if their pods stopped now.
-pub(crate) fn with_deleted_claims(view: &ClusterView<'_>) -> Vec<u32> {
+pub(crate) fn members_with_deleted_claims(view: &ClusterView<'_>) -> Vec<u32> {
     let members = view.member_records().into_keys();
     members
         .filter(|ordinal| is_claim_deleted(view, *ordinal))
@@ -290,29 +290,30 @@ pub(crate) fn grow_template(view: &ClusterView<'_>) -> Option<Decision> {
         })
 }
 
-/// Adds the labels in the spec to the claims. Also marks copies of volumes as checked, because the cluster is healthy.
+/// Adds the labels in the spec to the claims. Also marks copies of volumes as checked. That is safe, because this rule runs
+/// only while the cluster has a quorum and its member list equals the record.
 pub(crate) fn label_claims(view: &ClusterView<'_>) -> Option<Decision> {
     let members = view.member_records();
-    let desired = |ordinal: u32, volume: &Volume| {
+    let desired_labels = |ordinal: u32, volume: &Volume| {
         let mut labels = view.observed.spec.storage.labels.clone();
-        let known = members
+        let recorded_uid = members
             .get(&ordinal)
             .and_then(|member| member.volume_uid.as_ref());
-        if known == Some(&volume.uid) && volume_copies::may_be_copy(volume) {
+        if recorded_uid == Some(&volume.uid) && volume_copies::may_be_copy(volume) {
             labels.insert(CHECKED_LABEL.to_owned(), volume.uid.clone());
         }
         labels
     };
     let mut unlabelled = view.observed.volumes.iter().filter(|(ordinal, volume)| {
-        let has = |(key, value): (&String, &String)| volume.labels.get(key) == Some(value);
+        let is_set = |(key, value): (&String, &String)| volume.labels.get(key) == Some(value);
         let is_used = members.contains_key(ordinal) && !volume.deleting;
-        is_used && !desired(**ordinal, volume).iter().all(has)
+        is_used && !desired_labels(**ordinal, volume).iter().all(is_set)
     });
     let (ordinal, volume) = unlabelled.next()?;
     step_without_status(Step::LabelVolume {
         ordinal: *ordinal,
         uid: volume.uid.clone(),
-        labels: desired(*ordinal, volume),
+        labels: desired_labels(*ordinal, volume),
     })
 }
 
@@ -335,8 +336,8 @@ pub(crate) fn delete_orphan(view: &ClusterView<'_>) -> Option<Decision> {
     })
 }
 
-/// A message about volumes that are still being resized. Other work does not wait for them.
-pub(crate) fn pending(view: &ClusterView<'_>) -> Option<String> {
+/// A message about volumes that are still being resized. The planner continues with other steps meanwhile.
+pub(crate) fn resizing_message(view: &ClusterView<'_>) -> Option<String> {
     let growing = view
         .observed
         .volumes

@@ -31,16 +31,16 @@ fn is_checked(volume: &Volume) -> bool {
     volume.labels.get(CHECKED_LABEL) == Some(&volume.uid)
 }
 
-/// Whether only one of these members may continue with its data: their volumes may be copies from different times. False if
-/// these members are not a quorum: then a person must decide about a recovery.
+/// Whether only one of the given members may continue with its data, because their volumes may be copies from different times.
+/// False if the given members are not a quorum: then a person must decide about a recovery.
 pub(crate) fn only_one_may_continue(view: &ClusterView<'_>, ordinals: &[u32]) -> bool {
     let is_copy = |ordinal: &u32| view.volume(*ordinal).is_some_and(may_be_copy);
     let log_end = |ordinal: &u32| view.observed.probes.get(ordinal)?.log;
     let ends: BTreeSet<Option<LogEnd>> = ordinals.iter().map(log_end).collect();
     let logs_differ = ends.len() > 1 || ends.contains(&None);
-    let recorded = view.member_records().len();
-    let desired = usize::try_from(view.observed.spec.replicas).unwrap_or(usize::MAX);
-    let is_quorum = ordinals.len() >= quorum_size(recorded.max(desired));
+    let recorded_count = view.member_records().len();
+    let desired_count = usize::try_from(view.observed.spec.replicas).unwrap_or(usize::MAX);
+    let is_quorum = ordinals.len() >= quorum_size(recorded_count.max(desired_count));
     ordinals.len() > 1 && is_quorum && logs_differ && ordinals.iter().any(is_copy)
 }
 
@@ -51,9 +51,9 @@ pub(crate) fn continues_with_copy(view: &ClusterView<'_>, ordinal: u32) -> bool 
     let (Some(member), Some(volume)) = (members.get(&ordinal), view.volume(ordinal)) else {
         return false;
     };
-    let known = member.volume_uid.as_ref();
+    let recorded_uid = member.volume_uid.as_ref();
     member.phase == MemberPhase::Voter
-        && known.is_some_and(|known| *known != volume.uid)
+        && recorded_uid.is_some_and(|uid| *uid != volume.uid)
         && is_created_after(volume.created, member.since)
         && view.takes_part(ordinal)
 }

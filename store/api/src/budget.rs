@@ -137,7 +137,7 @@ impl ConnectionState {
         &self.budget
     }
 
-    /// Counts one refusal by this limit for the metrics.
+    /// Records in the metrics that the limit with the name `limit` has refused something.
     pub fn count_refusal(&self, limit: &'static str) {
         self.budget.refusals.count(limit);
     }
@@ -153,9 +153,11 @@ impl ConnectionState {
     }
 
     /// Reserves bytes in the pool of this connection and in the pool of all connections, or in
-    /// neither. If the pool of all unauthenticated connections is full, the connection that uses
-    /// most of it is closed, and the bytes are reserved. But if no other connection uses more than this
-    /// one, nothing is closed and the call fails.
+    /// neither.
+    ///
+    /// If the pool of all unauthenticated connections is full, this function looks for the connection
+    /// that uses the largest part of the pool. If that connection uses more than `self`, it is closed, and
+    /// the bytes are reserved. Otherwise nothing is closed, and the call fails.
     fn reserve(&self, class: ClientClass, bytes: usize) -> Result<(), LimitExceeded> {
         if class == ClientClass::Unauthenticated {
             self.budget
@@ -165,7 +167,7 @@ impl ConnectionState {
         let [connection_pool, shared_pool] = self.pools(class);
         if !connection_pool.reserve(bytes) {
             self.count_refusal(connection_pool.name);
-            return Err(connection_pool.exceeded());
+            return Err(connection_pool.limit_error());
         }
         if shared_pool.reserve(bytes) {
             return Ok(());
@@ -181,7 +183,7 @@ impl ConnectionState {
             return Ok(());
         }
         connection_pool.release(bytes);
-        Err(shared_pool.exceeded())
+        Err(shared_pool.limit_error())
     }
 
     fn release(&self, class: ClientClass, bytes: usize) {
@@ -315,10 +317,10 @@ mod tests {
             reservations.len(),
             UNAUTHENTICATED_BYTES / UNAUTHENTICATED_CONNECTION_BYTES
         );
-        let counted = |name| refusals.counter(name).load(Relaxed);
-        assert_eq!(counted(names::UNAUTHENTICATED_BYTES), 1);
+        let refusal_count = |name| refusals.counter(name).load(Relaxed);
+        assert_eq!(refusal_count(names::UNAUTHENTICATED_BYTES), 1);
         assert_eq!(
-            counted(names::UNAUTHENTICATED_CONNECTION_BYTES),
+            refusal_count(names::UNAUTHENTICATED_CONNECTION_BYTES),
             reservations.len() as u64
         );
         // Unauthenticated clients cannot use up the memory of authenticated ones.

@@ -1,7 +1,7 @@
 //! Checks that need only the request itself: keys, enums, counts, duplicates.
 //!
-//! The checks run before anything is proposed or read, for both branches of a txn, and in the order
-//! of etcd: a request with two errors must get the same error as in etcd.
+//! The checks run before anything is proposed or read. In a txn, both branches are checked. The checks
+//! have the same order as in etcd: a request with two errors must get the same error as in etcd.
 
 mod delete;
 mod elements;

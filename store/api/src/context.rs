@@ -63,12 +63,12 @@ pub struct ContextParts {
     pub applied_state: AppliedState,
     pub limits: Limits,
     pub client_threads: ConnectionSpawner,
-    /// Writes are refused above this many bytes of logical data. 0 means the default, a negative
-    /// value no quota.
+    /// Writes are refused above this many bytes of logical data. 0 means the default. A negative
+    /// value means no quota.
     pub quota_bytes: i64,
     /// The directory for the temporary file of a backup. It is on the disk of the data directory.
     pub scratch_dir: PathBuf,
-    /// Measurements of the log, the store and apply.
+    /// Metrics of the log, of the store, and of applying entries.
     pub storage_metrics: Arc<StorageMetrics>,
     /// Lines of the server log that were dropped because the queue was full.
     pub log_dropped: Arc<AtomicU64>,
@@ -104,7 +104,7 @@ pub struct Context {
     /// The data of `/member?watch=true`.
     pub member_feed: MemberFeed,
     /// Limits how many backups run at the same time.
-    pub snapshots: Arc<Semaphore>,
+    pub backup_permits: Arc<Semaphore>,
     /// Disk space that is reserved for backups while they are written.
     pub reserved_disk_bytes: Arc<AtomicU64>,
     pub tls: Vec<Tls>,
@@ -167,7 +167,7 @@ impl Context {
             features: parts.features,
             calls: CallMetrics::new(rights::RPCS.len(), parts.extensive_metrics),
             metrics: ServiceMetrics::default(),
-            snapshots: Arc::new(Semaphore::new(CONCURRENT_BACKUPS)),
+            backup_permits: Arc::new(Semaphore::new(CONCURRENT_BACKUPS)),
             reserved_disk_bytes: Arc::default(),
             access: parts.access,
             spans: parts.spans,
@@ -242,8 +242,8 @@ impl Context {
         }
     }
 
-    /// Proposes a command and waits until it is applied on this member. Apply checks the
-    /// permissions. `encoded_bytes` is the size of the request of the client.
+    /// Proposes a command and waits until it is applied on this member. The permissions are checked
+    /// when the command is applied. `encoded_bytes` is the size of the request of the client.
     pub async fn propose(
         &self,
         metadata: &RequestMetadata,
@@ -265,14 +265,14 @@ impl Context {
 
     /// Waits until a read of the local store sees every write that was confirmed before this call.
     pub async fn read_barrier(&self) -> Result<(), Status> {
-        let reached = self.node.read_barrier(self.deadline()).await;
-        Ok(reached.map_err(|error| {
+        let result = self.node.read_barrier(self.deadline()).await;
+        Ok(result.map_err(|error| {
             self.metrics.read_indexes_failed.inc();
             Error::from(error)
         })?)
     }
 
-    /// Large reads that are running now.
+    /// The number of large reads that are running now.
     pub fn active_scans(&self) -> usize {
         let idle = self.scans.available_permits();
         self.scan_threads.saturating_sub(idle)
@@ -287,7 +287,7 @@ impl Context {
         }
     }
 
-    /// Runs a large read on a scan thread. Waits if all of them are busy.
+    /// Runs a large read on a scan thread. Waits if all scan threads are busy.
     pub async fn scan<T, F>(&self, read: F) -> Result<T, Status>
     where
         T: Send + 'static,

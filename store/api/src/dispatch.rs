@@ -32,8 +32,8 @@ use crate::services::{
 use crate::shorten::shorten;
 use grpc_request::GrpcRequest;
 
-/// Whether a request is gRPC. This requires HTTP/2, as in etcd: with DNS rebinding, a web page can
-/// send HTTP/1.1 requests with any content type to this member.
+/// Whether a request is gRPC. As in etcd, only HTTP/2 requests count as gRPC. Otherwise a web page could
+/// make gRPC calls: with DNS rebinding, it can send HTTP/1.1 requests with any content type to this member.
 pub fn is_grpc<B>(request: &Request<B>) -> bool {
     request.version() == Version::HTTP_2
         && (grpc::resembles_grpc(request.headers()) || rights::find(request.uri().path()).is_some())
@@ -80,8 +80,10 @@ pub async fn grpc<B: IncomingBody>(
         Err(status) => {
             call.end_with(&status);
             let mut response = grpc::error_response(&status);
-            let accepted = HeaderName::from_static("grpc-accept-encoding");
-            response.headers_mut().insert(accepted, grpc::ACCEPTED);
+            let name = HeaderName::from_static("grpc-accept-encoding");
+            response
+                .headers_mut()
+                .insert(name, grpc::ACCEPTED_ENCODINGS);
             return response;
         }
     };
@@ -221,7 +223,7 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
             call.end(Code::Ok);
             response
         }
-        // These never get here: `route` handles them itself.
+        // These methods never get here: `route` handles them itself.
         Method::Range | Method::Put | Method::Txn | Method::Watch => Box::pin(route(request)).await,
     }
 }

@@ -271,7 +271,7 @@ mod tests {
                 Error::ALL[..at]
                     .iter()
                     .all(|other| other.text() != error.text()),
-                "{error}"
+                "two errors have the text: {error}"
             );
         }
     }

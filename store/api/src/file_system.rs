@@ -14,10 +14,10 @@ pub struct FileSystem {
 impl FileSystem {
     /// The file system that holds `path`.
     pub fn of(path: &Path) -> io::Result<FileSystem> {
-        let found = rustix::fs::statvfs(path)?;
+        let stats = rustix::fs::statvfs(path)?;
         Ok(FileSystem {
-            size: found.f_blocks.saturating_mul(found.f_frsize),
-            free: found.f_bavail.saturating_mul(found.f_frsize),
+            size: stats.f_blocks.saturating_mul(stats.f_frsize),
+            free: stats.f_bavail.saturating_mul(stats.f_frsize),
         })
     }
 }

@@ -1,6 +1,6 @@
 //! The JSON gateway: the RPCs of etcd as POST requests below `/v3/`, for clients without gRPC.
 //!
-//! It only translates messages and calls the RPCs; it does not implement them. `call.rs` makes the
+//! The gateway implements no RPC. It only translates messages and calls the RPCs. `call.rs` makes the
 //! call, `json.rs` converts messages, and `errors.rs` formats errors. Paths, names and HTTP status
 //! codes are those of etcd.
 
@@ -59,7 +59,7 @@ pub async fn respond<B: IncomingBody>(
     }
     let (head, body) = request.into_parts();
     let result = call.run(&head.headers, text_stream(body)).await;
-    // A stream can wait long for its first message. It must not keep these headers in memory.
+    // A stream can wait a long time for its first message. Free the request headers before that wait.
     drop(head);
     match result {
         Ok(GatewayResponse::Object(object)) => ok_response(Body::full(object)),
@@ -74,8 +74,8 @@ pub async fn respond<B: IncomingBody>(
     }
 }
 
-/// Whether this error comes from an RPC and not from the gateway. Only then, and only with TLS,
-/// etcd sends the content type of the gRPC response.
+/// Whether this error comes from an RPC and not from the gateway. etcd sends the content type of
+/// the gRPC response only for errors of an RPC, and only with TLS.
 fn is_from_rpc(status: &Status) -> bool {
     status
         .metadata()
@@ -170,8 +170,8 @@ mod tests {
 
     #[tokio::test]
     async fn errors_of_rpcs_differ_from_errors_of_the_gateway() {
-        let refused = crate::grpc::error_response(&Status::not_found("x"));
-        let mut messages = response_reader::ResponseReader::new(refused);
+        let rpc_response = crate::grpc::error_response(&Status::not_found("x"));
+        let mut messages = response_reader::ResponseReader::new(rpc_response);
         let error = messages.next().await.unwrap().unwrap_err();
         assert!(is_from_rpc(&error));
         assert!(!is_from_rpc(&Status::not_found("x")));

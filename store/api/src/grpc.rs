@@ -1,9 +1,9 @@
 //! The gRPC protocol over HTTP/2: requests, responses, compression. This module does not know etcd.
 //!
-//! We use this instead of the servers that tonic generates, because request handling is half of the
-//! cost of a put. A request that arrives in one DATA frame is decoded without a copy, a response
-//! needs one allocation, watch events are sent as the hub encoded them, and error texts are the
-//! same as in grpc-go. The types for codes and statuses are tonic's.
+//! Request handling is half of the cost of a put, so it must be cheap. That is why we do not use the servers
+//! that tonic generates. This module decodes a request without a copy if the request arrives in one DATA
+//! frame. A response needs one allocation. The hub encodes watch events, and this module does not encode
+//! them again. Error texts are the same as in grpc-go. The types for codes and statuses are tonic's.
 
 mod body;
 mod call;
@@ -20,7 +20,7 @@ pub use body::{Body, MessageStream, trailers};
 pub use call::{Call, CallMetrics, MethodCounters, ReceivedCounter};
 pub use chunk::Chunk;
 pub use encode::{compress, encode};
-pub use gzip::{ACCEPTED, Encoding};
+pub use gzip::{ACCEPTED_ENCODINGS, Encoding};
 pub use headers::{duration, is_valid_content_type, resembles_grpc, timeout};
 pub use message::{MessageReader, RequestSize};
 pub use request::{Disconnected, IncomingBody, RequestBody};

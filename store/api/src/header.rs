@@ -13,10 +13,8 @@ pub fn at(node: &Node, revision: i64) -> ResponseHeader {
     }
 }
 
-/// Adds the ids and the term of this member to a header from apply, which has only the revision.
-pub fn complete(node: &Node, header_of_apply: Option<ResponseHeader>) -> Option<ResponseHeader> {
-    Some(at(
-        node,
-        header_of_apply.map_or(0, |header| header.revision),
-    ))
+/// The crate `mainstay_apply` sets only the revision in a header. This function adds the ids and the term of
+/// this member.
+pub fn complete(node: &Node, partial_header: Option<ResponseHeader>) -> Option<ResponseHeader> {
+    Some(at(node, partial_header.map_or(0, |header| header.revision)))
 }

@@ -58,8 +58,8 @@ pub async fn respond<B: IncomingBody>(
     let Listener::Client { secure, .. } = listener else {
         return page(context, &request, listener).await;
     };
-    // With TLS the host is not checked here: the client has already compared the host name with the
-    // certificate of this member.
+    // The check of the host protects against DNS rebinding. With TLS it is not needed: the client has
+    // already compared the host name with the certificate of this member.
     if !secure && let Some(refusal) = context.access.check_host(&request) {
         return refusal;
     }
@@ -118,8 +118,8 @@ async fn route<B: IncomingBody>(
     page(context, &request, listener).await
 }
 
-/// Whether the client certificate names a user. The gateway ignores that user. So, as in etcd, it
-/// refuses the request instead of misleading the client.
+/// Whether the client certificate names a user. The client then expects to act as that user, but the
+/// gateway does not use certificates. So, as in etcd, such a request is refused.
 fn certificate_names_a_user<B>(context: &Context, request: &Request<B>) -> bool {
     let name = request.extensions().get::<CertificateName>();
     context.logins.by_certificate
@@ -149,8 +149,8 @@ async fn page<B>(
     }
 }
 
-/// Returns an error for every method except GET.
-fn only_get(method: &Method) -> Option<Response<Body>> {
+/// Returns an error response for every method except GET.
+fn refuse_unless_get(method: &Method) -> Option<Response<Body>> {
     if method == Method::GET {
         return None;
     }
@@ -184,9 +184,9 @@ mod tests {
 
     #[test]
     fn methods_other_than_get_are_refused() {
-        assert!(only_get(&Method::GET).is_none());
-        let refused = only_get(&Method::HEAD).unwrap();
-        assert_eq!(refused.status(), 405);
-        assert_eq!(refused.headers()["allow"], "GET");
+        assert!(refuse_unless_get(&Method::GET).is_none());
+        let refusal = refuse_unless_get(&Method::HEAD).unwrap();
+        assert_eq!(refusal.status(), 405);
+        assert_eq!(refusal.headers()["allow"], "GET");
     }
 }

@@ -59,9 +59,9 @@ impl HttpAccess {
         Some(text(status, content))
     }
 
-    /// Whether a request is a write by a web page whose origin is not allowed, sent without a CORS
-    /// preflight request. The page could not read the response, but the write would succeed.
-    /// Programs such as `curl` send no origin.
+    /// Whether a request is a write that needs no CORS preflight request and comes from a web page
+    /// whose origin is not allowed. Without this check the write would succeed, although the page
+    /// cannot read the response. Programs such as `curl` send no origin, so they are not affected.
     pub fn is_cross_site_write<B>(&self, request: &Request<B>) -> bool {
         let headers = request.headers();
         let Some(origin) = headers.get(header::ORIGIN) else {
@@ -89,17 +89,17 @@ impl HttpAccess {
 
 /// Whether a browser sends this content type to other sites without a preflight request
 /// (`CORS-safelisted request-header` in the Fetch standard).
-fn is_safelisted(content: Option<&HeaderValue>) -> bool {
+fn is_safelisted(content_type: Option<&HeaderValue>) -> bool {
     const SAFELISTED: [&str; 3] = [
         "text/plain",
         "application/x-www-form-urlencoded",
         "multipart/form-data",
     ];
-    let Some(content) = content else {
+    let Some(content_type) = content_type else {
         return true;
     };
-    let content = content.to_str().unwrap_or_default();
-    let essence = content.split(';').next().unwrap_or_default().trim();
+    let content_type = content_type.to_str().unwrap_or_default();
+    let essence = content_type.split(';').next().unwrap_or_default().trim();
     SAFELISTED
         .iter()
         .any(|safelisted| essence.eq_ignore_ascii_case(safelisted))
@@ -158,8 +158,8 @@ mod tests {
             assert!(access.check_host(&request_to(host)).is_none(), "{host}");
         }
         for host in ["b.example", "localhost:2379", "127.0.0.1", ""] {
-            let refused = access.check_host(&request_to(host));
-            assert_eq!(refused.unwrap().status(), 421, "{host}");
+            let refusal = access.check_host(&request_to(host));
+            assert_eq!(refusal.unwrap().status(), 421, "{host}");
         }
         let by_uri = Request::builder().uri("http://a.example:1/health");
         assert!(access.check_host(&by_uri.body(()).unwrap()).is_none());
@@ -187,14 +187,14 @@ mod tests {
         };
         let form = "application/x-www-form-urlencoded";
         for content in ["text/plain", "Text/Plain; charset=utf-8", form, ""] {
-            let refused = |origin| access.is_cross_site_write(&request("POST", origin, content));
-            assert!(refused("http://b:1") && refused("null"), "{content}");
+            let refuses = |origin| access.is_cross_site_write(&request("POST", origin, content));
+            assert!(refuses("http://b:1") && refuses("null"), "{content}");
             // `curl -d` sends a form and no origin.
-            assert!(!refused("") && !refused("http://a:1"), "{content}");
-            let all = HttpAccess::default();
-            assert!(!all.is_cross_site_write(&request("POST", "http://b:1", content)));
+            assert!(!refuses("") && !refuses("http://a:1"), "{content}");
+            let allow_all = HttpAccess::default();
+            assert!(!allow_all.is_cross_site_write(&request("POST", "http://b:1", content)));
         }
-        // A browser sends a preflight request first.
+        // A JSON request is not refused here, because a browser sends a preflight request before it.
         assert!(!access.is_cross_site_write(&request("POST", "http://b:1", "application/json")));
         assert!(!access.is_cross_site_write(&request("GET", "http://b:1", "")));
     }
@@ -202,18 +202,18 @@ mod tests {
     #[test]
     fn only_allowed_origins_get_a_header() {
         let page = HeaderValue::from_static("http://a:1");
-        let all = HttpAccess::default();
-        assert_eq!(all.allowed_origin(None).unwrap(), "*");
-        assert_eq!(all.allowed_origin(Some(&page)).unwrap(), "*");
-        let allowed = HttpAccess {
+        let allow_all = HttpAccess::default();
+        assert_eq!(allow_all.allowed_origin(None).unwrap(), "*");
+        assert_eq!(allow_all.allowed_origin(Some(&page)).unwrap(), "*");
+        let access = HttpAccess {
             origins: only(&["http://a:1"]),
             ..Default::default()
         };
-        assert_eq!(allowed.allowed_origin(Some(&page)).unwrap(), "http://a:1");
+        assert_eq!(access.allowed_origin(Some(&page)).unwrap(), "http://a:1");
         assert_eq!(
-            allowed.allowed_origin(Some(&HeaderValue::from_static("http://b:1"))),
+            access.allowed_origin(Some(&HeaderValue::from_static("http://b:1"))),
             None
         );
-        assert_eq!(allowed.allowed_origin(None), None);
+        assert_eq!(access.allowed_origin(None), None);
     }
 }

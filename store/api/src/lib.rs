@@ -1,9 +1,9 @@
 //! The client-facing API of a member: etcd's gRPC API and its HTTP paths, on one port.
 //!
-//! [`Api`] receives a request, finds its RPC by the path, checks it, and proposes it (`store/raft`)
-//! or reads the local store (`store/mvcc`). In the server, only this crate knows gRPC codes and the
-//! error texts of etcd. It must not decide what a command does: apply does that, with the same
-//! result on every member.
+//! [`Api`] receives a request, finds its RPC by the path, and checks the request. Then it proposes
+//! the request (`store/raft`) or reads the local store (`store/mvcc`). In the server, only this crate
+//! knows gRPC codes and the error texts of etcd. This crate must not decide what a command does:
+//! `store/apply` does that, with the same result on every member.
 //!
 //! Read `dispatch.rs` next, then `services/kv.rs` and `error.rs`. `store/api/README.md` lists the
 //! intended differences from etcd.
@@ -39,7 +39,7 @@ pub use grpc::Body;
 pub use http::{Listener, Protocols, member::InactiveMember};
 pub use http_access::{AllowList, HttpAccess};
 pub use limits::Limits;
-pub use logins::{Jwt, JwtError, LoginSettings, PasswordHash, SIGN_METHODS, TokenKind};
+pub use logins::{Jwt, JwtError, LoginSettings, PasswordAlgorithm, SIGN_METHODS, TokenKind};
 pub use metrics::{RefusalCounters, StorageMetrics};
 pub use not_ready::{NotReady, serve_not_ready};
 pub use serve::{Api, ConnectionEnd, ConnectionInfo};

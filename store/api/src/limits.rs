@@ -25,7 +25,7 @@ pub const INLINE_RESPONSE_BYTES: usize = 256 * 1024;
 /// Responses up to this size are compressed on the client thread, in about 1 ms.
 pub const INLINE_COMPRESSED_BYTES: usize = 64 * 1024;
 
-/// The maximum number of backups that are being written, or sent from memory. Others wait.
+/// The maximum number of backups that are being written or are being sent from memory. Others wait.
 pub const CONCURRENT_BACKUPS: usize = 2;
 
 /// Bytes of a backup in one message, as in etcd.
@@ -40,16 +40,17 @@ pub const BACKUP_SPARE_BYTES: u64 = 64 << 20;
 /// The maximum size of a backup that is kept in memory because the disk has no space for it.
 pub const BACKUP_MEMORY_BYTES: u64 = 32 << 20;
 
-/// The maximum number of threads that hash passwords. There is at most one per two cores. Argon2id
-/// uses 19 MiB on each.
+/// The maximum number of threads that hash passwords. There is at most one thread per two cores.
+/// Argon2id uses 19 MiB on each thread.
 pub const HASHING_THREADS: usize = 4;
 
 /// Added to the nice value of the threads that hash passwords. When all cores are busy, the value 5
 /// gives such a thread a third of the CPU time that a thread with normal priority gets.
 pub const HASHING_NICENESS: i32 = 5;
 
-/// Logins that can wait in one queue: for one user at an address, or for all untrusted users of an
-/// address. If 20 passwords are hashed per second, logins in a longer queue would time out.
+/// The maximum number of logins in one queue. A queue belongs to one trusted user at an address, or to
+/// all untrusted users of an address. At 20 hashes per second, logins in a longer queue would time out.
+/// A user is trusted at an address after a successful login from that address.
 pub const HASHING_QUEUE_LENGTH: usize = 128;
 
 /// The maximum number of active queues for untrusted users. The queues for trusted users have the
@@ -59,7 +60,7 @@ pub const HASHING_QUEUES: usize = 128;
 /// The maximum length of a password. A login with a longer one fails, and the password is not hashed.
 pub const PASSWORD_BYTES: usize = 512;
 
-/// The maximum length of a user name in a login. The names of existing users can be longer. etcd has no limit.
+/// A login with a longer user name is refused, unless a user with this name exists. etcd has no limit.
 pub const USER_NAME_BYTES: usize = 512;
 
 /// Reflection streams that can be open at the same time. A tool can keep one open while it runs.
@@ -102,9 +103,9 @@ pub const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 /// Bytes of one stream that can wait in the send buffer.
 pub const SEND_BUFFER_BYTES: usize = 512 * 1024;
 
-/// Streams of one connection that can be reset before they are accepted. More of them close the
-/// connection (CVE-2023-44487). The default of h2 is 20, which is too low: clients cancel many
-/// calls while a member is paused.
+/// The maximum number of streams of one connection that the client has reset and the server has not
+/// accepted yet. Above it, the server closes the connection (CVE-2023-44487). The default of h2 is 20,
+/// which is too low: clients cancel many calls while a member is paused.
 pub const PENDING_RESETS: usize = 1024;
 
 /// The maximum size of the headers of one HTTP/2 request.
@@ -114,7 +115,7 @@ pub const HEADER_LIST_BYTES: u32 = 64 * 1024;
 pub const HTTP1_BUFFER_BYTES: usize = 64 * 1024;
 
 /// JSON can be this many times as long as the largest gRPC message: base64 adds a third, and names
-/// and white space add more. The converted message has the limit of gRPC.
+/// and white space add more. After the conversion, the limit for gRPC messages applies.
 pub const JSON_GROWTH: usize = 4;
 
 /// JSON and messages up to this size are converted on the client thread.
@@ -123,14 +124,15 @@ pub const INLINE_JSON_BYTES: usize = 16 * 1024;
 /// The read buffer of a websocket.
 pub const WEBSOCKET_BUFFER_BYTES: usize = 8 * 1024;
 
-/// Values of `client-api-version` that get their own time series. All others share `other`.
+/// The maximum number of values of `client-api-version` that get their own time series. Further
+/// values share one series with the label value `other`.
 pub const CLIENT_VERSIONS: usize = 16;
 
 /// The maximum length of a `client-api-version`. Longer ones count as `other`.
 pub const CLIENT_VERSION_BYTES: usize = 32;
 
-/// The default of `--max-concurrent-streams`, per connection. A client that opens more waits until
-/// others end. Kubernetes and etcd clients open some hundreds. etcd has no limit.
+/// The default of `--max-concurrent-streams`, per connection. At this limit, a client must wait until
+/// one of its streams ends. Kubernetes and etcd clients open a few hundred streams. etcd has no limit.
 pub const CONCURRENT_STREAMS: u32 = 10_000;
 
 /// A message or JSON object up to this size, compressed or not, is decoded before its client is
@@ -168,8 +170,8 @@ pub const UNAUTHENTICATED_CPU_BURST: Duration = Duration::from_millis(8);
 /// client thread. A request can be as short as 12 bytes, so this is up to 341 requests.
 pub const UNAUTHENTICATED_READ_BYTES: usize = 4 * 1024;
 
-/// The maximum number of header fields in one request. HPACK can encode a field of 100 bytes in one
-/// byte.
+/// The maximum number of header fields in one request. The encoded size does not limit their memory
+/// well, because HPACK can encode a field of 100 bytes in one byte.
 pub const HEADER_FIELDS: usize = 256;
 
 /// Long messages that are decompressed at the same time. Others wait.
@@ -189,8 +191,8 @@ pub const STALLED_REQUEST_TIME: Duration = Duration::from_secs(30);
 /// There is no limit for the time between requests.
 pub const REQUEST_HEAD_TIME: Duration = Duration::from_secs(30);
 
-/// For an incomplete request head above `SHORT_HEAD_BYTES`, `HEAD_GROWTH` times its size counts against
-/// the memory limits. We have measured that its buffers use that much memory.
+/// An incomplete request head counts against the memory limits if it is longer than `SHORT_HEAD_BYTES`.
+/// Its size is multiplied by `HEAD_GROWTH`, because we have measured that its buffers use that much memory.
 pub const SHORT_HEAD_BYTES: usize = 4 * 1024;
 pub const HEAD_GROWTH: usize = 5;
 
@@ -198,8 +200,8 @@ pub const HEAD_GROWTH: usize = 5;
 pub const LARGE_RESPONSE_BYTES: usize = MIB;
 
 /// `UNREAD_BYTES` is a limit for the unread responses of all connections together. Above it, all
-/// clients must read within `UNREAD_TIME_SHORT`, and large responses wait. Above
-/// `UNREAD_CONNECTION_BYTES`, the client of that connection must read within the same time.
+/// clients must read within `UNREAD_TIME_SHORT`, and large responses wait. If one connection has
+/// more than `UNREAD_CONNECTION_BYTES` of unread responses, its client must read within the same time.
 pub const UNREAD_BYTES: usize = 64 * MIB;
 pub const UNREAD_CONNECTION_BYTES: usize = 32 * MIB;
 
@@ -210,7 +212,8 @@ pub const PAUSE_BYTES: usize = 4 * MIB;
 pub const PAUSE_BYTES_UNDER_PRESSURE: usize = MIB / 4;
 
 /// A client with at least `LARGE_RESPONSE_BYTES` of unread responses must read `UNREAD_PROGRESS_BYTES`
-/// within `UNREAD_TIME`, or its connection is closed. `UNREAD_BYTES` says when `UNREAD_TIME_SHORT` applies.
+/// within `UNREAD_TIME`, or its connection is closed. The comment on `UNREAD_BYTES` says when
+/// `UNREAD_TIME_SHORT` applies instead.
 pub const UNREAD_TIME: Duration = Duration::from_secs(30);
 pub const UNREAD_TIME_SHORT: Duration = Duration::from_secs(2);
 pub const UNREAD_PROGRESS_BYTES: usize = 64 * 1024;
@@ -220,7 +223,7 @@ pub const LARGE_RESPONSE_WAIT: Duration = Duration::from_secs(3);
 
 const MIB: usize = 1024 * 1024;
 
-/// As in etcd, a stream with `hasleader` ends after this many election timeouts without a leader.
+/// A stream with the metadata `hasleader` ends after this many election timeouts without a leader, as in etcd.
 pub const LEADERLESS_ELECTION_TIMEOUTS: u32 = 3;
 
 /// The limits that flags can change.

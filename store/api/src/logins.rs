@@ -5,8 +5,8 @@
 //! a request needs, and `store/auth` knows which permissions a user has.
 //!
 //! No password or token is logged, shown by `Debug`, or part of an error. This module overwrites its
-//! own copies in memory when it drops them. The copies in network buffers and in responses are not
-//! overwritten.
+//! own copies of passwords and tokens in memory when it drops them. The copies in network buffers and
+//! in responses are not overwritten.
 
 pub mod credentials;
 mod hashing_queues;
@@ -28,7 +28,7 @@ use tokio::time::{Instant, timeout_at};
 use zeroize::Zeroizing;
 
 pub use jwt::{Jwt, JwtError, SIGN_METHODS};
-pub use passwords::PasswordHash;
+pub use passwords::PasswordAlgorithm;
 
 use crate::error::Error;
 use crate::limits::USER_NAME_BYTES;
@@ -55,7 +55,7 @@ pub enum TokenKind {
 #[derive(Clone)]
 pub struct LoginSettings {
     pub tokens: TokenKind,
-    pub password_hash: PasswordHash,
+    pub password_hash: PasswordAlgorithm,
     /// Failed logins per minute for one user and address. 0 means no limit.
     pub attempts_per_minute: u32,
     /// `--client-cert-auth`: the common name of the client certificate is the user.
@@ -105,8 +105,8 @@ impl Logins {
         self.auth.registry()
     }
 
-    /// Returns the user of these credentials. While authentication is off, they are ignored. If the
-    /// log entry of a token is not applied here yet, this waits for it until the deadline.
+    /// Returns the user of these credentials. While authentication is off, they are ignored. If this
+    /// member has not applied the log entry of a token yet, the call waits for the entry until the deadline.
     pub async fn identify(
         &self,
         credentials: &Credentials,
@@ -189,8 +189,8 @@ impl Logins {
         }
     }
 
-    /// Verifies a password. An unknown user takes as long as a wrong password. Some attempts fail
-    /// before any hashing, for example if they are throttled, or if the user has no password.
+    /// Verifies a password. The check takes as long for an unknown user as for a wrong password. Some
+    /// attempts fail before any hashing, for example if they are throttled, or if the user has no password.
     pub async fn verify(
         &self,
         name: &str,
@@ -238,7 +238,7 @@ impl Logins {
         self.passwords.hash(password).await
     }
 
-    /// Returns a signed token, or `None` if tokens are not signed and need a log entry.
+    /// Returns a signed token, or `None` for simple tokens. A simple token needs a log entry instead of a signature.
     pub async fn sign_token(
         &self,
         name: &str,

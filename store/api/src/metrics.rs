@@ -2,7 +2,7 @@
 //! the buckets of etcd.
 //!
 //! Counting a request does not hash a label and does not wait for a lock. `http/metrics.rs` writes
-//! the page, and adds the values that other components have.
+//! the metrics page, and adds the values from other components.
 
 mod applied;
 mod clients;
@@ -35,7 +35,7 @@ pub struct ServiceMetrics {
     pub range_seconds: RequestDurations,
     pub delete_seconds: RequestDurations,
     pub txn_seconds: RequestDurations,
-    /// Reads in the store. They do not include the wait that makes a read linearizable.
+    /// Durations of reads in the store. They do not include the wait that makes a read linearizable.
     pub reads: RequestDurations,
     pub read_indexes_failed: IntCounter,
     pub health_success: IntCounter,
@@ -125,7 +125,7 @@ impl PromotionCounters {
         }
     }
 
-    /// Hashing the label does not matter here, because promotions are rare.
+    /// Counting a failure hashes the label. This cost is acceptable, because promotions are rare.
     pub fn count(&self, error: Option<Error>) {
         match error {
             None => self.succeeded.inc(),

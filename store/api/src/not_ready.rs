@@ -17,7 +17,7 @@ use crate::grpc::{self, Body, text};
 use crate::http::member::{self, InactiveMember};
 use crate::limits::{HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES};
 
-/// Why a process is not a member, and the inactive member in its data directory.
+/// Says why a process is not a member. Also describes the inactive member in its data directory, if there is one.
 #[derive(Clone, Debug)]
 pub struct NotReady {
     pub reason: String,

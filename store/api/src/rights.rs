@@ -1,9 +1,9 @@
 //! The table of RPCs. An RPC that is not in this table cannot be called.
 //!
 //! A row has what the rest of the crate needs before it decodes a request: the kind of call, the
-//! required permission, and whether a learner serves it. `Token` and `Root` are checked before the
-//! handler is called, and again at apply if the request becomes a log entry. The other permissions
-//! depend on the request, so the handler checks them.
+//! required permission, and whether a learner serves it. The permissions `Token` and `Root` are checked
+//! before the handler is called, and again at apply if the request becomes a log entry. The other
+//! permissions depend on the request, so the handler checks them.
 
 use crate::shorten::shorten;
 
@@ -39,8 +39,8 @@ pub enum Right {
     LeaseKeys,
     /// The role root.
     Root,
-    /// The role root, unless the request asks for the caller's own user or for one of the caller's
-    /// own roles.
+    /// The role root. A caller does not need this role to ask for its own user or for one of its own
+    /// roles.
     RootOrOwn,
 }
 

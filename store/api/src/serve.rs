@@ -42,11 +42,11 @@ pub struct Api {
 pub struct ConnectionInfo {
     pub address: Option<IpAddr>,
     /// The common name of the client certificate. The handshake has verified that the client has
-    /// its key.
+    /// the private key of the certificate.
     pub certificate_name: Option<Arc<str>>,
     /// The local address of the connection.
     pub local: Option<SocketAddr>,
-    /// Its slot in the connection limit of the listener.
+    /// Counts the connection against the connection limits of the listener.
     pub slot: Option<Arc<Slot>>,
 }
 
@@ -146,9 +146,9 @@ impl Api {
         let mut http_connection = pin!(builder.serve_connection_with_upgrades(io, service));
         let mut stop = pin!(stop);
         let mut is_stopping = false;
-        let ended = loop {
+        let result = loop {
             tokio::select! {
-                ended = executor.limit(http_connection.as_mut()) => break ended,
+                result = executor.limit(http_connection.as_mut()) => break result,
                 () = stop.as_mut(), if !is_stopping => {
                     is_stopping = true;
                     http_connection.as_mut().graceful_shutdown();
@@ -157,7 +157,7 @@ impl Api {
         };
         // A connection that was upgraded to a websocket continues until `stop` is ready.
         let upgraded = upgrade_task.lock().take();
-        if let (Some(upgraded), Ok(()), false) = (upgraded, &ended, is_stopping) {
+        if let (Some(upgraded), Ok(()), false) = (upgraded, &result, is_stopping) {
             let upgraded = pin!(upgraded);
             let _active_request = ActiveRequest::new(&connection);
             tokio::select! {
@@ -165,7 +165,7 @@ impl Api {
                 () = stop.as_mut() => {}
             }
         }
-        match ended {
+        match result {
             Ok(()) => ConnectionEnd::Closed,
             Err(error) => ConnectionEnd::Broken(error.to_string()),
         }
@@ -216,13 +216,13 @@ async fn respond(
     Ok(count_unread(response, &connection))
 }
 
-/// Adds the size of a response to the unread bytes of its connection until the client has read it.
+/// Counts a response as unread bytes of the connection until the client has read the response.
 fn count_unread(response: Response<Body>, connection: &Arc<ConnectionState>) -> Response<Body> {
     if connection.is_authenticated() {
         return response.map(|body| body.count_unread(connection));
     }
-    let headers = header_bytes(response.headers());
-    let reservation = connection.count_response(headers, response.body().unread_bytes());
+    let headers_size = header_bytes(response.headers());
+    let reservation = connection.count_response(headers_size, response.body().unread_bytes());
     response.map(|body| body.count_unread(connection).with_reservation(reservation))
 }
 
@@ -241,8 +241,8 @@ async fn http_response(
     response.map(|body| body.with_active_request(active_request))
 }
 
-/// An error instead of a response. With HTTP/1 it closes the connection, with HTTP/2 it resets the
-/// request.
+/// The error for a request that is not gRPC, at a URL that only serves gRPC. The client gets no response:
+/// with HTTP/1 the connection is closed, and with HTTP/2 the request is reset.
 #[derive(Debug, thiserror::Error)]
 #[error("this URL only serves gRPC")]
 struct GrpcOnly;
@@ -253,8 +253,8 @@ fn builder(context: &Context, executor: ConnectionExecutor) -> Builder<Connectio
     builder
         .http1()
         .timer(TokioTimer::new())
-        // This timeout would also close idle connections. `socket.rs` has a time limit for request
-        // heads instead.
+        // hyper's timeout for reading headers would also close idle connections. `socket.rs` has a
+        // time limit for request heads instead.
         .header_read_timeout(None)
         .max_buf_size(HTTP1_BUFFER_BYTES);
     let interval = Some(limits.keepalive_interval).filter(|interval| !interval.is_zero());

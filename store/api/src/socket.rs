@@ -2,8 +2,8 @@
 //!
 //! hyper does not report pings, floods of frames, or unusual headers, so this file reads the head
 //! of each frame. `frame_limits.rs` has the limits. A connection that exceeds them is closed as in
-//! grpc-go, with GOAWAY `ENHANCE_YOUR_CALM`. Only `authority.rs` changes bytes. A connection that
-//! is not HTTP/2 is passed through, with a time limit for request heads (`head_timer.rs`).
+//! grpc-go, with GOAWAY `ENHANCE_YOUR_CALM`. Only `authority.rs` changes the bytes that hyper receives.
+//! A connection that is not HTTP/2 is passed through, with a time limit for request heads (`head_timer.rs`).
 
 mod authority;
 mod fields;
@@ -26,14 +26,15 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
 use crate::budget::ConnectionState;
 
-/// The length of the HTTP/2 preface. It starts with `PRI`, which is not an HTTP/1 method.
+/// The length of the HTTP/2 preface.
 const PREFACE_BYTES: usize = 24;
-const PREFACE_BEGINS: &[u8] = b"PRI";
+/// The preface starts with `PRI`, which is not an HTTP/1 method.
+const PREFACE_START: &[u8] = b"PRI";
 
 /// A GOAWAY frame without its length and its reason text. It ends all streams, with code 11
 /// (`ENHANCE_YOUR_CALM`).
 const GOAWAY: &[u8] = b"\x07\0\0\0\0\0\x7f\xff\xff\xff\0\0\0\x0b";
-/// Bytes in the payload of this frame before the reason text.
+/// Bytes in the payload of a GOAWAY frame before the reason text.
 const GOAWAY_BYTES: usize = 8;
 
 /// The socket of a client.
@@ -44,7 +45,7 @@ pub struct Socket<I> {
     outgoing: Frames,
     protocol: Protocol,
     frame_limits: FrameLimits,
-    /// The head of a HEADERS frame whose payload comes next or is pending.
+    /// The head of a HEADERS frame whose payload has not arrived completely.
     headers_frame: Option<FrameHeader>,
     pending: PendingBytes,
     head_timer: HeadTimer,
@@ -75,15 +76,15 @@ impl<I> Socket<I> {
         }
     }
 
-    /// Inspects received bytes, and returns how many of them can be passed on to hyper. Call this
-    /// function again with the other bytes, followed by the next received bytes.
+    /// Inspects received bytes, and returns how many of them can be passed on to hyper. The next
+    /// call must get the remaining bytes again, followed by the newly received bytes.
     fn inspect_received(&mut self, bytes: &mut [u8]) -> Result<usize, TooMany> {
         if let Protocol::Unknown(seen) = self.protocol {
-            let rest = PREFACE_BEGINS.get(seen..).unwrap_or_default();
+            let rest = PREFACE_START.get(seen..).unwrap_or_default();
             let pairs = rest.iter().zip(bytes.iter());
             let matching = pairs.take_while(|(a, b)| a == b).count();
             self.protocol = match seen + matching {
-                matched if matched == PREFACE_BEGINS.len() => Protocol::Http2,
+                matched if matched == PREFACE_START.len() => Protocol::Http2,
                 matched if matching == bytes.len() => Protocol::Unknown(matched),
                 _ => Protocol::Other,
             };
@@ -175,15 +176,15 @@ impl<I: AsyncRead + AsyncWrite + Unpin> AsyncRead for Socket<I> {
                 return Poll::Ready(Ok(()));
             }
             let count = bytes_read.len() - copied;
-            let http1_counted = this.head_timer.count_http1(&this.connection, count);
+            let http1_result = this.head_timer.count_http1(&this.connection, count);
             match this.inspect_received(bytes_read) {
                 Err(too_many) => return Poll::Ready(Err(this.close_with_goaway(cx, too_many))),
-                Ok(passed) => this.pending.take_from(buffer, before + passed),
+                Ok(passed_bytes) => this.pending.take_from(buffer, before + passed_bytes),
             }
-            let http2_counted = this
+            let http2_result = this
                 .head_timer
                 .count_headers(&this.connection, this.pending.incomplete_bytes());
-            http1_counted.and(http2_counted).map_err(io::Error::other)?;
+            http1_result.and(http2_result).map_err(io::Error::other)?;
             if buffer.filled().len() > before {
                 return Poll::Ready(Ok(()));
             }
@@ -223,18 +224,18 @@ impl<I: AsyncRead + AsyncWrite + Unpin> Socket<I> {
         }
         let mut bytes = self.pending.take();
         bytes.extend_from_slice(more.filled());
-        let passed = match more.filled() {
+        let passed_bytes = match more.filled() {
             [] => bytes.len(),
             _ => match self.inspect_received(&mut bytes) {
-                Ok(passed) => passed,
+                Ok(passed_bytes) => passed_bytes,
                 Err(too_many) => return Poll::Ready(Err(self.close_with_goaway(cx, too_many))),
             },
         };
-        self.pending.set(bytes, passed);
-        let counted = self
+        self.pending.set(bytes, passed_bytes);
+        let result = self
             .head_timer
             .count_headers(&self.connection, self.pending.incomplete_bytes());
-        Poll::Ready(counted.map_err(io::Error::other))
+        Poll::Ready(result.map_err(io::Error::other))
     }
 }
 
@@ -313,12 +314,12 @@ mod tests {
             assert!(got > 0);
             io.write_all(response).await.unwrap();
         }
-        let (mut all, mut one) = (0, [0; 1]);
+        let (mut total, mut byte) = (0, [0; 1]);
         loop {
-            match io.read(&mut one).await {
-                Ok(0) => return (all, Ok(())),
-                Ok(read) => all += read,
-                Err(error) => return (all, Err(error)),
+            match io.read(&mut byte).await {
+                Ok(0) => return (total, Ok(())),
+                Ok(read) => total += read,
+                Err(error) => return (total, Err(error)),
             }
         }
     }
@@ -336,8 +337,8 @@ mod tests {
         for _ in 0..4 {
             client.write_all(PING).await.unwrap();
         }
-        let (_, ended) = server(io, &[]).await;
-        assert!(ended.is_err());
+        let (_, result) = server(io, &[]).await;
+        assert!(result.is_err());
         assert_eq!(received_by_client(client).await, GOAWAY_FOR_PINGS);
     }
 
@@ -351,8 +352,8 @@ mod tests {
             let (mut client, io) = tokio::io::duplex(4096);
             client.write_all(bytes).await.unwrap();
             client.shutdown().await.unwrap();
-            let (read, ended) = server(io, &[]).await;
-            assert_eq!((read, ended.is_ok()), (bytes.len(), true));
+            let (read, result) = server(io, &[]).await;
+            assert_eq!((read, result.is_ok()), (bytes.len(), true));
         }
     }
 
@@ -413,7 +414,7 @@ mod tests {
                 assert_eq!(
                     read,
                     [&fixed[..], PING].concat(),
-                    "cut at {cut}, {buffer_bytes}"
+                    "cut at {cut}, with a buffer of {buffer_bytes} bytes"
                 );
             }
         }
@@ -428,14 +429,14 @@ mod tests {
         client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
         assert_eq!(io.read(&mut buffer).await.unwrap(), 18);
         drop(ActiveRequest::new(&connection));
-        // The connection is idle for an hour, and then serves another request.
-        let resting = tokio::time::timeout(Duration::from_secs(3600), io.read(&mut buffer));
-        assert!(resting.await.is_err());
+        // The connection is idle for an hour, and then receives only a part of the next request head.
+        let idle_read = tokio::time::timeout(Duration::from_secs(3600), io.read(&mut buffer));
+        assert!(idle_read.await.is_err());
         client.write_all(b"GET / HT").await.unwrap();
         assert_eq!(io.read(&mut buffer).await.unwrap(), 8);
         let since = tokio::time::Instant::now();
-        let ended = io.read(&mut buffer).await.unwrap_err();
-        assert_eq!(ended.kind(), io::ErrorKind::TimedOut);
+        let error = io.read(&mut buffer).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         assert_eq!(since.elapsed().as_secs(), REQUEST_HEAD_TIME.as_secs());
     }
 }

@@ -136,7 +136,7 @@ impl ActiveSpan {
         self.0.context.span().add_event(name, Vec::new());
     }
 
-    /// Ends the span of a call. Only errors of the server mark it as failed.
+    /// Ends the span of a call. Only server errors mark the span as failed.
     pub fn end(&self, status: &Status) {
         let span = self.0.context.span();
         let code = CODES.get(status.code() as usize).copied();
@@ -197,7 +197,7 @@ mod tests {
     }
 
     /// Makes a `Put` call with this `traceparent` and returns its spans.
-    fn spans(rate: f64, traceparent: Option<&str>, end: &Status) -> Vec<SpanData> {
+    fn spans(rate: f64, traceparent: Option<&str>, status: &Status) -> Vec<SpanData> {
         let exporter = ExportedSpans::default();
         let sampler = Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(rate)));
         let provider = SdkTracerProvider::builder()
@@ -214,14 +214,15 @@ mod tests {
         if let Some(call) = Spans::new(&provider).start(rpc, &headers, &extensions) {
             let inner = call.start_child("put", vec![KeyValue::new("key", "k")]);
             inner.unwrap().add_event("Send raft proposal");
-            call.end(end);
+            call.end(status);
         }
         std::mem::take(&mut *exporter.0.lock())
     }
 
     fn attribute<'a>(span: &'a SpanData, key: &str) -> Option<&'a Value> {
-        let mut all = span.attributes.iter();
-        all.find(|pair| pair.key.as_str() == key)
+        let mut pairs = span.attributes.iter();
+        pairs
+            .find(|pair| pair.key.as_str() == key)
             .map(|pair| &pair.value)
     }
 
@@ -236,8 +237,8 @@ mod tests {
 
     #[test]
     fn a_call_continues_the_trace_of_its_client() {
-        let sampled = format!("{PARENT}-01");
-        let spans = spans(0.0, Some(&sampled), &Status::ok(""));
+        let traceparent = format!("{PARENT}-01");
+        let spans = spans(0.0, Some(&traceparent), &Status::ok(""));
         let [inner, call] = &spans[..] else {
             panic!("{spans:?}");
         };
@@ -246,7 +247,7 @@ mod tests {
         assert_eq!(inner.parent_span_id, call.span_context.span_id());
         assert_eq!(inner.span_context.trace_id(), call.span_context.trace_id());
         let trace_id = call.span_context.trace_id().to_string();
-        assert!(sampled.contains(&trace_id), "{trace_id}");
+        assert!(traceparent.contains(&trace_id), "{trace_id}");
         assert_eq!(
             attribute(call, "rpc.response.status_code"),
             Some(&"OK".into())
@@ -258,6 +259,7 @@ mod tests {
     #[test]
     fn without_a_parent_the_rate_decides_about_sampling() {
         let ok = Status::ok("");
+        // With a parent, the rate is ignored. The flags `00` mean that the parent is not sampled.
         assert!(spans(1.0, Some(&format!("{PARENT}-00")), &ok).is_empty());
         assert!(spans(0.0, None, &ok).is_empty());
         assert_eq!(spans(1.0, None, &ok).len(), 2);

@@ -76,7 +76,7 @@ impl Alarms {
         if self.active.len() >= ALARMS_MAX {
             return Err(ApplyError::TooManyAlarms);
         }
-        batch.put_meta(rows::alarm(kind, member), Some(Bytes::new()));
+        batch.put_meta(rows::alarm_key(kind, member), Some(Bytes::new()));
         self.active.insert((kind, member));
         self.changed = true;
         Ok(())
@@ -88,7 +88,7 @@ impl Alarms {
         if !self.active.remove(&(kind, member)) {
             return Vec::new();
         }
-        batch.put_meta(rows::alarm(kind, member), None);
+        batch.put_meta(rows::alarm_key(kind, member), None);
         self.changed = true;
         vec![AlarmMember {
             member_id: member,
@@ -96,7 +96,7 @@ impl Alarms {
         }]
     }
 
-    /// The alarms of a type, or all alarms for `NONE`. The member in the request is ignored.
+    /// The alarms of a type, or all alarms for `NONE`. A `Get` request does not filter by member.
     fn of_type(&self, kind: i32) -> Vec<AlarmMember> {
         let mut alarms = self.list();
         alarms.retain(|alarm| kind == AlarmType::None as i32 || alarm.alarm == kind);
@@ -104,8 +104,8 @@ impl Alarms {
     }
 
     pub(crate) fn list(&self) -> Vec<AlarmMember> {
-        let member = |&(alarm, member_id): &(i32, u64)| AlarmMember { member_id, alarm };
-        self.active.iter().map(member).collect()
+        let to_proto = |&(alarm, member_id): &(i32, u64)| AlarmMember { member_id, alarm };
+        self.active.iter().map(to_proto).collect()
     }
 
     /// Whether something changed since the last call.

@@ -61,8 +61,8 @@ impl AppliedState {
         }))
     }
 
-    /// The current store. An installed snapshot replaces it, so do not keep the returned store
-    /// longer than one request.
+    /// The current store. When a snapshot is installed, the store is replaced. So do not keep the
+    /// returned store for longer than one request.
     pub fn store(&self) -> Store {
         self.0.tables.read().store.clone()
     }

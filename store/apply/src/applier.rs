@@ -28,8 +28,8 @@ use crate::{
     txn,
 };
 
-/// To find out whether the old values of a batch are in memory, only every `CACHE_CHECK_STEP`-th key is
-/// checked. A check costs as much as reading a value from memory.
+/// The applier checks only one in this many keys to find out whether the old values of a batch are in
+/// memory. A check costs as much as reading a value from memory.
 const CACHE_CHECK_STEP: usize = 8;
 
 /// Options of an [`Applier`].
@@ -94,16 +94,16 @@ impl Applier {
         Ok(applier)
     }
 
-    /// Applies entries in log order. They share one commit, but a long delete has its own, and a change
-    /// of users or roles ends a commit. When this function returns, the effects can be read and the
-    /// requests that this member received have their replies.
+    /// Applies entries in log order. Normally they share one commit. A long delete has its own commit,
+    /// and a change of users or roles ends a commit. When this function returns, the effects can be
+    /// read, and the requests that this member received have their replies.
     pub fn apply(&mut self, entries: &[CommittedEntry]) -> Result<RequestCounts, Error> {
         self.apply_decoded(DecodedEntries::of(entries)?)
     }
 
-    /// The keys whose old values these entries need, if some of these values are not in memory. Other
-    /// threads can read these values in parallel ([`Store::read_ahead`]); apply alone would wait for the
-    /// disk once for each value.
+    /// The keys whose old values the entries need. Returns no keys if the values seem to be in memory.
+    /// Other threads can read the values in parallel ([`Store::read_ahead`]); without them, the applier would
+    /// wait for the disk once for each value.
     pub fn keys_to_read_ahead(&self, decoded: &DecodedEntries) -> Vec<Bytes> {
         let keys = decoded.value_reads(self.hub.wants_prev());
         let store = self.applied_state.store();
@@ -127,9 +127,9 @@ impl Applier {
                     continue;
                 }
             }
-            // Readers see the keys of a commit a moment before its users and roles. In that moment, a
-            // user who has lost a permission must not see a later write. So later entries go into the
-            // next commit.
+            // Readers see the keys of a commit a moment before they see its users and roles. In that
+            // moment, a user who has lost a permission could still read a later write of the same
+            // commit. So later entries go into the next commit.
             let ends_commit = entry.changes_permissions();
             batch.push(entry);
             if ends_commit {
@@ -234,8 +234,8 @@ impl Applier {
     }
 
     /// Makes a commit visible to watchers, readers and waiters, in this order. Watchers come first: a
-    /// client that saw its write succeed and then opens a watch here must not get the event of that
-    /// write. Waiters come last: a client that gets a reply must be able to read all effects.
+    /// client that saw its write succeed and then opens a watch on this member must not get the event
+    /// of that write. Waiters come last: a client that gets a reply must be able to read all effects.
     pub(crate) fn publish(
         &mut self,
         revision: i64,

@@ -1,9 +1,9 @@
 //! The permissions that each request needs. The operations in both branches of a txn, and in nested
 //! txns, are checked with the same functions.
 //!
-//! Apply checks every command with the users and roles that exist at its log entry, so every member
-//! gets the same result. This check comes before the checks of alarms. The API uses the same
-//! functions for reads, which have no entry; for a read the API's check is the final one.
+//! A member checks each command when it applies the log entry. It uses the users and roles that exist at
+//! that entry, so every member gets the same result. It checks permissions before it checks alarms. The API
+//! uses the same functions for reads. A read has no log entry, so the API's check is the final one.
 
 use mainstay_auth::{Access, Caller, Error, Registry};
 use mainstay_lease::{LeaseUpdate, Leases};
@@ -74,7 +74,7 @@ impl PermissionCheck<'_> {
             Body::Alarm(request) => self.alarm(request),
             // The API has already verified the password; apply checks the rest.
             Body::Authenticate(_) => Ok(()),
-            // Only members propose these, for themselves.
+            // Only members propose these commands, and never on behalf of a client.
             Body::Publish(_) | Body::ClusterVersion(_) => match self.caller {
                 Caller::Member => Ok(()),
                 _ => Err(Error::Denied),

@@ -55,7 +55,7 @@ pub(crate) fn is_true(reader: &impl Reader, compare: &Compare) -> Result<bool, F
     let mut from = compare.key.clone();
     let mut has_keys = false;
     loop {
-        let kvs = reader.range(&chunk(compare, from))?.kvs;
+        let kvs = reader.range(&chunk_request(compare, from))?.kvs;
         if !kvs.iter().all(|kv| matches_record(compare, Some(kv))) {
             return Ok(false);
         }
@@ -67,7 +67,7 @@ pub(crate) fn is_true(reader: &impl Reader, compare: &Compare) -> Result<bool, F
     }
 }
 
-fn chunk(compare: &Compare, from: Bytes) -> RangeRequest {
+fn chunk_request(compare: &Compare, from: Bytes) -> RangeRequest {
     // `keys_only` leaves out the lease ids as well as the values, so a compare of leases cannot use it.
     let keys_only = !wants_value(compare) && compare.target != CompareTarget::Lease as i32;
     let range_end = compare.range_end.clone();
@@ -181,16 +181,16 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_operand_is_zero_and_an_unknown_result_is_true() {
+    fn an_operand_of_the_wrong_type_is_zero_and_an_unknown_operator_is_true() {
         let kv = KeyValue {
             version: 3,
             mod_revision: 7,
             ..KeyValue::default()
         };
-        let wrong = Some(TargetUnion::Version(7));
+        let wrong_type = Some(TargetUnion::Version(7));
         let greater = CompareResult::Greater as i32;
         assert!(matches_record(
-            &compare(CompareTarget::Mod, greater, wrong),
+            &compare(CompareTarget::Mod, greater, wrong_type),
             Some(&kv)
         ));
         assert!(matches_record(

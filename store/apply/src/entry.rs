@@ -37,14 +37,16 @@ pub enum EntryPayload {
 }
 
 /// Maximum nesting depth of a txn, the outer one included. Our decoder allows messages 100 levels
-/// deep, and each nested txn needs two levels. An entry that members cannot decode would stop all
-/// of them.
+/// deep, and each nested txn needs two levels. An entry that cannot be decoded would stop every
+/// member.
 pub const TXN_DEPTH_MAX: usize = 40;
 
-/// Encodes a command entry. Every proposer must use this: it sets the format and refuses commands that
-/// apply could not decode ([`ApplyError::TooDeep`]). `request_number` is the number under which the
-/// request is registered in [`crate::Waiters`]. `quota` is the quota of the proposer, and its values
-/// have the same meaning as in [`crate::ApplyOptions`]. All members use this quota for this command.
+/// Encodes a command entry. Every proposer must use this function: it sets the format and refuses
+/// commands that the apply thread could not decode ([`ApplyError::TooDeep`]).
+///
+/// `request_number` is the number under which the request is registered in [`crate::Waiters`].
+/// `quota` is the quota of the proposer; 0 and negative values have the same meaning as in
+/// [`crate::ApplyOptions`]. All members use this quota for this command.
 pub fn encode(
     proposer: u64,
     request_number: u64,
@@ -79,7 +81,7 @@ fn origin(caller: Caller) -> Option<Origin> {
     }
 }
 
-/// An entry without an origin counts as unauthenticated, which has the fewest permissions.
+/// An entry without an origin gets the caller with the fewest permissions: an unauthenticated one.
 fn caller(origin: Option<Origin>) -> Caller {
     match origin {
         None => Caller::Unauthenticated,
@@ -91,8 +93,8 @@ fn caller(origin: Option<Origin>) -> Caller {
     }
 }
 
-/// Whether apply can decode these bytes. A leader checks this before it appends an entry from
-/// another member, because an entry that cannot be decoded stops every member.
+/// Whether the apply thread can decode these bytes. A leader checks this before it appends an entry
+/// from another member, because an entry that cannot be decoded stops every member.
 pub fn can_decode(bytes: &Bytes) -> bool {
     decode(0, bytes).is_ok()
 }

@@ -4,7 +4,7 @@
 /// etcd's code and text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
-    /// `ignore_value` or `ignore_lease` on a key that does not exist, or an empty txn operation.
+    /// A put has `ignore_value` or `ignore_lease` and its key does not exist, or a txn has an empty operation.
     #[error("key not found")]
     KeyNotFound,
     #[error("lease not found")]
@@ -29,14 +29,14 @@ pub enum ApplyError {
     /// The maximum number of alarms is active.
     #[error("too many alarms")]
     TooManyAlarms,
-    /// A txn nested deeper than [`crate::TXN_DEPTH_MAX`]; only from [`crate::encode`].
+    /// A txn is nested deeper than [`crate::TXN_DEPTH_MAX`]. Only [`crate::encode`] returns this error.
     #[error("txn is nested too deeply")]
     TooDeep,
     /// The caller has no permission, or the change of users or roles is invalid.
     #[error(transparent)]
     Auth(#[from] mainstay_auth::Error),
-    /// The store could not be read. Only reads outside apply return this error. If apply cannot read the
-    /// store, the member stops.
+    /// The store could not be read. Only a request without a log entry gets this error. If a member cannot
+    /// read the store while it applies an entry, it stops.
     #[error("store failed: {0}")]
     Store(String),
 }

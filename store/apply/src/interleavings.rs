@@ -1,5 +1,5 @@
-//! Runs apply and its waiters on separate threads and tests many orders of their steps. If a wake-up
-//! is lost, the test fails with a deadlock, because no later entry wakes the waiter.
+//! One thread applies entries, and other threads wait for them. The tests try many orders of the threads'
+//! steps. If a wake-up is lost, a test fails with a deadlock, because no later entry wakes the waiter.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::{AppliedState, LogPosition, Outcome, Waiters};
 
 /// Number of orders that each of the two schedulers tests.
 const ORDERS: usize = 2_000;
-/// Maximum number of preemptions with the second scheduler.
+/// Maximum number of preemptions with `PctScheduler`.
 const PREEMPTIONS: usize = 3;
 
 fn explore(scenario: impl Fn() + Send + Sync + 'static) {
@@ -41,8 +41,8 @@ fn the_last_entry_wakes_all_waiters() {
             assert!(by_index.applied_index() >= 3);
         });
         let second = thread::spawn(move || {
-            let decided = |applied_state: &AppliedState| applied_state.cluster_version().is_some();
-            block_on(by_state.wait_until(decided));
+            let has_version = |state: &AppliedState| state.cluster_version().is_some();
+            block_on(by_state.wait_until(has_version));
         });
         let by_id = applied_state.clone();
         let third = thread::spawn(move || block_on(by_id.wait_until_removed(7)));
@@ -53,9 +53,9 @@ fn the_last_entry_wakes_all_waiters() {
             }
             applied_state.set_applied(position(index));
         }
-        first.join().expect("it was woken");
-        second.join().expect("it was woken");
-        third.join().expect("it was woken");
+        first.join().expect("the thread that waits for the index");
+        second.join().expect("the thread that waits for a version");
+        third.join().expect("the thread that waits for a removal");
     });
 }
 
@@ -64,12 +64,12 @@ fn every_request_gets_a_reply_or_is_cancelled() {
     explore(|| {
         let waiters = Waiters::default();
         let [first, second, third] = [1, 2, 3].map(|request| waiters.register(request));
-        let (applying, cancelling) = (waiters.clone(), waiters.clone());
+        let (for_apply, for_forget) = (waiters.clone(), waiters.clone());
         let apply = thread::spawn(move || {
-            applying.reply_all(vec![(1, Ok(Outcome::Done)), (3, Ok(Outcome::Done))]);
-            applying.reply(2, Ok(Outcome::Done));
+            for_apply.reply_all(vec![(1, Ok(Outcome::Done)), (3, Ok(Outcome::Done))]);
+            for_apply.reply(2, Ok(Outcome::Done));
         });
-        let forget = thread::spawn(move || cancelling.forget(3));
+        let forget = thread::spawn(move || for_forget.forget(3));
         assert_eq!(block_on(first), Ok(Ok(Outcome::Done)));
         assert_eq!(block_on(second), Ok(Ok(Outcome::Done)));
         // The third request gets its reply or is cancelled, depending on the order.

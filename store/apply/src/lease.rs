@@ -28,8 +28,8 @@ pub(crate) fn grant(
     }))
 }
 
-/// Revokes a lease. A revoke due to expiry is valid only in the term of the leader that saw the
-/// lease expire: later leaders may have renewed the lease.
+/// Revokes a lease. If a leader proposed the command because the lease expired, the command is valid
+/// only in the term of that leader: a later leader may have renewed the lease.
 pub(crate) fn revoke(
     context: &mut Context<'_, '_, '_>,
     request: &LeaseRevoke,

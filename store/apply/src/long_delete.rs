@@ -22,7 +22,8 @@ use crate::{
 pub const LONG_DELETE_KEYS: u64 = 250_000;
 
 impl Applier {
-    /// Whether the entry is a long delete in the current state of the store.
+    /// Whether the entry would be a long delete in the current state of the store. Earlier entries that
+    /// are not applied yet can change the answer.
     pub(crate) fn may_be_long_delete(&mut self, entry: &DecodedEntry) -> bool {
         let keys_min = self.long_delete_keys;
         delete_of(entry).is_some_and(|(_, delete)| {
@@ -60,7 +61,7 @@ impl Applier {
         applied.log = Some(check_next(&applied, position)?);
         let deleted = long_delete.commit(&applied.encode())?;
         self.applied = applied;
-        self.detach(&deleted);
+        self.detach_from_leases(&deleted);
         let (key, range_end) = (&delete.key, &delete.range_end);
         wake_together(|| self.hub.publish_deleted(deleted.revision, key, range_end));
         let reply = Ok(Outcome::DeleteRange(DeleteRangeResponse {
@@ -89,7 +90,7 @@ impl Applier {
         !self.alarms.is_active(AlarmType::Corrupt) && check.command(&command.body).is_ok()
     }
 
-    fn detach(&self, deleted: &LongDeleteResult) {
+    fn detach_from_leases(&self, deleted: &LongDeleteResult) {
         let mut leases = self.leases.begin_update();
         for (key, lease) in &deleted.leased {
             leases.attach(key, *lease, 0);

@@ -35,7 +35,8 @@ pub enum Outcome {
         index: u64,
         revision: i64,
     },
-    /// No result: for published attributes, the cluster version, a downgrade job, and a revoke from an old term.
+    /// The command has no result. It sets the attributes of a member, the cluster version or a downgrade
+    /// job, or it is a `LeaseRevoke` from an old term, which is ignored.
     Done,
 }
 

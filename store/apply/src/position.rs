@@ -19,7 +19,7 @@ pub struct LogPosition {
 pub struct AppliedPosition {
     /// `None` before the first entry.
     pub log: Option<LogPosition>,
-    /// Position and encoded form of the last membership; only raft decodes it.
+    /// The last membership: the position of its entry, and its encoded form.
     pub membership: Option<(LogPosition, Bytes)>,
 }
 
@@ -42,8 +42,7 @@ impl AppliedPosition {
         out.freeze()
     }
 
-    /// Decodes the result of [`AppliedPosition::encode`]. `None` means that no entry was applied
-    /// yet.
+    /// Decodes the result of [`AppliedPosition::encode`]. `blob` is `None` if no entry was applied yet.
     pub fn decode(blob: Option<&[u8]>) -> Result<AppliedPosition, Error> {
         let Some(mut blob) = blob else {
             return Ok(AppliedPosition::default());
@@ -55,7 +54,7 @@ impl AppliedPosition {
         let log = get_position(&mut blob)?;
         let membership = get_position(&mut blob)?;
         if membership.is_none() && blob.has_remaining() {
-            return Err(unreadable("bytes follow its end"));
+            return Err(unreadable("it has extra bytes at the end"));
         }
         let membership = membership.map(|position| (position, Bytes::copy_from_slice(blob)));
         Ok(AppliedPosition { log, membership })

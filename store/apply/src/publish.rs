@@ -101,18 +101,18 @@ impl Members {
         index: u64,
         bytes: &Bytes,
     ) -> Result<(), Error> {
-        let next = decode(index, bytes)?;
-        let remaining_ids: HashSet<u64> = next.nodes.iter().map(|node| node.id).collect();
+        let new_membership = decode(index, bytes)?;
+        let remaining_ids: HashSet<u64> = new_membership.nodes.iter().map(|node| node.id).collect();
         for node in &self.membership.nodes {
             if remaining_ids.contains(&node.id) {
                 continue;
             }
-            batch.put_meta(rows::removed(node.id), Some(Bytes::new()));
+            batch.put_meta(rows::removed_key(node.id), Some(Bytes::new()));
             batch.put_meta(rows::member_key(node.id), None);
             Arc::make_mut(&mut self.removed_ids).insert(node.id);
             self.attributes.remove(&node.id);
         }
-        self.membership = Arc::new(next);
+        self.membership = Arc::new(new_membership);
         self.changed = true;
         Ok(())
     }

@@ -45,20 +45,20 @@ pub(crate) fn execute(
     attachments: &mut Vec<Attachment>,
     request: &PutRequest,
 ) -> Result<PutResponse, Failure> {
-    let before = mutation.key_meta(&request.key);
+    let old_meta = mutation.key_meta(&request.key);
     let (mut value, mut lease) = (request.value.clone(), request.lease);
     if request.ignore_value {
         value = current_value(mutation, &request.key)?;
     }
     if request.ignore_lease {
-        lease = before.ok_or(ApplyError::KeyNotFound)?.lease;
+        lease = old_meta.ok_or(ApplyError::KeyNotFound)?.lease;
     }
     let prev = mutation.put(&request.key, value, lease, request.prev_kv)?;
-    let from = before.map_or(0, |meta| meta.lease);
-    if from != lease {
+    let old_lease = old_meta.map_or(0, |meta| meta.lease);
+    if old_lease != lease {
         attachments.push(Attachment {
             key: request.key.clone(),
-            from,
+            from: old_lease,
             to: lease,
         });
     }

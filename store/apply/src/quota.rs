@@ -16,8 +16,8 @@ const PUT_OVERHEAD: i64 = 256;
 /// Bytes that a lease costs (etcd's estimate).
 const LEASE_COST: i64 = 64;
 
-/// The limit for logical bytes. Apply checks it, and logical bytes are equal on all members, so
-/// every member raises the alarm at the same entry.
+/// The limit for logical bytes. Apply checks this limit. All members have the same number of logical
+/// bytes at the same entry, so they all raise the NOSPACE alarm at the same entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Quota {
     /// `None` means no limit.
@@ -135,8 +135,8 @@ fn is_forbidden_by_corrupt(body: &Body) -> bool {
 mod tests {
     use super::*;
 
-    fn put(key: usize, value: usize) -> RequestOp {
-        let (key, value) = (vec![0; key].into(), vec![0; value].into());
+    fn put(key_len: usize, value_len: usize) -> RequestOp {
+        let (key, value) = (vec![0; key_len].into(), vec![0; value_len].into());
         let put = PutRequest {
             key,
             value,

@@ -13,8 +13,8 @@ use crate::{ApplyError, compare::Reader, context::header, error::Failure, txn::B
 
 /// Whether both branches contain only ranges. A nested txn counts as a write, as in etcd.
 pub fn is_read_only(txn: &TxnRequest) -> bool {
-    let range = |op: &RequestOp| matches!(op.request, Some(Request::RequestRange(_)));
-    txn.success.iter().chain(&txn.failure).all(range)
+    let is_range = |op: &RequestOp| matches!(op.request, Some(Request::RequestRange(_)));
+    txn.success.iter().chain(&txn.failure).all(is_range)
 }
 
 /// Executes a read-only txn (see [`is_read_only`]) at one revision of the store. An operation
@@ -79,13 +79,13 @@ struct StoreAtRevision<'a> {
 impl StoreAtRevision<'_> {
     fn txn(&self, txn: &TxnRequest) -> Result<TxnResponse, Failure> {
         let branch = Branch::choose(self, txn)?;
-        let list = branch.ops(txn);
-        for op in list {
+        let ops = branch.ops(txn);
+        for op in ops {
             let requested = self.range_request(op)?.revision;
             check_revision(requested, self.revision, self.store.compact_revision())?;
         }
-        let mut responses = Vec::with_capacity(list.len());
-        for op in list {
+        let mut responses = Vec::with_capacity(ops.len());
+        for op in ops {
             let mut response = range_response(self.range(self.range_request(op)?)?);
             response.header = header(self.revision);
             responses.push(ResponseOp {

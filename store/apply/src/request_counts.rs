@@ -103,11 +103,11 @@ impl RequestCounts {
         let operation = Operation::of(body);
         // etcd counts a request for a compacted revision as a success too.
         let succeeded = matches!(reply, Ok(_) | Err(ApplyError::Compacted));
-        let alike = |counted: &&mut RequestCount| {
-            (counted.operation, counted.succeeded) == (operation, succeeded)
+        let has_same_labels = |counter: &&mut RequestCount| {
+            (counter.operation, counter.succeeded) == (operation, succeeded)
         };
-        match self.0.iter_mut().find(alike) {
-            Some(counted) => counted.count += 1,
+        match self.0.iter_mut().find(has_same_labels) {
+            Some(counter) => counter.count += 1,
             None => self.0.push(RequestCount {
                 operation,
                 succeeded,
@@ -139,12 +139,12 @@ mod tests {
         requests.add(&put, &Ok(crate::Outcome::Done));
         requests.add(&put, &Err(ApplyError::NoSpace));
         requests.add(&put, &Ok(crate::Outcome::Done));
-        let counted: Vec<_> = requests
+        let counts: Vec<_> = requests
             .iter()
-            .map(|counted| (counted.operation, counted.succeeded, counted.count))
+            .map(|counter| (counter.operation, counter.succeeded, counter.count))
             .collect();
         assert_eq!(
-            counted,
+            counts,
             [(Operation::Put, true, 2), (Operation::Put, false, 1)]
         );
     }

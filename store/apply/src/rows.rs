@@ -1,5 +1,5 @@
-//! The metadata rows that apply writes, in addition to keys and leases. Backup and restore use these
-//! rows too.
+//! The metadata rows that the applier writes, in addition to keys and leases. Backup and restore use
+//! these rows too.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use mainstay_proto::entry::Publish;
@@ -19,7 +19,7 @@ pub const CLUSTER_VERSION: &[u8] = b"cluster_version";
 pub const DOWNGRADE: &[u8] = b"downgrade";
 
 /// Key of an alarm's row.
-pub fn alarm(kind: i32, member: u64) -> Bytes {
+pub fn alarm_key(kind: i32, member: u64) -> Bytes {
     let mut key = BytesMut::with_capacity(ALARMS.len() + 12);
     key.put_slice(ALARMS);
     key.put_i32(kind);
@@ -49,7 +49,7 @@ pub fn member_key(id: u64) -> Bytes {
 }
 
 /// Key of the row of a removed member.
-pub fn removed(id: u64) -> Bytes {
+pub fn removed_key(id: u64) -> Bytes {
     key_with_id(REMOVED, id)
 }
 
@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn alarm_rows_round_trip_and_truncated_ones_are_refused() {
-        let key = alarm(2, u64::MAX - 1);
+        let key = alarm_key(2, u64::MAX - 1);
         assert_eq!(alarm_of(&key).unwrap(), (2, u64::MAX - 1));
         assert!(alarm_of(&key[..key.len() - 1]).is_err());
         assert!(alarm_of(b"alarm/").is_err());
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn removal_rows_round_trip_and_truncated_ones_are_refused() {
-        let key = removed(u64::MAX - 3);
+        let key = removed_key(u64::MAX - 3);
         assert_eq!(removed_of(&key).unwrap(), u64::MAX - 3);
         assert!(removed_of(&key[..key.len() - 1]).is_err());
         assert!(removed_of(b"member/12345678").is_err());

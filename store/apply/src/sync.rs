@@ -1,4 +1,4 @@
-//! The locks that apply shares with its readers and waiters.
+//! The locks that the state machine shares with its readers and waiters.
 //!
 //! In unit tests they come from `shuttle`, so that `interleavings.rs` can run the same code in many
 //! orders. Unit tests that use them must run inside `shuttle`.

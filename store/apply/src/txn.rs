@@ -76,9 +76,9 @@ impl Branch {
     }
 }
 
-/// Checks all operations on the state before the txn, before anything is written. For example, if
-/// the txn will create revision 5, a range at revision 5 is refused as a future revision, even
-/// after a put.
+/// Checks all operations before anything is written. So the checks see only the state before the
+/// txn. For example, if the txn will create revision 5, a range at revision 5 is refused as a future
+/// revision, even if the range follows a put.
 fn check(
     context: &Context<'_, '_, '_>,
     list: &[RequestOp],

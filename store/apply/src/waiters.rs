@@ -77,11 +77,11 @@ mod tests {
 
     #[test]
     fn a_reply_reaches_its_request_and_no_other() {
-        // One order is enough, because there is only one thread.
-        shuttle::check_random(replies, 1);
+        // One run is enough: with only one thread, the steps always have the same order.
+        shuttle::check_random(check_replies, 1);
     }
 
-    fn replies() {
+    fn check_replies() {
         let waiters = Waiters::default();
         let mut first = waiters.register(1);
         let mut second = waiters.register(2);

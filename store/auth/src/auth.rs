@@ -62,7 +62,7 @@ impl Auth {
     }
 
     /// Removes all tokens. A member calls this after its start, because replayed entries may
-    /// contain logins that had already expired.
+    /// contain logins whose tokens had already expired.
     pub fn forget_tokens(&self) {
         self.0.tokens.clear();
     }
@@ -235,9 +235,9 @@ impl AuthUpdate<'_> {
         &mut self,
         change: impl FnOnce(&mut Registry) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let done = change(Arc::make_mut(&mut self.registry))?;
+        let output = change(Arc::make_mut(&mut self.registry))?;
         self.registry_changed = true;
-        Ok(done)
+        Ok(output)
     }
 }
 

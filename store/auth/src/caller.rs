@@ -9,16 +9,17 @@ pub enum Caller {
     User {
         /// Empty for a client certificate without a common name.
         name: String,
-        /// The auth revision at which the credentials were verified, or the one in a signed token.
+        /// The auth revision at which the credentials were verified. For a signed token, it is the auth
+        /// revision that the token contains.
         revision: u64,
     },
-    /// The member itself, for example to revoke an expired lease, for an automatic compaction or to
-    /// publish its name.
+    /// The member itself, for example when it revokes an expired lease, starts an automatic compaction
+    /// or publishes its name.
     Member,
 }
 
 impl Caller {
-    /// The name of the user, if the caller is one.
+    /// The user name; `None` if the caller is not a user.
     pub fn name(&self) -> Option<&str> {
         match self {
             Caller::User { name, .. } => Some(name),

@@ -13,8 +13,8 @@ use mainstay_proto::etcdserverpb::{
 use crate::{Error, ROOT, Registry, row};
 
 impl Registry {
-    /// Does nothing if authentication is already enabled. The auth revision never changes here (as
-    /// in etcd).
+    /// Does nothing if authentication is already enabled. Never changes the auth revision (as in
+    /// etcd).
     pub(crate) fn enable(&mut self, batch: &mut Batch<'_>) -> Result<(), Error> {
         if self.state.enabled {
             return Ok(());
@@ -90,7 +90,7 @@ impl Registry {
         Ok(())
     }
 
-    /// The role root does not have to exist. Granting a role again succeeds without a new revision
+    /// The role `root` does not have to exist. Granting a role again succeeds without a new revision
     /// (as in etcd).
     pub(crate) fn grant_role(
         &mut self,
@@ -179,8 +179,8 @@ impl Registry {
         match role.key_permission.iter_mut().find(same_range) {
             Some(existing) => existing.perm_type = requested.perm_type,
             None => {
-                let before = |existing: &Permission| existing.key <= requested.key;
-                let at = role.key_permission.partition_point(before);
+                let sorts_before = |existing: &Permission| existing.key <= requested.key;
+                let at = role.key_permission.partition_point(sorts_before);
                 let permission = Permission {
                     perm_type: requested.perm_type,
                     key: copied(&requested.key),
@@ -218,7 +218,7 @@ impl Registry {
         users.map(|user| user.record.clone()).collect()
     }
 
-    /// Writes a new user, or a user with a new password. Call `increment_revision` first: then all
+    /// Writes a new user, or a user with a new password. Call `increment_revision` first, so that all
     /// earlier credentials of the user become invalid.
     fn put_credentials(&mut self, batch: &mut Batch<'_>, record: authpb::User) {
         let password_revision = self.state.revision;

@@ -23,7 +23,7 @@ pub enum Error {
     PermissionNotGiven,
     #[error("permission is not granted to the role")]
     PermissionNotGranted,
-    /// A change that would lock out root, or a permission for an invalid range.
+    /// The change would lock out root, or it grants a permission for an invalid range.
     #[error("invalid change of users or roles")]
     InvalidManagement,
     #[error("the user root does not exist")]

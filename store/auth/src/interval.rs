@@ -1,14 +1,14 @@
 //! Ranges of keys, and the set of keys that a user may read or write.
 //!
-//! Permissions and requests use the same ranges: an empty end means a single key, the end `\0`
-//! means all keys from the key on. Ranges that touch or overlap are merged, so several permissions
+//! Permissions and requests use the same ranges: an empty end means a single key, and the end `\0`
+//! means the key and all keys after it. Ranges that touch or overlap are merged, so several permissions
 //! together can allow one request, if there is no gap between them.
 
 use std::cmp::Ordering;
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// The range end that means "all keys from the key on".
+/// The range end that means "the key and all keys after it".
 const FROM_KEY: &[u8] = b"\0";
 
 /// Keys from `begin` (inclusive) to `end` (exclusive).
@@ -44,7 +44,7 @@ fn next_key(key: &[u8]) -> Bytes {
     next.freeze()
 }
 
-/// Compares two ends. `None`, no end, is the greatest.
+/// Compares two range ends. `None` means "no end" and is greater than every other end.
 fn compare_ends(left: Option<&[u8]>, right: Option<&[u8]>) -> Ordering {
     match (left, right) {
         (Some(left), Some(right)) => left.cmp(right),
@@ -86,10 +86,10 @@ impl KeySet {
     /// contain `key` and begin before `range_end`.
     pub fn covers(&self, key: &[u8], range_end: &[u8]) -> bool {
         // Only the last interval that begins at or before the key can contain it.
-        let begun = self
+        let first_after_key = self
             .0
             .partition_point(|interval| interval.begin.as_ref() <= key);
-        let Some(interval) = begun.checked_sub(1).and_then(|at| self.0.get(at)) else {
+        let Some(interval) = first_after_key.checked_sub(1).and_then(|at| self.0.get(at)) else {
             return false;
         };
         let end = interval.end.as_deref();
@@ -99,8 +99,8 @@ impl KeySet {
         match range_end {
             b"" => true,
             FROM_KEY => end.is_none(),
-            requested if requested <= key => interval.begin.as_ref() < requested,
-            requested => compare_ends(end, Some(requested)).is_ge(),
+            requested_end if requested_end <= key => interval.begin.as_ref() < requested_end,
+            requested_end => compare_ends(end, Some(requested_end)).is_ge(),
         }
     }
 }
@@ -123,7 +123,7 @@ mod tests {
     }
 
     /// Whether a key is in a range, as etcd's API defines it.
-    fn holds(range: &(Vec<u8>, Vec<u8>), key: &[u8]) -> bool {
+    fn contains(range: &(Vec<u8>, Vec<u8>), key: &[u8]) -> bool {
         let (begin, end) = range;
         match end.as_slice() {
             b"" => key == begin.as_slice(),
@@ -151,12 +151,12 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(2000))]
 
-        /// A range is covered if and only if each of its keys is. To test longer keys too, the test also
-        /// extends each key of the universe by some bytes.
+        /// A range is covered if and only if each of its keys is covered. To check longer keys too, the test
+        /// appends some bytes to each key of `universe()`.
         #[test]
         fn a_range_is_covered_if_each_of_its_keys_is(
             granted in ranges(),
-            requested in proptest::sample::select(universe()),
+            begin in proptest::sample::select(universe()),
             end in proptest::sample::select({
                 let mut ends = universe();
                 ends.push(Vec::new());
@@ -167,15 +167,15 @@ mod tests {
             keys.extend(universe().into_iter().map(|mut key| { key.extend([0, 0]); key }));
             keys.extend(universe().into_iter().map(|mut key| { key.push(0xff); key }));
             keys.push(vec![0xff; 3]);
-            let range = (requested.clone(), end.clone());
-            let wanted: Vec<_> = keys.iter().filter(|key| holds(&range, key)).collect();
-            if wanted.is_empty() {
+            let range = (begin.clone(), end.clone());
+            let requested_keys: Vec<_> = keys.iter().filter(|key| contains(&range, key)).collect();
+            if requested_keys.is_empty() {
                 return Ok(());
             }
-            let all_granted = wanted
+            let all_granted = requested_keys
                 .iter()
-                .all(|key| granted.iter().any(|granted| holds(granted, key)));
-            let covered = union(&granted).covers(&requested, &end);
+                .all(|key| granted.iter().any(|granted| contains(granted, key)));
+            let covered = union(&granted).covers(&begin, &end);
             prop_assert_eq!(covered, all_granted, "{:?}", union(&granted));
         }
     }

@@ -1,11 +1,11 @@
-//! Users, roles and permissions, which are replicated, and the tokens of logged-in users, which are
-//! not.
+//! Users, roles and permissions, and the tokens of logged-in users. Users, roles and permissions are
+//! replicated. Tokens are not.
 //!
-//! Only apply changes the [`Registry`]. Every member must get the same result, so the changes use no
-//! clock, no random number and nothing outside the store. The member that receives a password
-//! hashes it before it proposes the entry. The entry of a login has the hash of the new token, not the token.
-//! [`Tokens`] keeps the hashes of tokens in memory, with deadlines that are valid only on this member.
-//! [`Auth`] is the handle that apply and the API share.
+//! Only the crate `mainstay_apply` changes the [`Registry`]. Every member must get the same result, so the
+//! changes use no clock, no random number and nothing outside the store. When a member receives a password, it
+//! computes the hash before it proposes the entry. The entry of a login has the hash of the new token, not the
+//! token. [`Tokens`] keeps the hashes of tokens in memory, with deadlines that are valid only on this member.
+//! [`Auth`] is the handle that `mainstay_apply` and the API share.
 //!
 //! This crate has no access to clear-text passwords and does not know gRPC. The permissions that
 //! each request needs are in `store/apply/src/authorize.rs`. Read `registry.rs` next, then

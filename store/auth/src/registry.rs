@@ -52,8 +52,9 @@ impl Registry {
         for (key, value) in store.meta_scan(row::USERS)? {
             let user = row::user_of(&key, value)?;
             let name = row::name(&user.name)?;
-            let credentials = row::key(row::CREDENTIALS, &user.name);
-            let password_revision = row::credentials_of(&credentials, store.meta(&credentials)?)?;
+            let credentials_key = row::key(row::CREDENTIALS, &user.name);
+            let password_revision =
+                row::password_revision_of(&credentials_key, store.meta(&credentials_key)?)?;
             let user = registry.build_user(user, password_revision);
             registry.users.insert(name, Arc::new(user));
         }
@@ -79,9 +80,9 @@ impl Registry {
     }
 
     /// Refuses credentials that are older than the user's password, or than the user itself.
-    /// Without this check, a stolen signed token would stay valid after a password change, because
-    /// no member stores signed tokens. After other changes of users and roles, credentials stay
-    /// valid, except for access to keys ([`Registry::check_access`]).
+    /// No member stores signed tokens, so a password change cannot delete them. Without this check,
+    /// a stolen signed token would stay valid. After other changes of users and roles, credentials
+    /// stay valid, except for access to keys ([`Registry::check_access`]).
     pub fn check_credentials(&self, caller: &Caller) -> Result<(), Error> {
         let Caller::User { name, revision } = caller else {
             return Ok(());

@@ -102,9 +102,10 @@ pub fn credentials(revision: u64) -> Bytes {
     Bytes::copy_from_slice(&revision.to_be_bytes())
 }
 
-/// Decodes a credentials row. Without a row the result is 0: the user was added by a version of Mainstay
-/// that did not write these rows, or restored from a backup in etcd's format.
-pub fn credentials_of(key: &[u8], value: Option<Bytes>) -> Result<u64, Error> {
+/// Decodes a credentials row: the auth revision at which the password was set. Returns 0 if the row is missing. A user has
+/// no such row if it was restored from a backup in etcd's format, or was added by a version of Mainstay that did not write
+/// these rows.
+pub fn password_revision_of(key: &[u8], value: Option<Bytes>) -> Result<u64, Error> {
     let Some(value) = value else { return Ok(0) };
     let value = <[u8; 8]>::try_from(&value[..]).map_err(|_| unreadable("credentials", key))?;
     Ok(u64::from_be_bytes(value))
@@ -161,8 +162,8 @@ mod tests {
         assert!(user_of(b"auth/user/other", value.clone()).is_err());
         assert!(role_of(&key, value).is_err());
         assert!(name(&[0xff]).is_err());
-        assert_eq!(credentials_of(&key, Some(credentials(7))).unwrap(), 7);
-        assert_eq!(credentials_of(&key, None).unwrap(), 0);
-        assert!(credentials_of(&key, Some(Bytes::from_static(b"7"))).is_err());
+        assert_eq!(password_revision_of(&key, Some(credentials(7))).unwrap(), 7);
+        assert_eq!(password_revision_of(&key, None).unwrap(), 0);
+        assert!(password_revision_of(&key, Some(Bytes::from_static(b"7"))).is_err());
     }
 }

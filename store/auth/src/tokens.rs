@@ -1,8 +1,8 @@
 //! Tokens of logged-in users. They are only in the memory of this member, and only as hashes.
 //!
-//! Every member gets the hash of a token from the entry of the login, so a client can use the token
-//! with any member. Each member computes the expiry for itself, outside apply, from the last use on
-//! this member.
+//! The log entry of a login gives every member the hash of the token, so a client can use the token
+//! with any member. Each member computes the expiry for itself, outside apply. Using a token renews
+//! it only on the member that receives the request.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 pub const TOKENS_MAX: usize = 100_000;
 
 /// A sweep removes all expired tokens. No sweep runs while there are fewer tokens than this.
-const SWEEP_FROM: usize = 1024;
+const SWEEP_AT_MIN: usize = 1024;
 
 /// SHA-256 of the secret part of a token.
 pub type TokenHash = [u8; 32];
@@ -45,7 +45,7 @@ impl Tokens {
     pub(crate) fn new(now: Now, ttl: Duration) -> Tokens {
         let table = Table {
             tokens: HashMap::new(),
-            sweep_at: SWEEP_FROM,
+            sweep_at: SWEEP_AT_MIN,
         };
         Tokens {
             now,
@@ -98,15 +98,15 @@ impl Tokens {
 }
 
 impl Table {
-    /// Removes expired tokens, and the token that expires first if the table is still full. While
-    /// the table is not full, the next sweep waits until the number of tokens has doubled, so the
-    /// average cost per token is constant.
+    /// Removes expired tokens if a sweep is due. If the table is still full, also removes the token that
+    /// expires first. The next sweep is due when the number of tokens has doubled or the table is full.
+    /// So the average cost per token is constant while the table is not full.
     fn make_room(&mut self, now: Duration) {
         if self.tokens.len() < self.sweep_at.min(TOKENS_MAX) {
             return;
         }
         self.tokens.retain(|_, token| token.expires_at > now);
-        self.sweep_at = self.tokens.len().saturating_mul(2).max(SWEEP_FROM);
+        self.sweep_at = self.tokens.len().saturating_mul(2).max(SWEEP_AT_MIN);
         if self.tokens.len() >= TOKENS_MAX {
             let first = self.tokens.iter().min_by_key(|(_, token)| token.expires_at);
             if let Some(hash) = first.map(|(hash, _)| *hash) {
@@ -172,11 +172,11 @@ mod tests {
     #[test]
     fn the_number_of_tokens_is_limited_and_expired_ones_are_removed_first() {
         let (seconds, tokens) = tokens(10);
-        for number in 0..SWEEP_FROM {
+        for number in 0..SWEEP_AT_MIN {
             tokens.add(hash(number), "old");
         }
         seconds.store(11, Ordering::Relaxed);
-        tokens.add(hash(SWEEP_FROM), "new");
+        tokens.add(hash(SWEEP_AT_MIN), "new");
         assert_eq!(tokens.len(), 1);
         for number in 0..TOKENS_MAX + 9 {
             tokens.add(hash(number), "many");

@@ -14,13 +14,13 @@ async fn main() -> Result<(), Error> {
     match access.add_role(ROLE).await {
         // An earlier run that was interrupted may have created the role.
         Err(error) if error.refusal() == Some(Refusal::RoleExists) => {}
-        created => created?,
+        result => result?,
     }
     let orders = Permission::read_write().prefix("examples/access/");
     access.grant_permission(ROLE, orders.clone()).await?;
     match access.add_user(USER, PASSWORD).await {
         Err(error) if error.refusal() == Some(Refusal::UserExists) => {}
-        created => created?,
+        result => result?,
     }
     access.grant_role(USER, ROLE).await?;
     assert_eq!(access.role(ROLE).await?, Some(vec![orders]));
@@ -30,11 +30,11 @@ async fn main() -> Result<(), Error> {
     if access.status().await?.enabled {
         let shop = Builder::from_env()?.user(USER, PASSWORD).build()?;
         shop.put("examples/access/1", "one apple").await?;
-        let refused = shop
+        let result = shop
             .get("examples/other")
             .await
             .map_err(|error| error.refusal());
-        assert_eq!(refused.err(), Some(Some(Refusal::PermissionDenied)));
+        assert_eq!(result.err(), Some(Some(Refusal::PermissionDenied)));
         shop.delete("examples/access/1").await?;
         println!("{USER} can use its own keys and no others");
     }

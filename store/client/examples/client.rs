@@ -14,11 +14,11 @@ async fn main() -> Result<(), Error> {
         .endpoints(endpoints.split(','))
         .namespace("examples/client/")
         .deadline(Duration::from_secs(5));
-    if let Ok(authorities) = var("MAINSTAY_CACERT") {
+    if let Ok(ca_file) = var("MAINSTAY_CACERT") {
         let (certificate, key) = (var("MAINSTAY_CERT"), var("MAINSTAY_KEY"));
         // The client reads the files again for each connection, so they can be rotated while it runs.
         builder = builder.tls(TlsFiles {
-            trusted_ca: Some(authorities.into()),
+            trusted_ca: Some(ca_file.into()),
             pair: certificate
                 .ok()
                 .zip(key.ok())

@@ -15,7 +15,7 @@ const TTL: Duration = Duration::from_secs(10);
 async fn main() -> Result<(), Error> {
     let client = Client::from_env()?.namespaced("examples/concurrency/");
     client.put("count", "0").await?;
-    tokio::try_join!(count(&client), count(&client), count(&client))?;
+    tokio::try_join!(increment(&client), increment(&client), increment(&client))?;
     let found = client.get("count").await?;
     assert_eq!(found.first().map(|kv| &kv.value[..]), Some(&b"3"[..]));
     client.delete("count").await?;
@@ -26,17 +26,17 @@ async fn main() -> Result<(), Error> {
     Ok(())
 }
 
-async fn count(client: &Client) -> Result<(), Error> {
+async fn increment(client: &Client) -> Result<(), Error> {
     let lease = client.lease(TTL).await?;
     let lock = client.lock("counter", &lease).await?;
 
     let found = client.get("count").await?;
     let text = found.first().map(|kv| String::from_utf8_lossy(&kv.value));
-    let counted: u32 = text.and_then(|text| text.parse().ok()).unwrap_or(0);
+    let count: u32 = text.and_then(|text| text.parse().ok()).unwrap_or(0);
     // The fence is a transaction condition: the write fails if this process has lost the lock.
-    let count = Op::put("count", (counted + 1).to_string());
-    let written = client.txn().when(lock.fence()).then(count).await?;
-    assert!(written.succeeded, "the lock was lost");
+    let put = Op::put("count", (count + 1).to_string());
+    let response = client.txn().when(lock.fence()).then(put).await?;
+    assert!(response.succeeded, "the lock was lost");
 
     lock.unlock().await?;
     lease.revoke().await

@@ -12,7 +12,7 @@ async fn main() -> Result<(), Error> {
     let stock = shop.get("stock").await?;
     let known_revision = stock.first().map_or(0, |kv| kv.mod_revision);
 
-    // Both orders read a stock of 1. The second transaction fails because the key has changed.
+    // Both customers saw a stock of 1. The second transaction fails because the first has changed the key.
     let buy = |order: &str| {
         shop.txn()
             .when(Compare::unchanged_since("stock", known_revision))

@@ -14,8 +14,8 @@ async fn main() -> Result<(), Error> {
     client.put("workers/7", "ready").lease(lease.id()).await?;
 
     tokio::select! {
-        done = work(&client) => println!("{} workers", done?),
-        // The key is gone, so other processes do not count this worker any more. It must stop.
+        count = work(&client) => println!("{} workers", count?),
+        // The key is gone, so other processes do not count this worker any more. The worker must stop.
         error = lease.lost() => return Err(error),
     }
 

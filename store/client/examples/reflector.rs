@@ -1,5 +1,5 @@
-//! A reflector: a local copy of a range of keys. Reading it sends no request, and it reports each
-//! change.
+//! A reflector keeps a local copy of a range of keys and reports each change. A read from the copy
+//! sends no request.
 
 use mainstay_client::reflector::Change;
 use mainstay_client::{Client, Error};
@@ -11,7 +11,7 @@ async fn main() -> Result<(), Error> {
 
     let mut reflector = client.reflect("prices/");
     let prices = reflector.cache();
-    // The copy is updated only while a task calls `next`. Any task can read it.
+    // The copy is updated only while a task calls `next`. Any task can read the copy.
     let mut updates = tokio::spawn(async move {
         loop {
             match reflector.next().await? {
@@ -26,7 +26,7 @@ async fn main() -> Result<(), Error> {
     });
     tokio::select! {
         () = prices.synced() => {}
-        ended = &mut updates => return ended.expect("the task panicked"),
+        result = &mut updates => return result.expect("the task panicked"),
     }
     let apple = prices.get("prices/apple");
     assert_eq!(apple.map(|kv| kv.value.clone()).as_deref(), Some(&b"3"[..]));

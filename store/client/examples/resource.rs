@@ -34,14 +34,14 @@ async fn main() -> Result<(), Error> {
 
     // Another client changes the spec. An update based on the old object is rejected.
     workers.put("blue", &Workers { count: 5 }).await?;
-    let outdated = workers.replace(&blue, &Workers { count: 4 }).await;
-    assert!(
-        matches!(outdated, Err(Error::Conflict { .. })),
-        "{outdated:?}"
+    let result = workers.replace(&blue, &Workers { count: 4 }).await;
+    assert!(matches!(result, Err(Error::Conflict { .. })), "{result:?}");
+    let latest = workers.get("blue").await?.expect("the object exists");
+    println!(
+        "spec: {} workers, status: {:?}",
+        latest.spec.count, latest.status
     );
-    let now = workers.get("blue").await?.expect("the object exists");
-    println!("spec: {} workers, status: {:?}", now.spec.count, now.status);
-    assert!(now.spec.count == 5 && !now.is_observed());
+    assert!(latest.spec.count == 5 && !latest.is_observed());
 
     workers.delete("blue").await?;
     assert!(workers.get("blue").await?.is_none());

@@ -17,7 +17,7 @@ async fn main() -> Result<(), Error> {
         .with_previous()
         .await?;
     orders.put("7", "paid").await?;
-    assert_eq!(next(&mut watch).await?, ["ordered -> paid"]);
+    assert_eq!(next_changes(&mut watch).await?, ["ordered -> paid"]);
 
     // Save this revision to continue after a restart.
     let next_revision = watch.next_revision();
@@ -27,9 +27,9 @@ async fn main() -> Result<(), Error> {
 
     let watch = orders.watch("").prefix().from_revision(next_revision);
     let mut watch = watch.with_previous().await?;
-    let mut changes = next(&mut watch).await?;
+    let mut changes = next_changes(&mut watch).await?;
     while changes.len() < 2 {
-        changes.extend(next(&mut watch).await?);
+        changes.extend(next_changes(&mut watch).await?);
     }
     assert_eq!(changes, ["paid -> sent", "sent -> "]);
     Ok(())
@@ -37,7 +37,7 @@ async fn main() -> Result<(), Error> {
 
 /// Returns the next changes. After `Error::Compacted` a program must read the keys again and start a
 /// new watch after the revision of that read. A reflector does both.
-async fn next(watch: &mut Watch) -> Result<Vec<String>, Error> {
+async fn next_changes(watch: &mut Watch) -> Result<Vec<String>, Error> {
     while let Some(update) = watch.next().await.transpose()? {
         match update {
             WatchUpdate::Events { events, revision } => {

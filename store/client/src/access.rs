@@ -7,10 +7,10 @@
 #![doc = include_str!("../examples/access.rs")]
 //! ```
 //!
-//! Reads are retried on other members. Changes are sent once, like every write of [`Client`]: after
+//! Reads are retried on other members. A change is sent once, like every write of [`Client`]. After
 //! [`Error::OutcomeUnknown`], check the result with [`Access::user`] or [`Access::role`] before you
-//! send them again. Users without the role `root` may only read their own user and roles; other calls
-//! fail with [`Refusal::PermissionDenied`].
+//! send the change again. Users without the role `root` may only read their own user and roles; other
+//! calls fail with [`Refusal::PermissionDenied`].
 
 mod permission;
 mod refusal;
@@ -360,7 +360,7 @@ impl Access {
     }
 }
 
-/// Turns the error `refusal` into `None`.
+/// Returns `None` if the call failed with the given refusal.
 fn none_if<R>(response: Result<R, Error>, refusal: Refusal) -> Result<Option<R>, Error> {
     match response {
         Err(error) if error.refusal() == Some(refusal) => Ok(None),

@@ -1,5 +1,5 @@
-//! Exponential back-off with jitter: the wait doubles with each attempt up to a maximum, and clients
-//! that failed together do not retry together.
+//! Exponential back-off with jitter. The wait doubles with each attempt, up to a maximum. Because of the
+//! jitter, clients that failed together do not retry together.
 
 use std::time::Duration;
 
@@ -33,10 +33,10 @@ impl Backoff {
     }
 }
 
-/// `first` doubled `attempts` times, at most `max`.
+/// The wait without jitter: `first * 2^attempts`, but at most `max`.
 pub(crate) fn step(first: Duration, max: Duration, attempts: u32) -> Duration {
-    let doubled = 2_u32.checked_pow(attempts);
-    let step = doubled.and_then(|times| first.checked_mul(times));
+    let factor = 2_u32.checked_pow(attempts);
+    let step = factor.and_then(|factor| first.checked_mul(factor));
     step.map_or(max, |step| step.min(max))
 }
 

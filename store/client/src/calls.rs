@@ -1,5 +1,6 @@
-//! Sends calls to members and retries until the deadline: on another member if one does not respond,
-//! with a new token if the old one is invalid. A write is retried only if no member processed it.
+//! Sends calls to members and retries until the deadline. If a member does not respond, the retry goes to
+//! another member. If the token is invalid, the retry uses a new token. A write is retried only if no
+//! member processed it.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ const RETRY_MAX: Duration = Duration::from_millis(500);
 /// The client waits at least this long for the response to a read before it tries the next member.
 const READ_ATTEMPT_MIN: Duration = Duration::from_secs(1);
 
-/// A connection to one member that adds [`CallMetadata`] to each request.
+/// A connection to one member. It adds [`CallMetadata`] to each request.
 pub(crate) type MemberChannel = InterceptedService<Channel, CallMetadata>;
 
 /// Adds the user's token to each request. On streams it also adds etcd's header `hasleader`. With this
@@ -59,8 +60,8 @@ pub(crate) enum CallKind {
     Write,
 }
 
-/// The connections to all members. All calls go to one of them, the *current member*, until it is skipped
-/// after a failure.
+/// The connections to all members. All calls go to one member, the *current member*. After a failure, the
+/// next member becomes the current one.
 pub(crate) struct Calls {
     channels: Vec<Channel>,
     index: AtomicUsize,
@@ -85,7 +86,7 @@ impl std::fmt::Debug for SelectedMember {
 impl Calls {
     /// `channels` must not be empty.
     pub(crate) fn new(channels: Vec<Channel>, tokens: Tokens) -> Arc<Calls> {
-        // Start at a random member, so that clients with the same list spread over the members.
+        // Start at a random member, so that clients with the same endpoints spread over the members.
         let index = AtomicUsize::new(rand::random_range(0..channels.len().max(1)));
         Arc::new(Calls {
             channels,
@@ -117,7 +118,7 @@ impl Calls {
         })
     }
 
-    /// Makes the next member the current one, if `index` is still the current one.
+    /// Makes the next member the current one, if the member at `index` is still the current one.
     pub(crate) fn skip_index(&self, index: usize) {
         let next = index.wrapping_add(1);
         let _ = self
@@ -143,7 +144,7 @@ impl Calls {
         self.tokens.mark_stale(token).await
     }
 
-    /// Sends a call until a member responds, for at most `within`.
+    /// Sends a call, and retries until a member responds. `within` is the time limit for all attempts together.
     pub(crate) async fn call<R, A, F>(
         &self,
         call: &'static str,
@@ -199,10 +200,10 @@ impl Calls {
             Ok(Err((index, status))) => return Err(state.after_login_error(index, &status)),
             Err(_) => return Err(NextStep::Fail(state.deadline_error())),
         };
-        let until = state.attempt_deadline(self.channels.len());
+        let deadline = state.attempt_deadline(self.channels.len());
         let span = tracing::debug_span!("call", call = state.call, member = selected.index);
-        let sent = send(selected.channel).instrument(span);
-        match tokio::time::timeout_at(until, sent).await {
+        let response = send(selected.channel).instrument(span);
+        match tokio::time::timeout_at(deadline, response).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => match ErrorClass::of(&status) {
                 ErrorClass::TokenStale
@@ -324,7 +325,7 @@ pub(crate) fn status_text(status: &Status) -> String {
 mod tests {
     use super::*;
 
-    /// Whether the current member changes after a write that ends with `failure`, or without a response.
+    /// Whether the current member changes after a failed write. If `failure` is `None`, the write gets no response.
     async fn changes_member(failure: Option<Status>) -> bool {
         let channel = Channel::from_static("http://127.0.0.1:1").connect_lazy();
         let calls = Calls::new(vec![channel.clone(), channel], Tokens::new(None));
@@ -341,7 +342,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_next_call_avoids_a_member_that_left_a_write_without_an_outcome() {
+    async fn the_next_call_goes_to_another_member_after_a_write_with_an_unknown_outcome() {
         let timed_out = Status::unavailable("etcdserver: request timed out");
         assert!(changes_member(Some(timed_out)).await);
         assert!(changes_member(None).await);

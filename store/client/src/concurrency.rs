@@ -61,8 +61,8 @@ impl Contender {
         let revision = loop {
             let put = Op::put_leased(&key, value.clone(), lease.id());
             let txn = client.txn().when(Compare::missing(&key));
-            let created = while_held(lease, txn.then(put).otherwise(Op::get(&key))).await?;
-            match created {
+            let result = while_held(lease, txn.then(put).otherwise(Op::get(&key))).await?;
+            match result {
                 Ok(response) if response.succeeded => break response.revision,
                 Ok(response) => match response.first_get().and_then(|found| found.first()) {
                     Some(kv) if kv.value == value => break kv.create_revision,
@@ -102,9 +102,9 @@ impl Contender {
             let Some(previous_key) = found.first() else {
                 return self.check_exists(lease).await;
             };
-            let watching = self.client.watch(&previous_key.key);
-            let watching = watching.without_puts().from_revision(found.revision + 1);
-            let mut watch = while_held(lease, watching).await??;
+            let builder = self.client.watch(&previous_key.key);
+            let builder = builder.without_puts().from_revision(found.revision + 1);
+            let mut watch = while_held(lease, builder).await??;
             loop {
                 match while_held(lease, watch.next()).await? {
                     Some(Ok(WatchUpdate::Events { .. })) | None => break,
@@ -117,7 +117,7 @@ impl Contender {
         }
     }
 
-    /// Checks that the key still exists. It is deleted if the lease has expired during the wait.
+    /// Checks that the key still exists. The key is gone if the lease has expired during the wait.
     async fn check_exists(&self, lease: &Lease) -> Result<(), Error> {
         let found = while_held(lease, self.client.get(&self.key)).await??;
         match found.first() {

@@ -1,5 +1,5 @@
-//! The reconcile loop: whenever an object has changed, a function compares its spec with the actual
-//! state and corrects the difference.
+//! The reconcile loop: whenever an object has changed, a function compares the object's spec with the
+//! actual state and corrects the difference.
 //!
 //! The terms are those of kube-rs and controller-runtime. A *trigger* is the name of an object that may
 //! need a reconcile. The *queue* contains each name once and never returns a name that is being
@@ -87,8 +87,9 @@ impl<R: Resource> Controller<R> {
         self.objects.clone()
     }
 
-    /// Also watches `children`, objects of another kind. When a child changes, `owner` returns the name of the
-    /// object to reconcile.
+    /// Also watches `children`, objects of another kind. When a child changes, the controller calls the function
+    /// `owner` with the child. The function returns the name of the object to reconcile. If a child gets another owner, both
+    /// owners are reconciled.
     pub fn owns<C: Resource>(
         self,
         children: &Resources<C>,
@@ -114,8 +115,8 @@ impl<R: Resource> Controller<R> {
         })
     }
 
-    /// Also watches other keys. When one changes, `triggers` is called once for the old value and
-    /// once for the new one. It returns the names of the objects to reconcile.
+    /// Also watches other keys. When a key changes, the controller calls the function `triggers` once for the
+    /// old value and once for the new one. The function returns the names of the objects to reconcile.
     pub fn watches(
         mut self,
         keys: Reflector,
@@ -157,7 +158,7 @@ impl<R: Resource> Controller<R> {
     }
 
     /// Shuts down at SIGTERM or Ctrl-C. The controller installs handlers for these signals when it starts to
-    /// run. From then on they do not end the process directly, not even after the controller has stopped.
+    /// run. From then on the signals do not end the process directly, not even after the controller has stopped.
     pub fn until_signal(self) -> Controller<R> {
         self.until(signals::wait_for_signal())
     }
@@ -201,8 +202,8 @@ impl<R: Resource> Controller<R> {
                             name,
                             generation = object.generation
                         );
-                        let reconciled = reconcile(object.clone(), context.clone());
-                        let result = reconciled.instrument(span).await;
+                        let future = reconcile(object.clone(), context.clone());
+                        let result = future.instrument(span).await;
                         metrics.record_reconcile(started.elapsed(), result.is_ok());
                         match result {
                             Ok(action) => action,

@@ -34,7 +34,7 @@ pub(crate) struct Address {
 impl Address {
     /// `tls` decides whether an address without a scheme uses TLS.
     pub(crate) fn parse(text: &str, tls: bool) -> Result<Address, Error> {
-        let wrong = |reason: &str| Error::Setting {
+        let invalid = |reason: &str| Error::Setting {
             what: "endpoint",
             value: text.to_owned(),
             reason: reason.to_owned(),
@@ -44,19 +44,19 @@ impl Address {
             (false, true) => format!("https://{text}"),
             (false, false) => format!("http://{text}"),
         };
-        let url = Url::parse(&with_scheme).map_err(|error| wrong(&error.to_string()))?;
+        let url = Url::parse(&with_scheme).map_err(|error| invalid(&error.to_string()))?;
         let tls = match url.scheme() {
             "https" => true,
             "http" => false,
-            _ => return Err(wrong("its scheme is neither http nor https")),
+            _ => return Err(invalid("its scheme is neither http nor https")),
         };
         if !matches!(url.path(), "" | "/") || url.query().is_some() {
-            return Err(wrong("it has a path or a query"));
+            return Err(invalid("it has a path or a query"));
         }
         let host = match url.host() {
             Some(url::Host::Ipv6(address)) => address.to_string(),
             Some(host) => host.to_string(),
-            None => return Err(wrong("it has no host")),
+            None => return Err(invalid("it has no host")),
         };
         // `Url::port` returns `None` also for the default port of the scheme (443 or 80). If the text ends with
         // one of these ports, use it instead of `DEFAULT_PORT`.
@@ -102,8 +102,8 @@ pub(crate) fn open(address: &Address, tls: Option<Arc<Tls>>) -> Result<Channel, 
     Ok(transport.connect_with_connector_lazy(service_fn(move |_| {
         let (address, tls) = (address.clone(), tls.clone());
         async move {
-            let dialled = tokio::time::timeout(CONNECT_TIMEOUT, dial(&address, tls.as_deref()));
-            dialled.await.unwrap_or_else(|_| {
+            let attempt = tokio::time::timeout(CONNECT_TIMEOUT, dial(&address, tls.as_deref()));
+            attempt.await.unwrap_or_else(|_| {
                 Err(std::io::Error::new(
                     std::io::ErrorKind::TimedOut,
                     "the connection took too long",
@@ -126,9 +126,9 @@ async fn dial(
         return Ok(TokioIo::new(Box::new(stream)));
     };
     let tls = tls.current().await.map_err(std::io::Error::other)?;
-    let secure = tls.connect(stream, &address.host).await;
-    let secure = secure.map_err(std::io::Error::other)?;
-    Ok(TokioIo::new(Box::new(secure)))
+    let tls_stream = tls.connect(stream, &address.host).await;
+    let tls_stream = tls_stream.map_err(std::io::Error::other)?;
+    Ok(TokioIo::new(Box::new(tls_stream)))
 }
 
 #[cfg(test)]

@@ -39,8 +39,8 @@ impl Builder {
     /// | `MAINSTAY_USER` | a user name, or `name:password` | no user |
     /// | `MAINSTAY_PASSWORD` | the password of the user | the password in `MAINSTAY_USER` |
     ///
-    /// They have the same meaning as etcdctl's variables with the prefix `ETCDCTL_`. An empty variable
-    /// counts as unset.
+    /// These variables have the same meaning as etcdctl's variables with the prefix `ETCDCTL_`. An empty
+    /// variable counts as unset.
     ///
     /// # Errors
     /// [`Error::Setting`] if a variable is not Unicode or needs another variable that is not set. The
@@ -79,8 +79,8 @@ impl Settings {
             trusted_ca: read(CACERT).map(Into::into),
             pair: match (read(CERT), read(KEY)) {
                 (Some(certificate), Some(key)) => Some((certificate.into(), key.into())),
-                (Some(_), None) => return Err(missing_variable(CERT, KEY)),
-                (None, Some(_)) => return Err(missing_variable(KEY, CERT)),
+                (Some(_), None) => return Err(needs_variable(CERT, KEY)),
+                (None, Some(_)) => return Err(needs_variable(KEY, CERT)),
                 (None, None) => None,
             },
             skip_verify: false,
@@ -89,10 +89,10 @@ impl Settings {
             (Some(name), Some(password)) => Some((name, password)),
             (Some(name_and_password), None) => {
                 let split = name_and_password.split_once(':');
-                let (name, password) = split.ok_or_else(|| missing_variable(USER, PASSWORD))?;
+                let (name, password) = split.ok_or_else(|| needs_variable(USER, PASSWORD))?;
                 Some((name.to_owned(), password.to_owned()))
             }
-            (None, Some(_)) => return Err(missing_variable(PASSWORD, USER)),
+            (None, Some(_)) => return Err(needs_variable(PASSWORD, USER)),
             (None, None) => None,
         };
         Ok(Settings {
@@ -104,7 +104,7 @@ impl Settings {
     }
 }
 
-fn missing_variable(name: &str, other: &str) -> Error {
+fn needs_variable(name: &str, other: &str) -> Error {
     invalid(name, format!("it needs {other}, which is not set"))
 }
 
@@ -139,8 +139,8 @@ mod tests {
 
     #[test]
     fn endpoints_are_separated_by_commas() {
-        let some = settings(&[("MAINSTAY_ENDPOINTS", "https://a:1, b:2,")]).unwrap();
-        assert_eq!(some.endpoints, ["https://a:1", "b:2"]);
+        let two = settings(&[("MAINSTAY_ENDPOINTS", "https://a:1, b:2,")]).unwrap();
+        assert_eq!(two.endpoints, ["https://a:1", "b:2"]);
         // A variable that is set but lists no endpoint gives an empty list, not the default endpoint.
         let none = settings(&[("MAINSTAY_ENDPOINTS", ",")]).unwrap();
         assert!(none.endpoints.is_empty());
@@ -169,10 +169,10 @@ mod tests {
     #[test]
     fn the_user_variable_may_contain_the_password() {
         let user = |variables: &[_]| settings(variables).unwrap().user.unwrap();
-        let both = user(&[("MAINSTAY_USER", "shop:a:b")]);
-        assert_eq!(both, ("shop".to_owned(), "a:b".to_owned()));
-        let apart = user(&[("MAINSTAY_USER", "shop:a"), ("MAINSTAY_PASSWORD", "b")]);
-        assert_eq!(apart, ("shop:a".to_owned(), "b".to_owned()));
+        let one_variable = user(&[("MAINSTAY_USER", "shop:a:b")]);
+        assert_eq!(one_variable, ("shop".to_owned(), "a:b".to_owned()));
+        let two_variables = user(&[("MAINSTAY_USER", "shop:a"), ("MAINSTAY_PASSWORD", "b")]);
+        assert_eq!(two_variables, ("shop:a".to_owned(), "b".to_owned()));
     }
 
     #[test]

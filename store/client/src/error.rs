@@ -28,8 +28,8 @@ pub enum Error {
         within: Duration,
         reason: String,
     },
-    /// A write was sent, but there was no response. It may have been applied, or may be applied later. The
-    /// client does not send it again. Retry only if the write is idempotent, or read the keys first.
+    /// A write was sent, but there was no response. The write may have been applied, or may be applied later.
+    /// The client does not send it again. Retry only if the write is idempotent, or read the keys first.
     #[error("{call}: outcome unknown, it may have been applied: {reason}")]
     OutcomeUnknown { call: &'static str, reason: String },
     /// A member rejected the call. Nothing was changed.

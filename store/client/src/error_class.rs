@@ -1,8 +1,8 @@
 //! Classifies error responses: whether a call may be retried, and on which member.
 //!
 //! The gRPC codes are not enough. etcd returns `Unavailable` both for requests that it did not process
-//! and for requests with an unknown outcome. The texts below, from `etcdserver/api/v3rpc/rpctypes`
-//! (etcd 3.7), distinguish them.
+//! and for requests with an unknown outcome. The texts below distinguish these two cases. They are
+//! from `etcdserver/api/v3rpc/rpctypes` (etcd 3.7).
 
 use std::error::Error as _;
 
@@ -106,11 +106,11 @@ mod tests {
             "etcdserver: authentication failed, invalid user ID or password",
         );
         assert_eq!(ErrorClass::of(&wrong), ErrorClass::Refused);
-        let without =
+        let user_without_password =
             Status::unknown("auth: authentication failed, password was given for no password user");
-        assert_eq!(ErrorClass::of(&without), ErrorClass::Refused);
-        let long = Status::unknown("bcrypt: password length exceeds 72 bytes");
-        assert_eq!(ErrorClass::of(&long), ErrorClass::Refused);
+        assert_eq!(ErrorClass::of(&user_without_password), ErrorClass::Refused);
+        let long_password = Status::unknown("bcrypt: password length exceeds 72 bytes");
+        assert_eq!(ErrorClass::of(&long_password), ErrorClass::Refused);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mainstay_proto::mvccpb::KeyValue;
 
-/// etcd's range end for "all keys from here on".
+/// In etcd, this range end means that the range has no upper limit.
 const OPEN_END: &[u8] = &[0];
 /// The lowest valid key: etcd does not accept an empty one.
 const LOWEST_KEY: &[u8] = &[0];
@@ -47,8 +47,8 @@ impl KeyRange {
     }
 }
 
-/// The first key after all keys with `prefix`: increments the last byte that is not 0xff and drops the
-/// bytes after it.
+/// Returns the first key after all keys that begin with `prefix`. It increments the last byte that is not
+/// 0xff and drops the bytes after that byte.
 fn after_prefix(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_range_of_a_prefix_ends_at_the_first_key_without_it() {
+    fn the_range_of_a_prefix_ends_at_the_first_key_without_that_prefix() {
         let end = |prefix: &[u8]| KeyRange::one(prefix).with_prefix().end.to_vec();
         assert_eq!(end(b"ab"), b"ac");
         assert_eq!(end(b"a\xff\xff"), b"b");
@@ -135,9 +135,9 @@ mod tests {
         let all = (b"app/".to_vec(), b"app0".to_vec());
         assert_eq!(keys(KeyRange::one(b"").with_prefix()), all);
         assert_eq!(keys(KeyRange::one(b"").onwards()), all);
-        let some = (b"app/k".to_vec(), b"app/l".to_vec());
-        assert_eq!(keys(KeyRange::one(b"k").with_prefix()), some);
-        assert_eq!(keys(KeyRange::one(b"k").until(b"l")), some);
+        let k_to_l = (b"app/k".to_vec(), b"app/l".to_vec());
+        assert_eq!(keys(KeyRange::one(b"k").with_prefix()), k_to_l);
+        assert_eq!(keys(KeyRange::one(b"k").until(b"l")), k_to_l);
         let rest = (b"app/k".to_vec(), b"app0".to_vec());
         assert_eq!(keys(KeyRange::one(b"k").onwards()), rest);
         // The range after the key "app/", which is the empty key of this namespace.

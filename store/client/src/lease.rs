@@ -31,7 +31,7 @@ use crate::error_class::ErrorClass;
 /// Back-off between attempts to renew when no member responds.
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
-/// The number of renewals per time to live. If one gets no response, there is still time to ask another member.
+/// The number of renewals per time to live. If a renewal gets no response, there is still time to ask another member.
 const RENEWALS_PER_TTL: u32 = 3;
 
 /// A lease that a background task renews. If the handle is dropped, the renewal stops and the lease
@@ -41,13 +41,13 @@ pub struct Lease {
     client: Client,
     id: i64,
     ttl: Duration,
-    lost: watch::Receiver<Option<String>>,
-    renewing: JoinHandle<()>,
+    loss_reason: watch::Receiver<Option<String>>,
+    renewal_task: JoinHandle<()>,
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.renewing.abort();
+        self.renewal_task.abort();
     }
 }
 
@@ -56,7 +56,7 @@ impl Lease {
         let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX).max(1);
         let id = rand::random_range(1..i64::MAX);
         let request = LeaseGrantRequest { ttl: seconds, id };
-        let sent = Instant::now();
+        let sent_at = Instant::now();
         let send = |channel| async move { LeaseClient::new(channel).lease_grant(request).await };
         let calls = client.calls();
         let within = client.deadline();
@@ -66,7 +66,7 @@ impl Lease {
             .call("LeaseGrant", CallKind::Write, within, send)
             .await?;
         let ttl = ttl_from_seconds(granted.ttl);
-        Ok(Lease::start_renewing(client, id, ttl, sent + ttl))
+        Ok(Lease::start_renewing(client, id, ttl, sent_at + ttl))
     }
 
     /// Takes over the renewal of a lease that another process has granted.
@@ -75,7 +75,7 @@ impl Lease {
         let send =
             |channel| async move { LeaseClient::new(channel).lease_time_to_live(request).await };
         let (calls, within) = (client.calls(), client.deadline());
-        let sent = Instant::now();
+        let sent_at = Instant::now();
         let found = calls
             .call("LeaseTimeToLive", CallKind::Read, within, send)
             .await?;
@@ -91,12 +91,12 @@ impl Lease {
             client,
             id,
             ttl_from_seconds(found.granted_ttl),
-            sent + remaining,
+            sent_at + remaining,
         ))
     }
 
     fn start_renewing(client: &Client, id: i64, ttl: Duration, safe_until: Instant) -> Lease {
-        let (report_loss, lost) = watch::channel(None);
+        let (report_loss, loss_reason) = watch::channel(None);
         let (safe_until, deadline) = watch::channel(safe_until);
         let mut renewer = Renewer {
             client: client.clone(),
@@ -105,7 +105,7 @@ impl Lease {
             safe_until,
             last_failure: "no member responds".to_owned(),
         };
-        let renewing = tokio::spawn(async move {
+        let renewal_task = tokio::spawn(async move {
             let reason = until_deadline(deadline, renewer.run()).await;
             let reason = reason
                 .unwrap_or_else(|| format!("not renewed within {ttl:?}: {}", renewer.last_failure));
@@ -116,8 +116,8 @@ impl Lease {
             client: client.clone(),
             id,
             ttl,
-            lost,
-            renewing,
+            loss_reason,
+            renewal_task,
         }
     }
 
@@ -132,13 +132,13 @@ impl Lease {
 
     /// False if the lease is lost or may be lost.
     pub fn is_held(&self) -> bool {
-        self.lost.borrow().is_none()
+        self.loss_reason.borrow().is_none()
     }
 
     /// Waits until the lease is lost and returns the reason.
     pub async fn lost(&self) -> Error {
-        let mut lost = self.lost.clone();
-        let reason = match lost.wait_for(Option::is_some).await {
+        let mut loss_reason = self.loss_reason.clone();
+        let reason = match loss_reason.wait_for(Option::is_some).await {
             Ok(reason) => reason.clone().unwrap_or_default(),
             Err(_) => "the renewal has stopped".to_owned(),
         };
@@ -150,7 +150,7 @@ impl Lease {
 
     /// Ends the lease and deletes its keys.
     pub async fn revoke(self) -> Result<(), Error> {
-        self.renewing.abort();
+        self.renewal_task.abort();
         revoke(&self.client, self.id).await
     }
 }
@@ -177,19 +177,19 @@ fn ttl_from_seconds(seconds: i64) -> Duration {
     Duration::from_secs(u64::try_from(seconds).unwrap_or(0).max(1))
 }
 
-/// Runs `renewing`, which extends `deadline` with each renewal. Returns `None` as soon as the deadline has passed,
-/// even if `renewing` is still waiting for a member.
+/// Runs the renewal loop, which extends the deadline with each renewal. Returns `None` as soon as the deadline has
+/// passed, even if the loop is still waiting for a member.
 async fn until_deadline<T>(
     deadline: watch::Receiver<Instant>,
-    renewing: impl Future<Output = T>,
+    renewal_loop: impl Future<Output = T>,
 ) -> Option<T> {
-    let mut renewing = std::pin::pin!(renewing);
+    let mut renewal_loop = std::pin::pin!(renewal_loop);
     loop {
         let until = *deadline.borrow();
         if until <= Instant::now() {
             return None;
         }
-        if let Ok(result) = tokio::time::timeout_at(until, renewing.as_mut()).await {
+        if let Ok(result) = tokio::time::timeout_at(until, renewal_loop.as_mut()).await {
             return Some(result);
         }
     }
@@ -209,13 +209,13 @@ struct Renewer {
 struct RenewalStream {
     /// When the first renewal was sent.
     first_sent: Instant,
-    send: mpsc::Sender<LeaseKeepAliveRequest>,
+    sender: mpsc::Sender<LeaseKeepAliveRequest>,
     responses: Streaming<LeaseKeepAliveResponse>,
     selected: SelectedMember,
 }
 
 impl Renewer {
-    /// Renews the lease until a member says that it does not exist. Then returns the reason for the loss.
+    /// Renews the lease until a member says that the lease does not exist. Then returns the reason for the loss.
     async fn run(&mut self) -> String {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         loop {
@@ -239,15 +239,15 @@ impl Renewer {
                 return Err(status_text(&status));
             }
         };
-        let (send, requests) = mpsc::channel(1);
+        let (sender, requests) = mpsc::channel(1);
         let mut stub = LeaseClient::new(selected.channel.clone());
         let first_sent = Instant::now();
         // Send the first request now: a member may delay the response headers until its first response.
-        let _ = send.try_send(LeaseKeepAliveRequest { id: self.id });
+        let _ = sender.try_send(LeaseKeepAliveRequest { id: self.id });
         match stub.lease_keep_alive(ReceiverStream::new(requests)).await {
             Ok(responses) => Ok(RenewalStream {
                 first_sent,
-                send,
+                sender,
                 responses: responses.into_inner(),
                 selected,
             }),
@@ -267,8 +267,8 @@ impl Renewer {
     }
 
     async fn renew_on(&mut self, mut stream: RenewalStream, backoff: &mut Backoff) -> StreamEnd {
-        let every = self.ttl / RENEWALS_PER_TTL;
-        let mut ticks = tokio::time::interval_at(Instant::now() + every, every);
+        let period = self.ttl / RENEWALS_PER_TTL;
+        let mut ticks = tokio::time::interval_at(Instant::now() + period, period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_sent = stream.first_sent;
         let mut response_pending = true;
@@ -283,7 +283,7 @@ impl Renewer {
                     last_sent = Instant::now();
                     response_pending = true;
                     let request = LeaseKeepAliveRequest { id: self.id };
-                    if stream.send.send(request).await.is_err() {
+                    if stream.sender.send(request).await.is_err() {
                         return StreamEnd::Broken("the stream has ended".to_owned());
                     }
                 }
@@ -321,12 +321,12 @@ mod tests {
     async fn a_lease_is_lost_at_its_last_deadline_even_if_the_renewal_hangs() {
         let (begin, seconds) = (Instant::now(), Duration::from_secs);
         let (safe_until, deadline) = watch::channel(begin + seconds(3));
-        let renewing = async {
+        let renewal_loop = async {
             tokio::time::sleep(seconds(2)).await;
             safe_until.send_replace(begin + seconds(5));
             std::future::pending::<()>().await;
         };
-        assert_eq!(until_deadline(deadline, renewing).await, None);
+        assert_eq!(until_deadline(deadline, renewal_loop).await, None);
         assert_eq!(begin.elapsed(), seconds(5));
     }
 }

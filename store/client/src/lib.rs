@@ -1,4 +1,4 @@
-//! A client for Mainstay and etcd, and controllers that watch their keys.
+//! A client for Mainstay and etcd, and a library for controllers that watch keys in these databases.
 //!
 //! A complete controller:
 //!
@@ -13,19 +13,21 @@
 //! MAINSTAY_ENDPOINTS=db-0:2379,db-1:2379,db-2:2379 cargo run -p mainstay-client --example watch
 //! ```
 //!
-//! To use these programs in your own crate, add `tokio` with the features `macros` and `rt-multi-thread`,
-//! and for typed objects `serde` with the feature `derive`.
+//! To use these programs in your own crate, add `tokio` with the features `macros` and `rt-multi-thread`.
+//! For typed objects, also add `serde` with the feature `derive`.
 //!
 //! The parts, each of which you can use alone:
 //!
-//! - [`Client`]: keys, transactions and leases. It keeps working while some endpoints are down. Every
-//! call has a   deadline. If the response to a write is lost, the client returns
-//! [`Error::OutcomeUnknown`] and   does not send the write again. - [`watch`]: events of keys, each
-//! exactly once, even when connections end. If the next events have   been compacted, the watch ends
-//! with [`Error::Compacted`]. - [`access`]: users, roles and permissions. - [`concurrency`]: locks and
-//! elections, with the same keys as `etcdctl lock` and `etcdctl elect`. - [`reflector`]: a local copy
-//! of a range of keys. - [`resource`]: typed objects stored in keys, with status, finalizers and
-//! optimistic locking. - [`controller`]: the work queue and the reconcile loop.
+//! - [`Client`]: keys, transactions and leases. It keeps working while some endpoints are down. Every call
+//!   has a deadline. If the response to a write is lost, the client returns [`Error::OutcomeUnknown`] and
+//!   does not send the write again.
+//! - [`watch`]: events of keys, each exactly once, even when connections end. If the next events have
+//!   been compacted, the watch ends with [`Error::Compacted`].
+//! - [`access`]: users, roles and permissions.
+//! - [`concurrency`]: locks and elections, with the same keys as `etcdctl lock` and `etcdctl elect`.
+//! - [`reflector`]: a local copy of a range of keys.
+//! - [`resource`]: typed objects stored in keys, with status, finalizers and optimistic locking.
+//! - [`controller`]: the work queue and the reconcile loop.
 
 pub mod access;
 mod backoff;

@@ -20,7 +20,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::watch::{Watch, WatchUpdate};
 
-/// Back-off between attempts to list.
+/// Back-off between attempts to list the keys.
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(5);
 
@@ -50,7 +50,7 @@ pub struct Reflector {
     watch: Option<Watch>,
     queued: VecDeque<Change>,
     backoff: Backoff,
-    lists: u64,
+    list_count: u64,
 }
 
 /// The keys from `key` to `end` (exclusive).
@@ -104,7 +104,7 @@ impl Reflector {
             watch: None,
             queued: VecDeque::new(),
             backoff: Backoff::new(RETRY_FIRST, RETRY_MAX),
-            lists: 0,
+            list_count: 0,
         }
     }
 
@@ -114,7 +114,7 @@ impl Reflector {
 
     /// How often the range was listed. More than once means that a watch could not continue.
     pub fn list_count(&self) -> u64 {
-        self.lists
+        self.list_count
     }
 
     /// Returns the next change. The local copy already includes it, and possibly later changes.
@@ -172,7 +172,7 @@ impl Reflector {
         match self.try_list().await {
             Ok(()) => {
                 self.backoff.reset();
-                self.lists += 1;
+                self.list_count += 1;
                 self.cache.synced.send_replace(true);
                 Ok(())
             }

@@ -1,5 +1,5 @@
-//! The client certificate and the trusted CAs. Files are read again for each connection, so rotated
-//! files apply from the next connection on.
+//! The client certificate and the trusted CAs. The client reads the files again for each connection,
+//! so the next connection after a rotation uses the new files.
 
 use mainstay_transport::{ClientFiles, ClientTls};
 use parking_lot::Mutex;
@@ -14,7 +14,7 @@ pub(crate) struct Tls {
     /// `None` if the configuration came from PEM data and cannot change.
     files: Option<ClientFiles>,
     /// The last valid configuration. It is used while the files are invalid, for example because the
-    /// certificate has been replaced and its key has not.
+    /// certificate is already new but its key is still the old one.
     last_valid: Mutex<ClientTls>,
 }
 

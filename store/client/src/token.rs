@@ -16,12 +16,12 @@ pub(crate) struct User {
     pub(crate) password: String,
 }
 
-/// A token with the number of its login. The number identifies the token: if a member rejects the same
-/// token in several calls, only one of these calls logs in again.
+/// A token with the sequence number of its login. The number identifies the token: if a member rejects the
+/// same token in several calls, only one of these calls logs in again.
 #[derive(Clone, Default)]
 pub(crate) struct Token {
     pub(crate) value: Option<MetadataValue<Ascii>>,
-    login: u64,
+    login_number: u64,
     stale: bool,
 }
 
@@ -38,20 +38,20 @@ impl Tokens {
         }
     }
 
-    /// Returns the current token. Logs in over `channel` if there is none.
+    /// Returns the current token. If there is no token or it is stale, logs in over `channel` first.
     pub(crate) async fn get(&self, channel: &Channel) -> Result<Token, Status> {
         let Some(user) = &self.user else {
             return Ok(Token::default());
         };
         let mut current = self.current.lock().await;
-        let login = match &*current {
+        let login_number = match &*current {
             Some(token) if !token.stale => return Ok(token.clone()),
-            Some(token) => token.login + 1,
+            Some(token) => token.login_number + 1,
             None => 1,
         };
         let token = Token {
             value: log_in(channel, user).await?,
-            login,
+            login_number,
             stale: false,
         };
         *current = Some(token.clone());
@@ -66,7 +66,7 @@ impl Tokens {
         }
         let mut current = self.current.lock().await;
         if let Some(current) = &mut *current
-            && current.login == token.login
+            && current.login_number == token.login_number
         {
             current.stale = true;
         }
@@ -82,7 +82,7 @@ async fn log_in(channel: &Channel, user: &User) -> Result<Option<MetadataValue<A
     let response = AuthClient::new(channel.clone()).authenticate(request).await;
     let token = match response {
         Ok(response) => response.into_inner().token,
-        Err(status) if not_enabled(&status) => return Ok(None),
+        Err(status) if is_auth_disabled(&status) => return Ok(None),
         Err(status) => return Err(status),
     };
     let value = MetadataValue::try_from(token);
@@ -91,6 +91,6 @@ async fn log_in(channel: &Channel, user: &User) -> Result<Option<MetadataValue<A
         .map_err(|_| Status::internal("the token contains characters that a header cannot have"))
 }
 
-fn not_enabled(status: &Status) -> bool {
+fn is_auth_disabled(status: &Status) -> bool {
     status.code() == Code::FailedPrecondition && status.message().contains(NOT_ENABLED)
 }

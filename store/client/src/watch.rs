@@ -1,8 +1,8 @@
 //! Watches that survive broken connections and dead members. Each event arrives exactly once.
 //!
-//! A watch remembers the last revision that it has received completely. When its stream ends, it
-//! continues from there on another member. Progress notifications advance this revision too, so a watch
-//! on keys that rarely change survives compactions.
+//! A watch remembers the last revision that it has received completely. When its stream ends, the watch
+//! connects to another member and continues after this revision. Progress notifications advance this
+//! revision too, so a watch survives compactions even if its keys rarely change.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/watch.rs")]
@@ -170,7 +170,7 @@ impl Watch {
     /// An error ends the watch.
     /// - [`Error::Compacted`]: the next events have been compacted. Read the keys, and start a new watch
     ///   from the revision of that response plus 1.
-    /// - [`Error::Refused`]: the user may not watch these keys.
+    /// - [`Error::Refused`]: the user is not allowed to watch these keys.
     pub async fn next(&mut self) -> Option<Result<WatchUpdate, Error>> {
         if self.ended {
             return None;
@@ -212,16 +212,16 @@ impl Watch {
         }
     }
 
-    /// Removes events that were received before. Some versions of etcd send them again if the watch starts
-    /// at a revision that the member does not have yet (etcd's issue 20221).
+    /// Returns the events that the watch has not received before. Some versions of etcd send old events again
+    /// if the watch starts at a revision that the member does not have yet (etcd's issue 20221).
     fn take_new_events(&mut self, events: Vec<Event>) -> Option<WatchUpdate> {
         let next = self.next_revision;
         let is_new = |event: &Event| event.kv.as_ref().is_some_and(|kv| kv.mod_revision >= next);
         let events: Vec<Event> = events.into_iter().filter(is_new).collect();
-        let newest = events.iter().filter_map(|event| event.kv.as_ref());
-        let newest = newest.map(|kv| kv.mod_revision).max()?;
+        let kvs = events.iter().filter_map(|event| event.kv.as_ref());
+        let last_revision = kvs.map(|kv| kv.mod_revision).max()?;
         // Do not use the revision of the header: it may be higher than that of these events.
-        self.next_revision = newest + 1;
+        self.next_revision = last_revision + 1;
         self.backoff.reset();
         let namespace = self.client.namespace();
         let strip = |mut event: Event| {
@@ -230,12 +230,12 @@ impl Watch {
             event
         };
         Some(WatchUpdate::Events {
-            revision: newest,
+            revision: last_revision,
             events: events.into_iter().map(strip).collect(),
         })
     }
 
-    /// Drops the stream. The next one uses another member or a new token.
+    /// Drops the stream. The next stream uses another member or a new token.
     async fn close_stream(&mut self, reason: &str, token_stale: bool) {
         let Some(stream) = self.stream.take() else {
             return;

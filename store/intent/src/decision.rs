@@ -45,33 +45,33 @@ impl Intent {
     }
 
     fn decide_with_data(&self, saved: SavedData) -> Decision {
-        let (wanted, incarnation) = (self.incarnation, saved.incarnation);
+        let (in_intent, in_data) = (self.incarnation, saved.incarnation);
         let mismatch = self.cluster_mismatch(saved.cluster_id);
         // The first row that matches decides.
-        let reason = match (wanted.cmp(&incarnation), self.mode, mismatch) {
+        let reason = match (in_intent.cmp(&in_data), self.mode, mismatch) {
             (Less, _, _) => format!(
-                "the intent has incarnation {wanted}, but the data has incarnation {incarnation}"
+                "the intent has incarnation {in_intent}, but the data has incarnation {in_data}"
             ),
             (Greater, Mode::Join, _) => return Decision::StartOver,
             (_, _, Some(mismatch)) => mismatch,
             _ if saved.removed => format!(
-                "{}; to start over, write an intent with mode join and an incarnation above {incarnation}",
+                "{}; to start over, write an intent with mode join and an incarnation above {in_data}",
                 reason::REMOVED
             ),
             (Equal, _, _) => return Decision::Start,
             (Greater, Mode::ForceNew, _) => return Decision::ForceNew,
             (Greater, _, _) => format!(
-                "the intent is to form a new cluster, but there is data of incarnation {incarnation}"
+                "the intent is to form a new cluster, but there is data of incarnation {in_data}"
             ),
         };
         Decision::Wait(reason)
     }
 
-    /// Returns an error message if the intent names another cluster than `id`.
+    /// Returns an error message if the intent has a cluster id that differs from the given one.
     pub fn cluster_mismatch(&self, id: u64) -> Option<String> {
-        let named = self.cluster_id?;
-        (named != id).then(|| {
-            format!("the intent is for cluster {named:x}, but the actual cluster is {id:x}")
+        let intended_id = self.cluster_id?;
+        (intended_id != id).then(|| {
+            format!("the intent is for cluster {intended_id:x}, but the actual cluster is {id:x}")
         })
     }
 }
@@ -99,12 +99,12 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_directory_follows_the_intent() {
-        let empty = |mode| decide(mode, 1, None);
-        assert_eq!(empty(Mode::Bootstrap), Decision::FormCluster);
-        assert_eq!(empty(Mode::Restore), Decision::Restore);
-        assert_eq!(empty(Mode::Join), Decision::Join);
-        assert!(matches!(empty(Mode::ForceNew), Decision::Wait(_)));
+    fn a_member_without_data_follows_the_intent() {
+        let without_data = |mode| decide(mode, 1, None);
+        assert_eq!(without_data(Mode::Bootstrap), Decision::FormCluster);
+        assert_eq!(without_data(Mode::Restore), Decision::Restore);
+        assert_eq!(without_data(Mode::Join), Decision::Join);
+        assert!(matches!(without_data(Mode::ForceNew), Decision::Wait(_)));
     }
 
     #[test]
@@ -116,16 +116,16 @@ mod tests {
 
     #[test]
     fn data_is_used_only_if_the_intent_matches_it() {
-        let data = |mode, incarnation| decide(mode, incarnation, saved(7, false));
-        assert_eq!(data(Mode::Join, 2), Decision::Start);
-        assert_eq!(data(Mode::Bootstrap, 2), Decision::Start);
+        let with_data = |mode, incarnation| decide(mode, incarnation, saved(7, false));
+        assert_eq!(with_data(Mode::Join, 2), Decision::Start);
+        assert_eq!(with_data(Mode::Bootstrap, 2), Decision::Start);
         // A member that was restored is not restored again.
-        assert_eq!(data(Mode::Restore, 2), Decision::Start);
-        assert_eq!(data(Mode::ForceNew, 2), Decision::Start);
-        assert_eq!(data(Mode::ForceNew, 3), Decision::ForceNew);
-        assert_eq!(data(Mode::Join, 3), Decision::StartOver);
+        assert_eq!(with_data(Mode::Restore, 2), Decision::Start);
+        assert_eq!(with_data(Mode::ForceNew, 2), Decision::Start);
+        assert_eq!(with_data(Mode::ForceNew, 3), Decision::ForceNew);
+        assert_eq!(with_data(Mode::Join, 3), Decision::StartOver);
         for (mode, incarnation) in [(Mode::Bootstrap, 3), (Mode::Restore, 3), (Mode::Join, 1)] {
-            assert!(matches!(data(mode, incarnation), Decision::Wait(_)));
+            assert!(matches!(with_data(mode, incarnation), Decision::Wait(_)));
         }
         let foreign = decide(Mode::Join, 2, saved(8, false));
         let reason = "the intent is for cluster 7, but the actual cluster is 8";
@@ -134,8 +134,8 @@ mod tests {
 
     #[test]
     fn a_removed_member_starts_over_with_the_next_incarnation() {
-        let removed = |incarnation| decide(Mode::Join, incarnation, saved(7, true));
-        assert!(matches!(removed(2), Decision::Wait(_)));
-        assert_eq!(removed(3), Decision::StartOver);
+        let after_removal = |incarnation| decide(Mode::Join, incarnation, saved(7, true));
+        assert!(matches!(after_removal(2), Decision::Wait(_)));
+        assert_eq!(after_removal(3), Decision::StartOver);
     }
 }

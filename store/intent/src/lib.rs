@@ -26,7 +26,7 @@ pub struct Intent {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<u64>,
     pub incarnation: u64,
-    /// The initial cluster, or for `join` the members of the running cluster, in the format of `--initial-cluster`.
+    /// The initial members, in the format of `--initial-cluster`. With `Join`, these are the members of the running cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub initial_cluster: Option<String>,
     /// The backup that a new cluster starts with. Set if and only if `mode` is `Restore`.
@@ -51,7 +51,7 @@ pub enum Mode {
 }
 
 impl Intent {
-    /// Parses the content of the file. The member reports an error as the reason why it is not ready.
+    /// Parses the content of the file. If that fails, the member reports the error as the reason why it is not ready.
     pub fn parse(text: &str) -> Result<Intent, String> {
         let intent: Intent = serde_json::from_str(text).map_err(|error| error.to_string())?;
         let is_absolute = intent.snapshot.as_deref().map(Path::is_absolute);

@@ -1,4 +1,4 @@
-//! Errors of grants and revokes.
+//! Errors that occur when a lease is granted or revoked.
 
 /// A `Store` error stops the member. The other errors are returned to the client.
 #[derive(Debug, thiserror::Error)]

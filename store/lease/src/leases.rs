@@ -1,4 +1,4 @@
-//! The shared handle to the leases, for apply, raft and the API.
+//! The shared handle to the leases. The apply code, Raft and the API use it.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -72,9 +72,9 @@ impl Leases {
         &self.0.timers
     }
 
-    /// Raises a requested TTL to the minimum. The proposer calls this before it builds the entry,
-    /// because members can have different election timeouts and must still get the same result. A
-    /// TTL that is too large stays as it is, and apply refuses it.
+    /// Raises a requested TTL to the minimum. The minimum depends on the election timeout, which can
+    /// differ between members. So the proposer calls this before it builds the entry, and all members
+    /// apply the same TTL. A TTL that is too large stays as it is, and [`Lessor::grant`] refuses it.
     pub fn ttl_with_minimum(&self, ttl: i64) -> i64 {
         ttl.max(self.0.min_ttl_seconds)
     }
@@ -116,8 +116,8 @@ impl fmt::Debug for Leases {
     }
 }
 
-/// The changes of one batch. [`Timers`] gets them immediately, before the commit: when a client sees
-/// that a revoke has deleted the keys of a lease, it must no longer be able to renew that lease.
+/// The changes of one batch. [`Timers`] gets them immediately, before the commit. Otherwise a client
+/// could see that a revoke has deleted the keys of a lease, and could still renew that lease.
 pub struct LeaseUpdate<'a> {
     lessor: RwLockWriteGuard<'a, Lessor>,
     timers: &'a Timers,
@@ -163,12 +163,12 @@ mod tests {
 
     #[test]
     fn the_minimum_ttl_is_one_and_a_half_election_timeouts_rounded_up() {
-        for (election_ms, least) in [(1000, 2), (3000, 5), (100, 1), (2000, 3)] {
+        for (election_ms, min_ttl) in [(1000, 2), (3000, 5), (100, 1), (2000, 3)] {
             let now: Now = Arc::new(|| Duration::ZERO);
             let options = Options::new(Duration::from_millis(election_ms), now);
             let leases = Leases::new(options);
-            assert_eq!(leases.ttl_with_minimum(-7), least);
-            assert_eq!(leases.ttl_with_minimum(0), least);
+            assert_eq!(leases.ttl_with_minimum(-7), min_ttl);
+            assert_eq!(leases.ttl_with_minimum(0), min_ttl);
             assert_eq!(leases.ttl_with_minimum(600), 600);
             assert_eq!(leases.ttl_with_minimum(i64::MAX), i64::MAX);
         }

@@ -24,7 +24,7 @@ struct Lease {
 }
 
 impl Lessor {
-    /// Loads the leases from the store's rows, and their attached keys from its index.
+    /// Loads the leases from the store's rows. Their attached keys come from the store's index.
     pub fn load(store: &Store) -> Result<Lessor, Error> {
         let mut lessor = Lessor::default();
         for (key, value) in store.meta_scan(row::PREFIX)? {
@@ -49,8 +49,8 @@ impl Lessor {
         Ok(lessor)
     }
 
-    /// Grants a lease and returns the granted seconds. The minimum here is 1 second; the proposer
-    /// has already applied the minimum that depends on the election timeout.
+    /// Grants a lease and returns the granted seconds. This function grants at least 1 second. The member that
+    /// proposed the entry has already raised `ttl` to the minimum that depends on the election timeout.
     pub fn grant(&mut self, batch: &mut Batch<'_>, id: i64, ttl: i64) -> Result<i64, Error> {
         if ttl > TTL_MAX_SECONDS {
             return Err(Error::TtlTooLarge);
@@ -85,8 +85,8 @@ impl Lessor {
         Ok(revision)
     }
 
-    /// Moves `key` from one lease to another; 0 means no lease. The caller must check that `to`
-    /// exists.
+    /// Moves the key from one lease to another; 0 means no lease. The caller must check that the new
+    /// lease exists.
     pub fn attach(&mut self, key: &[u8], from: i64, to: i64) {
         if from == to {
             return;
@@ -121,8 +121,8 @@ impl Lessor {
             .map(|lease| lease.keys.iter().cloned().collect())
     }
 
-    /// Calls `check` for each key attached to the lease until it fails. Does nothing if the lease
-    /// does not exist.
+    /// Calls `check` for each key attached to the lease, and stops at the first error. Does nothing if
+    /// the lease does not exist.
     pub fn try_for_each_key<E>(
         &self,
         id: i64,

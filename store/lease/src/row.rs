@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::Error;
 
-/// Rows of leases: this prefix, then the id in big-endian.
+/// The key of a lease's row is this prefix, followed by the id in big-endian.
 pub const PREFIX: &[u8] = b"lease/";
 
 /// First byte of a row's value. The granted TTL follows in big-endian.
@@ -51,14 +51,14 @@ mod tests {
     fn rows_round_trip_and_invalid_ones_are_refused() {
         for (id, ttl) in [(1, 1), (-5, 60), (i64::MIN, TTL_MAX_SECONDS), (i64::MAX, 2)] {
             let (key, value) = encode(id, ttl);
-            assert_eq!(decode(&key, &value).expect("own record"), (id, ttl));
+            assert_eq!(decode(&key, &value).expect("a valid row"), (id, ttl));
         }
-        let (key, good) = encode(1, 7);
-        assert!(decode(b"lease/short", &good).is_err());
-        assert!(decode(&key, &good[..8]).is_err());
+        let (key, value) = encode(1, 7);
+        assert!(decode(b"lease/short", &value).is_err());
+        assert!(decode(&key, &value[..8]).is_err());
         assert!(decode(&key, b"").is_err());
-        let mut newer = good.to_vec();
-        newer[0] = VERSION + 1;
-        assert!(decode(&key, &newer).is_err());
+        let mut newer_format = value.to_vec();
+        newer_format[0] = VERSION + 1;
+        assert!(decode(&key, &newer_format).is_err());
     }
 }

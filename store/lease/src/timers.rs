@@ -36,7 +36,7 @@ pub struct Timers {
 /// Result of a keep-alive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Renewal {
-    /// The lease has its full TTL again, in seconds.
+    /// The lease has its full TTL again. The value is this TTL in seconds.
     Renewed(i64),
     /// The lease expired and is being revoked. Wait until it no longer exists, then reply with TTL
     /// 0.
@@ -51,7 +51,7 @@ struct State {
     leading: bool,
     /// Number of times that this member became leader.
     promotion: u64,
-    /// When it last became leader.
+    /// When this member last became leader.
     leader_since: Duration,
     table: Table,
 }
@@ -59,7 +59,8 @@ struct State {
 #[derive(Default)]
 struct Table {
     leases: HashMap<i64, LeaseTimer>,
-    /// Times at which to check leases: at or before the deadline, or at the next attempt to revoke.
+    /// The time of the next check of each lease. It is at or before the deadline of the lease. For an expired
+    /// lease, it is the time of the next attempt to revoke the lease.
     due: BTreeSet<(Duration, i64)>,
 }
 
@@ -70,6 +71,7 @@ struct LeaseTimer {
     /// does not update this field in all leases, because that would take too long with a million leases.
     deadline: Duration,
     promotion: u64,
+    /// The time of this lease's entry in `Table::due`.
     due: Duration,
 }
 
@@ -92,7 +94,7 @@ impl Timers {
         state.leader_since = now;
     }
 
-    /// Call this when the member is no longer leader. It stops expiring leases.
+    /// Call this when the member is no longer leader. The member then stops expiring leases.
     pub fn demote(&self) {
         self.state.lock().leading = false;
     }
@@ -222,7 +224,7 @@ impl Timers {
         &self.totals
     }
 
-    /// Replaces all leases by those of a newly opened store: ids and granted seconds.
+    /// Replaces all leases with those of a newly opened store. Each item is a lease id and its granted seconds.
     pub fn load(&self, leases: impl Iterator<Item = (i64, i64)>) {
         let now = (self.now)();
         let promotion = self.state.lock().promotion;
@@ -307,8 +309,8 @@ mod tests {
     /// Timers with a time that the test sets, in milliseconds.
     fn timers() -> (Timers, Arc<AtomicU64>) {
         let time = Arc::new(AtomicU64::new(50_000));
-        let read = time.clone();
-        let now = Arc::new(move || Duration::from_millis(read.load(Ordering::Relaxed)));
+        let clock = time.clone();
+        let now = Arc::new(move || Duration::from_millis(clock.load(Ordering::Relaxed)));
         (Timers::new(now, GRACE), time)
     }
 
@@ -346,7 +348,7 @@ mod tests {
         time.fetch_add(5_000, Ordering::Relaxed);
         assert_eq!(timers.renew(1), Renewal::Expired);
         assert_eq!(timers.expired(10), vec![1]);
-        assert_eq!(timers.expired(10), vec![], "it is already being revoked");
+        assert_eq!(timers.expired(10), vec![], "the lease is being revoked");
         time.fetch_add(3_000, Ordering::Relaxed);
         assert_eq!(timers.expired(10), vec![1]);
         timers.remove(1);
@@ -403,10 +405,10 @@ mod tests {
             timers.renew(id);
         }
         let renewals = begun.elapsed();
-        // An update of every lease at the promotion would take about as long as renewing all.
+        // If the promotion updated every lease, it would take about as long as these renewals.
         assert!(
             shortest < renewals / 10,
-            "{shortest:?}, and {renewals:?} to renew all leases"
+            "the fastest promotion took {shortest:?}, and renewing all leases took {renewals:?}"
         );
     }
 

@@ -29,16 +29,17 @@ fn cpu() -> Duration {
     Duration::from_millis(ticks.sum::<u64>() * 10)
 }
 
-/// Prints the elapsed time and the CPU time of `work`, divided by `times`.
+/// Prints the elapsed time and the CPU time of `work`, divided by `operations`.
 fn measure(
     name: &str,
-    times: u64,
+    operations: u64,
     work: impl FnOnce() -> Result<(), Box<dyn std::error::Error>>,
 ) -> Result<(), Box<dyn std::error::Error>> {
     let (begun, cpu_before) = (Instant::now(), cpu());
     work()?;
-    let times = u32::try_from(times)?;
-    let (elapsed, cpu) = (begun.elapsed() / times, (cpu() - cpu_before) / times);
+    let operations = u32::try_from(operations)?;
+    let elapsed = begun.elapsed() / operations;
+    let cpu = (cpu() - cpu_before) / operations;
     println!(
         "{name:<18}{elapsed:>10.1?} {cpu:>10.1?} cpu, RSS {} MB",
         resident_mb()

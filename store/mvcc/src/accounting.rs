@@ -2,10 +2,12 @@
 //!
 //! The bytes that a compaction frees must be known when it is committed, long before records are
 //! removed from disk. So each record has the field `compactable_bytes`: the total bytes that are freed
-//! if the store is compacted to the main revision of this record, including those of all earlier
-//! compactions since the store was created. They are the bytes of all records whose values were
-//! superseded up to that revision, and of all tombstones before it (a compaction keeps the tombstones of
-//! the compact revision itself). So a compaction reads only one record to know how many bytes it frees.
+//! if the store is compacted to the main revision of this record. A compaction then reads only one record
+//! to know how many bytes it frees.
+//!
+//! The total includes the bytes that all earlier compactions have freed since the store was created. It
+//! counts all records whose values were superseded up to that revision, and all tombstones before that
+//! revision. (A compaction keeps the tombstones of the compact revision itself.)
 
 use crate::{Error, record, varint};
 

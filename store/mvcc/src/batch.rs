@@ -1,4 +1,4 @@
-//! Writes: one batch holds the effects of several entries and becomes visible as a whole.
+//! Writes: one batch holds the effects of several log entries and becomes visible as a whole.
 
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
@@ -155,7 +155,7 @@ impl Batch<'_> {
         Mutation::new(&self.writer.handle.inner, &mut self.core)
     }
 
-    /// Compacts to `revision`: after the commit nothing below it can be read, and the background
+    /// Compacts to `revision`. After the commit, no older revision can be read, and the background
     /// thread removes the records that no reader needs any more.
     ///
     /// Errors: `Compacted` if `revision` is already compacted, `FutureRevision` if it is above the
@@ -296,8 +296,8 @@ impl Writer {
 }
 
 impl Writer {
-    /// Marks the writer as failed until [`Writer::end_write`]: after an error in between, the
-    /// content of RocksDB is unknown.
+    /// Marks the writer as failed until [`Writer::end_write`] is called. If an error happens before that call,
+    /// the writer stays failed, because the content of RocksDB is unknown.
     pub(crate) fn begin_write(&mut self) -> Result<(), Error> {
         if self.failed || self.inner().compactor.failed() {
             return Err(Error::Failed);
@@ -329,8 +329,8 @@ impl Writer {
         self.inner().db.write(batch)
     }
 
-    /// With the planted fault, a crash between the two writes loses the applied position, and the
-    /// entries are applied again.
+    /// With the planted fault, the batch and the applied position are two separate writes. A crash between
+    /// them loses the applied position, and the log entries are applied again.
     #[cfg(feature = "planted-faults")]
     pub(crate) fn write(&self, mut batch: WriteBatch, applied: &[u8]) -> Result<(), Error> {
         if !self.fault_split_applied {

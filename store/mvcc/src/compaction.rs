@@ -1,11 +1,12 @@
 //! Removes compacted records in the background.
 //!
-//! A compaction takes effect when its batch is committed; this module only frees the space. It
-//! walks once over the records of the main revisions since the last compaction. Each record links
-//! to the record that it supersedes. So the cost depends on what was written since the last compaction, not on the
-//! size of the store. Tombstones that are newer than the index checkpoint must not be removed. So after a
-//! new checkpoint, the records since the previous checkpoint are read once more, to remove their tombstones.
-//! Every step may be repeated: after a crash, removal resumes from the progress row.
+//! A compaction takes effect when its batch is committed; this module only frees the space. It reads the
+//! records since the previous compact revision once. Each record links to the record that it supersedes,
+//! so no search is needed. The cost depends on what was written since the last compaction, not on the
+//! size of the store. Every step may be repeated: after a crash, removal resumes from the progress row.
+//!
+//! Tombstones that are newer than the index checkpoint must not be removed. So after a new checkpoint,
+//! this module reads the records since the previous checkpoint again, and removes the compacted tombstones.
 //!
 //! Every record of the compact revision itself stays until the next compaction, tombstones
 //! included, so that a watch from that revision still sees them.
@@ -35,7 +36,7 @@ use crate::{
 /// most one step.
 const STEP_RECORDS: usize = 512;
 /// Index entries that are changed each time the index lock is taken.
-const STEP_INDEX: usize = 64;
+const INDEX_CHANGES_PER_LOCK: usize = 64;
 /// Maximum number of compactions in the queue. When it is full, a new compaction replaces the newest one.
 const JOBS_MAX: usize = 64;
 /// Number of compaction hashes kept for HashKV, as in etcd.
@@ -69,15 +70,16 @@ struct Work {
     hashes: VecDeque<HashKv>,
     /// The compact revision up to which removal is finished.
     done: i64,
-    /// Numbers of index checkpoints that were requested and written.
+    /// Number of requests for an index checkpoint.
     checkpoints_requested: u64,
+    /// Number of these requests that are completed. One checkpoint can complete several requests.
     checkpoints_written: u64,
     stop: bool,
     failed: bool,
     waiters: Waiters,
 }
 
-/// Called when everything that a compaction frees is removed; dropped if the store closes before.
+/// Called when everything that a compaction frees is removed. If the store closes first, the callback is dropped.
 type CompactionCallback = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
 /// Callbacks with the compact revision that each waits for.
@@ -98,7 +100,7 @@ pub(crate) struct Compactor {
     /// No record is removed while a thread holds this lock for reading.
     removal_lock: RwLock<()>,
     failed: AtomicBool,
-    /// The database whose index is checkpointed; `None` if checkpoints are off.
+    /// The directory of the database whose index is checkpointed; `None` if checkpoints are off.
     database: Option<PathBuf>,
     /// Revision of the newest durable index checkpoint. Tombstones after it must not be removed.
     checkpoint_revision: AtomicI64,
@@ -274,9 +276,9 @@ pub(crate) fn checkpoint_index(inner: &Inner) -> Result<(), Error> {
     if inner.compactor.database.is_none() {
         return Ok(());
     }
-    let wanted = inner.compactor.request_checkpoint();
+    let request_number = inner.compactor.request_checkpoint();
     let mut work = inner.compactor.work.lock();
-    while work.checkpoints_written < wanted {
+    while work.checkpoints_written < request_number {
         if work.failed || work.stop {
             return Err(Error::Failed);
         }
@@ -306,7 +308,7 @@ pub(crate) fn run(inner: &Inner, on_compaction: &CompactionObserver) {
         let mut work = inner.compactor.work.lock();
         match (result, task) {
             (Ok(true), Task::Compact(job)) => work.done = work.done.max(job.revision),
-            (Ok(_), Task::Checkpoint(wanted)) => work.checkpoints_written = wanted,
+            (Ok(_), Task::Checkpoint(request_number)) => work.checkpoints_written = request_number,
             (Ok(false), _) => {}
             (Err(error), _) => {
                 tracing::error!(%error, "the store's background work failed");
@@ -328,7 +330,7 @@ pub(crate) fn run(inner: &Inner, on_compaction: &CompactionObserver) {
 }
 
 /// Writes an index checkpoint, then removes the compacted tombstones that only the previous checkpoint
-/// needed.
+/// needed. Returns false if the store is closing.
 fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
     let Some(database) = &inner.compactor.database else {
         return Ok(true);
@@ -369,7 +371,7 @@ fn remove(inner: &Inner, target: i64) -> Result<bool, Error> {
     if progress.superseded_through >= target && progress.tombstones_below >= tombstones_below {
         return Ok(true);
     }
-    let until = Progress {
+    let goal = Progress {
         superseded_through: target,
         tombstones_below,
     };
@@ -383,8 +385,8 @@ fn remove(inner: &Inner, target: i64) -> Result<bool, Error> {
         if inner.compactor.stopped() {
             return Ok(false);
         }
-        match step(inner, &mut progress, until, next)? {
-            Some(after) => next = after,
+        match step(inner, &mut progress, goal, next)? {
+            Some(next_start) => next = next_start,
             None => return Ok(true),
         }
     }
@@ -401,14 +403,14 @@ enum Removal {
 fn step(
     inner: &Inner,
     progress: &mut Progress,
-    until: Progress,
+    goal: Progress,
     from: Revision,
 ) -> Result<Option<Revision>, Error> {
     let mut batch = WriteBatch::default();
     let (mut removals, mut last, mut records_read) = (Vec::new(), None, 0);
     for record in inner
         .db
-        .records_uncached(from, Revision::last_of(until.superseded_through))
+        .records_uncached(from, Revision::last_of(goal.superseded_through))
         .take(STEP_RECORDS)
     {
         let record = record?;
@@ -420,7 +422,7 @@ fn step(
             batch.delete(record_key(prev));
             removals.push(Removal::Version(record.clone(), prev));
         }
-        if record.tombstone && record.revision.main < until.tombstones_below {
+        if record.tombstone && record.revision.main < goal.tombstones_below {
             batch.delete(record_key(record.revision));
             removals.push(Removal::Tombstone(record));
         }
@@ -428,19 +430,19 @@ fn step(
     let next = last
         .filter(|_| records_read == STEP_RECORDS)
         .map(|r| Revision::new(r.main, r.sub + 1));
-    // The next step may continue in the main revision in which this one ended.
-    let reached = next.map_or(until.superseded_through, |next| next.main - 1);
-    let after = Progress {
+    // This step may have ended in the middle of a main revision, so only the earlier revisions are complete.
+    let reached = next.map_or(goal.superseded_through, |next| next.main - 1);
+    let new_progress = Progress {
         superseded_through: progress.superseded_through.max(reached),
         tombstones_below: progress
             .tombstones_below
-            .max(until.tombstones_below.min(reached + 1)),
+            .max(goal.tombstones_below.min(reached + 1)),
     };
-    batch.put(schema::PROGRESS, after.encode());
+    batch.put(schema::PROGRESS, new_progress.encode());
     let _guard = inner.compactor.removal_lock.write();
     inner.db.write(batch)?;
     inner.counters.count_compacted(removals.len() as u64);
-    for chunk in removals.chunks(STEP_INDEX) {
+    for chunk in removals.chunks(INDEX_CHANGES_PER_LOCK) {
         let index = &mut inner.shared.write().index;
         for removal in chunk {
             match removal {
@@ -449,7 +451,7 @@ fn step(
             }
         }
     }
-    *progress = after;
+    *progress = new_progress;
     Ok(next)
 }
 
@@ -470,10 +472,10 @@ impl Progress {
                 tombstones_below: NEVER_COMPACTED,
             });
         };
-        let wrong = || Error::corrupt("the progress row has the wrong length");
+        let wrong_length = || Error::corrupt("the progress row has the wrong length");
         let (superseded_through, tombstones_below) =
-            row.split_first_chunk::<8>().ok_or_else(wrong)?;
-        let tombstones_below = <[u8; 8]>::try_from(tombstones_below).map_err(|_| wrong())?;
+            row.split_first_chunk::<8>().ok_or_else(wrong_length)?;
+        let tombstones_below = <[u8; 8]>::try_from(tombstones_below).map_err(|_| wrong_length())?;
         Ok(Progress {
             superseded_through: i64::from_le_bytes(*superseded_through),
             tombstones_below: i64::from_le_bytes(tombstones_below),

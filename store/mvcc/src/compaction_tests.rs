@@ -1,4 +1,4 @@
-//! Tests which records a compaction reads.
+//! Checks that a compaction does not read old records again.
 
 use bytes::Bytes;
 use mainstay_rocksdb::WriteBatch;

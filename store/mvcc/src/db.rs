@@ -27,8 +27,8 @@ const BACKGROUND_JOBS: i32 = 2;
 const BLOCK_BYTES: usize = 8 * 1024;
 /// Files that RocksDB keeps open.
 const OPEN_FILES_MAX: i32 = 1024;
-/// RocksDB compacts a file if `DELETIONS_TRIGGER` of any `DELETIONS_WINDOW` successive rows are
-/// deletions. So the disk space of removed revisions is freed automatically.
+/// RocksDB compacts a file that has many deletions, so the disk space of removed revisions is freed automatically.
+/// It checks each window of successive rows, and compacts if the deletions in one window reach `DELETIONS_TRIGGER`.
 const DELETIONS_WINDOW: usize = 8192;
 const DELETIONS_TRIGGER: usize = 4096;
 const DELETIONS_RATIO: f64 = 0.4;
@@ -133,7 +133,7 @@ impl Db {
         self.rocks.get_pinned_opt(key, &self.memory_only).is_ok()
     }
 
-    fn number(&self, name: &properties::PropName) -> u64 {
+    fn int_property(&self, name: &properties::PropName) -> u64 {
         let value = self.rocks.property_int_value(name);
         value.ok().flatten().unwrap_or(0)
     }
@@ -227,11 +227,11 @@ impl Db {
         Ok(self.rocks.write_opt(batch, &self.write_options)?)
     }
 
-    /// Begins a table file for rows that are too many for the memtables.
+    /// Begins a table file. Use it when there are too many rows for the memtables.
     pub fn begin_table(&self) -> Result<Table<'_>, Error> {
         let path = self.rocks.path().join(TABLE_NEW);
-        // After a crash this name can be a second link to a table in use, which must not be
-        // overwritten.
+        // After a crash, this path can be a hard link to a table that the database uses. Remove the link, so
+        // that the new file does not overwrite that table.
         match std::fs::remove_file(&path) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
             _ => {}
@@ -268,7 +268,8 @@ impl Db {
 
     /// Size of files and memtables in bytes.
     pub fn bytes(&self) -> u64 {
-        self.number(properties::TOTAL_SST_FILES_SIZE) + self.number(properties::SIZE_ALL_MEM_TABLES)
+        self.int_property(properties::TOTAL_SST_FILES_SIZE)
+            + self.int_property(properties::SIZE_ALL_MEM_TABLES)
     }
 
     /// Flushes, and copies the database into `dir` by hard links.
@@ -382,8 +383,8 @@ mod tests {
             name.split(['.', '-'])
                 .find_map(|part| part.parse::<u64>().ok())
         });
-        let next = numbers.max().unwrap() + 1;
-        let tables: Vec<_> = (next..next + 20)
+        let next_number = numbers.max().unwrap() + 1;
+        let tables: Vec<_> = (next_number..next_number + 20)
             .map(|number| dir.path().join(format!("{number:06}.sst")))
             .collect();
         // RocksDB will write its next tables through these links, to a device that is always full.

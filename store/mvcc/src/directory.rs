@@ -37,18 +37,18 @@ pub(crate) fn open_current(dir: &Path) -> Result<PathBuf, Error> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let path = entry.path();
-        let stem = path
+        let file_number = path
             .file_stem()
             .and_then(|stem| stem.to_str())
             .and_then(parse);
-        let removed = match path.extension().and_then(|extension| extension.to_str()) {
-            None if stem.is_some_and(|other| other != number) => fs::remove_dir_all(&path),
-            Some(INDEX) if stem.is_some_and(|other| other != number) => fs::remove_file(&path),
-            Some(INDEX_NEW) if stem.is_some() => fs::remove_file(&path),
+        let result = match path.extension().and_then(|extension| extension.to_str()) {
+            None if file_number.is_some_and(|n| n != number) => fs::remove_dir_all(&path),
+            Some(INDEX) if file_number.is_some_and(|n| n != number) => fs::remove_file(&path),
+            Some(INDEX_NEW) if file_number.is_some() => fs::remove_file(&path),
             _ => Ok(()),
         };
         // Leftovers only cost space, and the next start tries again.
-        if let Err(error) = removed {
+        if let Err(error) = result {
             tracing::warn!(%error, path = %path.display(), "an old database or index checkpoint could not be removed");
         }
     }
@@ -73,14 +73,14 @@ pub(crate) fn find(dir: &Path) -> Result<PathBuf, Error> {
     }
 }
 
-/// Moves `received` (on the same file system) into the directory and gives it a new number. Call
-/// [`set_current`] to make it the current database. Otherwise the next start removes it.
+/// Moves the database at `received` into `dir` and gives it a new number. Both paths must be on the same
+/// file system. Call [`set_current`] to make it the current database. Otherwise the next start removes it.
 pub(crate) fn adopt(dir: &Path, received: &Path) -> Result<u64, Error> {
     fs::create_dir_all(dir)?;
     let mut number = current(dir)?.unwrap_or(0) + 1;
     while let Err(error) = fs::rename(received, database_path(dir, number)) {
-        let taken = [ErrorKind::DirectoryNotEmpty, ErrorKind::AlreadyExists];
-        if !taken.contains(&error.kind()) {
+        let name_taken_errors = [ErrorKind::DirectoryNotEmpty, ErrorKind::AlreadyExists];
+        if !name_taken_errors.contains(&error.kind()) {
             return Err(error.into());
         }
         // Another snapshot already has this number. It may be a leftover of an interrupted installation.
@@ -94,9 +94,9 @@ pub(crate) fn adopt(dir: &Path, received: &Path) -> Result<u64, Error> {
 pub(crate) fn remove(database: &Path) {
     let index = [INDEX, INDEX_NEW].map(|extension| database.with_extension(extension));
     let files = index.iter().map(fs::remove_file);
-    for removed in files.chain([fs::remove_dir_all(database)]) {
+    for result in files.chain([fs::remove_dir_all(database)]) {
         // Leftovers only cost space, and the next start removes them.
-        if let Err(error) = removed
+        if let Err(error) = result
             && error.kind() != ErrorKind::NotFound
         {
             tracing::warn!(%error, path = %database.display(), "a replaced database could not be removed");
@@ -191,7 +191,7 @@ mod tests {
         fs::remove_dir_all(&second).unwrap();
         assert!(
             open_current(dir.path()).is_err(),
-            "an empty database replaced the lost one"
+            "a lost database must be an error, and must not be replaced by an empty one"
         );
     }
 }

@@ -22,7 +22,7 @@ pub enum Error {
         "an earlier write or background work failed: the store refuses writes until it is opened again"
     )]
     Failed,
-    /// An error of RocksDB. After a background error every write fails with it.
+    /// An error of RocksDB. After an error in the background, every write fails with that error.
     #[error("rocksdb: {0}")]
     Rocks(#[from] mainstay_rocksdb::Error),
     #[error("reading or writing a file of the store: {0}")]

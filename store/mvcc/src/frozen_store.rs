@@ -17,8 +17,8 @@ use crate::{
 /// Key and value as stored.
 type Row = (Box<[u8]>, Box<[u8]>);
 
-/// All rows of the store at one commit. RocksDB cannot free overwritten data while this exists, so
-/// callers drop it as soon as the copy is done.
+/// All rows of the store at one commit. RocksDB cannot free overwritten data while a `FrozenStore`
+/// exists, so callers drop it as soon as they have copied the rows.
 pub struct FrozenStore<'a> {
     snapshot: Snapshot<'a>,
     state: State,
@@ -31,7 +31,7 @@ impl Store {
     /// not call it on a thread that other tasks need.
     pub fn freeze(&self) -> Result<FrozenStore<'_>, Error> {
         let inner = self.inner();
-        let compact = inner.compact();
+        let compact = inner.compact_revision();
         if compact > 0 {
             compaction::wait(inner, compact)?;
         }
@@ -99,16 +99,16 @@ impl<'a> FrozenStore<'a> {
         rows.map(|row| row.map(schema::meta_row)).collect()
     }
 
-    /// Calls `take` for every record that is not compacted, with the key and value of its row in etcd's
-    /// bucket `key`, in the order of the rows. An error of `take` ends the walk.
+    /// Converts every uncompacted record to a row of etcd's bucket `key`. Calls `visit` with the key and
+    /// value of each row, in order. Stops if `visit` returns an error.
     pub fn backend_rows<E: From<Error>>(
         &self,
-        mut take: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         let compact = self.state.compact;
         let mut row = BackendRow::default();
-        // The tombstones of a long delete that is being written are above the revision of the
-        // store.
+        // Stop at the revision of the store: an unfinished long delete may have written tombstones
+        // above this revision.
         let last = Revision::last_of(self.state.revision);
         for record in self.records(Revision::default(), last) {
             let record = record?;
@@ -120,7 +120,7 @@ impl<'a> FrozenStore<'a> {
                     || self.superseded.binary_search(&record.revision).is_ok());
             if !compacted {
                 row.set(record);
-                take(&row.key, &row.value)?;
+                visit(&row.key, &row.value)?;
             }
         }
         Ok(())
@@ -145,7 +145,7 @@ impl<'a> FrozenStore<'a> {
         end: Option<Vec<u8>>,
     ) -> impl Iterator<Item = Result<Row, Error>> + use<'s, 'a> {
         let mut options = ReadOptions::default();
-        // A copy reads everything once: it must not evict blocks that others read often.
+        // A backup reads every row once. These reads must not evict blocks that others read often.
         options.fill_cache(false);
         if let Some(end) = end {
             options.set_iterate_upper_bound(end);
@@ -171,11 +171,11 @@ mod tests {
 
     fn keys(frozen: &FrozenStore<'_>) -> Vec<Vec<u8>> {
         let mut keys = Vec::new();
-        let take = |key: &[u8], _: &[u8]| {
+        let visit = |key: &[u8], _: &[u8]| {
             keys.push(key.to_vec());
             Ok::<_, Error>(())
         };
-        frozen.backend_rows(take).unwrap();
+        frozen.backend_rows(visit).unwrap();
         keys
     }
 
@@ -197,7 +197,8 @@ mod tests {
         drop(guard);
         let frozen = store.freeze().unwrap();
         assert_eq!(before_removal, keys(&frozen));
-        // The key that exists at the compact revision, the tombstone of that revision, and the later put.
+        // Three records remain: the value that exists at the compact revision, the tombstone of that
+        // revision, and the later put.
         let mains: Vec<u8> = before_removal.iter().map(|key| key[7]).collect();
         assert_eq!(mains, [4, 7, 8]);
         writer.put_one("later");

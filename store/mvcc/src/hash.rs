@@ -30,7 +30,7 @@ pub struct HashKv {
 }
 
 pub(crate) fn hash_kv(inner: &Inner, revision: i64) -> Result<HashKv, Error> {
-    // As in etcd, a stored hash is returned even if its revision is compacted by now.
+    // Compactions store their hashes. Such a hash is returned even if its revision is compacted by now, as in etcd.
     if let Some(hash) = inner.compactor.hash_of(revision) {
         return Ok(hash);
     }
@@ -60,8 +60,8 @@ pub(crate) fn hash_kv(inner: &Inner, revision: i64) -> Result<HashKv, Error> {
     })
 }
 
-/// The hash of a compaction to `main`, computed before any record is removed. `previous_compact` is the
-/// compact revision before this compaction.
+/// The hash of a compaction to the revision `main`, computed before any record is removed.
+/// `previous_compact` is the compact revision before this compaction.
 pub(crate) fn of_compaction(
     inner: &Inner,
     main: i64,
@@ -76,8 +76,8 @@ pub(crate) fn of_compaction(
     })
 }
 
-/// Hashes the records up to `main`. A record at or below `compact` counts only if it is in `survivors`.
-/// The caller must make sure that no records are removed during the call.
+/// Hashes the records up to the revision `main`. A record at or below the revision `compact` counts only if
+/// it is in `survivors`. The caller must make sure that no records are removed during the call.
 fn digest(inner: &Inner, main: i64, compact: i64, survivors: &[Revision]) -> Result<u32, Error> {
     let mut crc = crc32c::crc32c(SEED);
     if main < 0 {
@@ -106,8 +106,8 @@ fn digest(inner: &Inner, main: i64, compact: i64, survivors: &[Revision]) -> Res
     Ok(crc)
 }
 
-/// For each key that exists at `main`, the revision of its newest record at `main`. Revisions above `compact`
-/// are left out, and the rest are sorted. `None` if no key exists at `main`.
+/// Finds the newest record of each key that exists at the revision `main`. Returns the sorted revisions of these
+/// records, but only those at or below `compact`. Returns `None` if no key exists at `main`.
 fn find_survivors(inner: &Inner, main: i64, compact: i64) -> Result<Option<Vec<Revision>>, Error> {
     let (mut revisions, mut has_keys) = (Vec::new(), false);
     if main < EMPTY_STORE {

@@ -23,8 +23,8 @@ pub(crate) fn history(
     bytes_max: usize,
     want_prev: bool,
 ) -> Result<Vec<Change>, Error> {
-    let compact = inner.compact();
-    if from < compact {
+    let compact_revision = inner.compact_revision();
+    if from < compact_revision {
         return Err(Error::Compacted);
     }
     let (first, last) = (
@@ -32,19 +32,19 @@ pub(crate) fn history(
         Revision::last_of(to.min(inner.revision())),
     );
     let mut changes: Vec<Change> = Vec::new();
-    let (mut bytes, mut main) = (0, 0);
+    let (mut bytes, mut previous_main) = (0, 0);
     if first > last {
         return Ok(changes);
     }
     for record in inner.db.records(first, last) {
         let record = record?;
-        if record.revision.main != main && bytes > bytes_max {
+        if record.revision.main != previous_main && bytes > bytes_max {
             break;
         }
-        main = record.revision.main;
+        previous_main = record.revision.main;
         bytes += record.key.len() + record.value.len();
         let prev = match want_prev {
-            true => previous(inner, &record, compact)?,
+            true => previous(inner, &record, compact_revision)?,
             false => None,
         };
         changes.push(Change {
@@ -56,7 +56,7 @@ pub(crate) fn history(
         });
     }
     // Check again: a compaction may have removed records during the walk.
-    if from < inner.compact() {
+    if from < inner.compact_revision() {
         Err(Error::Compacted)
     } else {
         Ok(changes)
@@ -65,17 +65,21 @@ pub(crate) fn history(
 
 /// The previous record of the key. For a change at the compact revision, the previous record counts
 /// as compacted, even if it is not removed yet.
-fn previous(inner: &Inner, record: &Record, compact: i64) -> Result<Option<KeyValue>, Error> {
+fn previous(
+    inner: &Inner,
+    record: &Record,
+    compact_revision: i64,
+) -> Result<Option<KeyValue>, Error> {
     let Some(prev) = record.prev.filter(|_| record.follows_value()) else {
         return Ok(None);
     };
-    if record.revision.main <= compact {
+    if record.revision.main <= compact_revision {
         return Ok(None);
     }
     match inner.db.record(prev)? {
         Some(before) if before.key == record.key => Ok(Some(before.into_kv())),
         Some(_) => Err(Error::corrupt(format!("record {prev:?} is of another key"))),
-        None if inner.compact() >= record.revision.main => Ok(None),
+        None if inner.compact_revision() >= record.revision.main => Ok(None),
         None => Err(Error::corrupt(format!("record {prev:?} is missing"))),
     }
 }

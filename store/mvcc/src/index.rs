@@ -57,19 +57,19 @@ impl Index {
         }
     }
 
-    /// Marks the existing keys in `from..end` as deleted, in key order and at most `limit` of them.
-    /// The first gets the revision `next`, the others the sub revisions after it; `next` is advanced.
+    /// Marks the existing keys in `from..end` as deleted, in key order. Stops after `limit` keys. Each
+    /// tombstone gets `next_revision` as its revision, and then the sub revision of `next_revision` grows by 1.
     /// Returns the last deleted key if the limit was reached.
     pub fn add_tombstones(
         &mut self,
         (from, end): (&[u8], Option<&[u8]>),
         limit: usize,
-        next: &mut Revision,
+        next_revision: &mut Revision,
     ) -> Option<Vec<u8>> {
         let versions = &mut self.versions;
         self.tree.delete_range(from, end, limit, |key, known| {
-            let revision = *next;
-            next.sub = next.sub.saturating_add(1);
+            let revision = *next_revision;
+            next_revision.sub = next_revision.sub.saturating_add(1);
             let record_count = known.record_count.saturating_add(1);
             let version = Version {
                 revision,

@@ -39,8 +39,8 @@ pub struct RecordInfo {
 }
 
 impl Inspector {
-    /// Opens the current database in a store's directory, or the newest one if the pointer file is
-    /// damaged.
+    /// Opens the current database in a store's directory, or the newest one if the pointer file
+    /// `CURRENT_DB` is damaged.
     pub fn open(dir: &Path) -> Result<Inspector, Error> {
         let damage = directory::current(dir).err().into_iter().collect();
         let path = directory::find(dir)?;
@@ -48,10 +48,10 @@ impl Inspector {
         Ok(Inspector { db, path, damage })
     }
 
-    /// Like [`Inspector::open`], but uses only the table files. It links or copies them into
-    /// `scratch`, an empty directory that must outlive the inspector; links need no extra space.
-    /// The result may contain more than the database did, because it also reads old table files
-    /// that the database no longer used.
+    /// Like [`Inspector::open`], but uses only the table files. It links or copies them into `scratch`;
+    /// links need no extra space. `scratch` must be an empty directory that outlives the inspector.
+    /// The inspector may show more data than the database had, because old table files that the
+    /// database no longer used are read too.
     pub fn salvage(dir: &Path, scratch: &Path) -> Result<Inspector, Error> {
         let mut damage: Vec<Error> = directory::current(dir).err().into_iter().collect();
         let path = directory::find(dir)?;
@@ -118,7 +118,8 @@ impl Inspector {
     }
 
     /// Passes every record up to revision `last` to `visit`, in order. After a record that cannot
-    /// be read, it skips 1, 2, 4 and so on main revisions, until reading succeeds.
+    /// be read, this function skips main revisions until reading succeeds. It doubles the distance with
+    /// each attempt: 1, 2, 4 and so on.
     pub fn records(&self, last: i64, mut visit: impl FnMut(Result<RecordInfo, Error>)) {
         let mut from = Revision::new(0, 0);
         while let Some(before_damage) = self.records_from(from, last, &mut visit) {
@@ -138,8 +139,8 @@ impl Inspector {
         }
     }
 
-    /// Visits the records from a revision on. If the database stops at a record that it cannot
-    /// read, returns the revision of the last readable record, or `from` if there was none.
+    /// Visits the records, beginning at `from`. Returns `Some` if the walk ends at an unreadable record.
+    /// The value is the revision of the last readable record, or `from` if no record was readable.
     fn records_from(
         &self,
         from: Revision,

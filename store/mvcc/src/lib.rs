@@ -1,13 +1,13 @@
 //! A multi-version key-value store on RocksDB: the value of every key at every revision that is not
 //! compacted.
 //!
-//! [`Store`] reads from any thread. The only [`Writer`] writes in batches, and each batch becomes
-//! visible as a whole. The raft log is the write-ahead log: nothing here is durable before
-//! a flush, and [`Store::flushed_applied`] returns the applied position of the last flush.
+//! [`Store`] reads from any thread. There is one [`Writer`]. It writes in batches, and each batch
+//! becomes visible as a whole. The raft log is the write-ahead log: nothing in the store is durable
+//! before a flush, and [`Store::flushed_applied`] returns the applied position of the last flush.
 //!
-//! This crate must not know gRPC, must not read a clock, a random number or the environment, and
-//! touches no file outside its own directory: equal batches give equal stores on every member. The
-//! format on disk is in `store/mvcc/README.md`. Read `batch.rs` next, then `reader.rs`.
+//! Equal batches must give equal stores on every member. So this crate must not read a clock, a random
+//! number or the environment, and it touches no file outside its own directory. It must not know gRPC.
+//! The format on disk is in `store/mvcc/README.md`. Read `batch.rs` next, then `reader.rs`.
 
 mod accounting;
 mod backend_row;

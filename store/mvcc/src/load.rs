@@ -39,8 +39,8 @@ pub struct LoadSummary {
     pub keys: u64,
 }
 
-/// Writes a new store. It keeps every key in memory, as an open store does, but no values. The
-/// store must not be used before [`Loader::finish`].
+/// Writes a new store. Like an open store, the loader keeps every key in memory, but no values.
+/// The store must not be used before [`Loader::finish`].
 pub struct Loader {
     db: Db,
     batch: WriteBatch,
@@ -104,14 +104,14 @@ impl Loader {
             self.accounting.begin_mutation();
         }
         self.last = Some(revision);
-        let known = self.newest.get(&key).copied();
-        let superseded = known
+        let previous = self.newest.get(&key).copied();
+        let superseded_len = previous
             .filter(|latest| !latest.is_tombstone())
             .map(|latest| latest.value_len);
         let value_len = u32::try_from(value.len()).unwrap_or(u32::MAX);
         match write.delete {
-            true => self.accounting.delete(key.len(), superseded),
-            false => self.accounting.put(key.len(), value_len, superseded),
+            true => self.accounting.delete(key.len(), superseded_len),
+            false => self.accounting.put(key.len(), value_len, superseded_len),
         }
         let zero_if_deleted = |number: i64| if write.delete { 0 } else { number };
         let record = Record {
@@ -121,7 +121,7 @@ impl Loader {
             version: zero_if_deleted(version),
             lease: zero_if_deleted(lease),
             tombstone: write.delete,
-            prev: known.map(|latest| latest.revision()),
+            prev: previous.map(|latest| latest.revision()),
             compactable_bytes: self.accounting.compactable_bytes(),
             key,
         };
@@ -242,15 +242,15 @@ mod tests {
             write(3, 0, 0),
             write(-1, 0, 1),
         ] {
-            let refused = loader.write(invalid.clone());
-            assert!(matches!(refused, Err(Error::Corrupt { .. })), "{invalid:?}");
+            let result = loader.write(invalid.clone());
+            assert!(matches!(result, Err(Error::Corrupt { .. })), "{invalid:?}");
         }
-        let mut later = write(3, 0, 2);
-        later.kv.create_revision = 4;
-        assert!(loader.write(later).is_err());
+        let mut created_in_the_future = write(3, 0, 2);
+        created_in_the_future.kv.create_revision = 4;
+        assert!(loader.write(created_in_the_future).is_err());
         loader.write(write(3, 0, 2)).unwrap();
-        let loaded = loader.finish(b"applied", -1).unwrap();
-        assert_eq!((loaded.revision, loaded.keys), (3, 1));
+        let summary = loader.finish(b"applied", -1).unwrap();
+        assert_eq!((summary.revision, summary.keys), (3, 1));
         assert!(
             Loader::create(&options, -1).is_err(),
             "an existing directory must be refused"

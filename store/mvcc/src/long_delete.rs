@@ -25,7 +25,7 @@ use crate::{
     store::{Inner, PUBLISH_RECORDS},
 };
 
-/// Keys that are read each time the index lock is taken.
+/// Maximum number of keys that are read each time the index lock is taken.
 const CHUNK_KEYS: usize = 1024;
 
 /// A delete that is a commit of its own.
@@ -38,8 +38,9 @@ pub struct LongDelete<'w, 'k> {
 /// Result of a long delete.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LongDeleteResult {
+    /// Number of deleted keys.
     pub keys: i64,
-    /// Revision of the store after the delete; unchanged if there were no keys.
+    /// Revision of the store after the delete.
     pub revision: i64,
     /// The deleted keys that had a lease, each with its lease.
     pub leased: Vec<(Bytes, i64)>,
@@ -75,11 +76,11 @@ impl LongDelete<'_, '_> {
     pub fn commit(self, applied: &[u8]) -> Result<LongDeleteResult, Error> {
         let LongDelete { writer, from, end } = self;
         writer.begin_write()?;
-        let mut tombstones = Tombstones::after(writer.state());
+        let mut tombstones = Tombstones::new(writer.state());
         let mut table = writer.inner().db.begin_table()?;
-        let mut rest = Some(from.to_vec());
-        while let Some(from) = rest {
-            rest = tombstones.gather(writer.inner(), &from, end);
+        let mut next_key = Some(from.to_vec());
+        while let Some(from) = next_key {
+            next_key = tombstones.gather(writer.inner(), &from, end);
             tombstones.write(&mut table)?;
         }
         writer.inner().db.add_table(table)?;
@@ -109,13 +110,14 @@ struct Tombstones {
     /// Revision of the next tombstone.
     next: Revision,
     leased: Vec<(Bytes, i64)>,
-    /// Encoded tombstones that are not written yet, one after the other, and the end of each.
+    /// Encoded tombstones that are not written yet, one after the other.
     encoded: Vec<u8>,
+    /// For each tombstone in `encoded`, the offset at which it ends.
     ends: Vec<usize>,
 }
 
 impl Tombstones {
-    fn after(mut state: State) -> Tombstones {
+    fn new(mut state: State) -> Tombstones {
         state.accounting.begin_mutation();
         Tombstones {
             state,
@@ -128,17 +130,17 @@ impl Tombstones {
 
     /// Encodes tombstones for the next keys. Returns the key to continue from if there may be more.
     fn gather(&mut self, inner: &Inner, from: &[u8], end: Option<&[u8]>) -> Option<Vec<u8>> {
-        let mut rest = None;
+        let mut next_key = None;
         let shared = inner.shared.read();
         shared.index.tree.walk(from, end, true, |key, latest| {
             self.add(key, latest);
             if self.ends.len() < CHUNK_KEYS {
                 return ControlFlow::Continue(());
             }
-            rest = Some([key, &[0]].concat());
+            next_key = Some([key, &[0]].concat());
             ControlFlow::Break(())
         });
-        rest
+        next_key
     }
 
     fn add(&mut self, key: &[u8], latest: &Latest) {
@@ -177,21 +179,22 @@ impl Inner {
     /// Makes a long delete visible, like [`Inner::publish`] for a batch.
     fn publish_deleted(&self, state: &State, (from, end): (&[u8], Option<&[u8]>)) {
         let mut next = Revision::new(state.revision, 0);
-        let mut rest = from.to_vec();
+        let mut next_key = from.to_vec();
         let mut shared = self.shared.write();
-        // Only the writer adds and deletes keys, so these are exactly the keys whose tombstones
-        // were written.
-        while let Some(last) = shared
-            .index
-            .add_tombstones((&rest, end), PUBLISH_RECORDS, &mut next)
+        // Only the writer adds and deletes keys, so the range still has exactly the keys whose
+        // tombstones were written.
+        while let Some(last_key) =
+            shared
+                .index
+                .add_tombstones((&next_key, end), PUBLISH_RECORDS, &mut next)
         {
             shared.newest_indexed = Revision::new(next.main, next.sub.saturating_sub(1));
-            rest = last;
-            rest.push(0);
+            next_key = last_key;
+            next_key.push(0);
             RwLockWriteGuard::bump(&mut shared);
         }
-        if let Some(last) = next.sub.checked_sub(1) {
-            shared.newest_indexed = Revision::new(next.main, last);
+        if let Some(last_sub) = next.sub.checked_sub(1) {
+            shared.newest_indexed = Revision::new(next.main, last_sub);
         }
         drop(shared);
         self.publish(state, &[]);
@@ -246,7 +249,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
         put(&mut writer, &["a", "b", "c"]);
-        let mut tombstones = Tombstones::after(writer.state());
+        let mut tombstones = Tombstones::new(writer.state());
         assert_eq!(tombstones.gather(writer.inner(), b"a", None), None);
         let mut table = store.inner().db.begin_table().unwrap();
         tombstones.write(&mut table).unwrap();
@@ -256,7 +259,7 @@ mod tests {
 
         let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
         assert_eq!((store.revision(), store.stats().keys), (4, 3));
-        // If the log lost its last entries, the next entry may be a different command.
+        // If the log lost its last entries, the next entry may be a put instead of the delete.
         put(&mut writer, &["d"]);
         let changes = store.history(5, 5, usize::MAX, false).unwrap();
         assert_eq!(changes.len(), 1);
@@ -265,7 +268,8 @@ mod tests {
         assert_eq!((store.revision(), store.stats().keys), (5, 4));
     }
 
-    /// RocksDB links a new table to its final name before it removes the temporary name.
+    /// RocksDB links a new table to its final name before it removes the temporary name. After a crash
+    /// between these two steps, the temporary name is a link to a table that is in use.
     #[test]
     fn a_table_in_use_is_not_overwritten_through_a_leftover_link() {
         let dir = tempfile::tempdir().unwrap();

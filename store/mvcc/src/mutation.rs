@@ -53,8 +53,8 @@ impl<'a> Mutation<'a> {
             .reader(self.inner, self.current_revision(), self.main - 1)
     }
 
-    /// Like [`crate::Store::range`], but sees uncommitted writes. A request cannot ask for the new
-    /// revision by number.
+    /// Like [`crate::Store::range`], but sees uncommitted writes. A request cannot ask for the revision
+    /// of this mutation by its number.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
         range::range(&self.latest_reader(), request)
     }
@@ -85,11 +85,11 @@ impl<'a> Mutation<'a> {
         want_value: bool,
     ) -> Result<Option<KeyValue>, Error> {
         let reader = self.latest_reader();
-        let known = reader.latest(key);
-        let alive = known.filter(|latest| !latest.is_tombstone());
+        let latest_or_tombstone = reader.latest(key);
+        let live_state = latest_or_tombstone.filter(|latest| !latest.is_tombstone());
         let want_value = want_value || self.core.want_prev;
         let key = Bytes::copy_from_slice(key);
-        let before = match &alive {
+        let prev_kv = match &live_state {
             Some(latest) if want_value => Some(reader.kv(&key, latest)?),
             Some(latest) => Some(KeyValue {
                 lease: latest.lease,
@@ -99,22 +99,26 @@ impl<'a> Mutation<'a> {
         };
         let accounting = &mut self.core.state.accounting;
         let value_len = u32::try_from(value.len()).unwrap_or(u32::MAX);
-        accounting.put(key.len(), value_len, alive.map(|latest| latest.value_len));
+        accounting.put(
+            key.len(),
+            value_len,
+            live_state.map(|latest| latest.value_len),
+        );
         let record = Record {
             revision: self.next_revision(),
             key,
             value,
-            create: alive.map_or(self.main, |latest| latest.create),
-            version: alive.map_or(1, |latest| latest.version.saturating_add(1)),
+            create: live_state.map_or(self.main, |latest| latest.create),
+            version: live_state.map_or(1, |latest| latest.version.saturating_add(1)),
             lease,
             tombstone: false,
-            prev: known.map(|latest| latest.revision()),
+            prev: latest_or_tombstone.map(|latest| latest.revision()),
             compactable_bytes: self.core.state.accounting.compactable_bytes(),
         };
         self.core
             .pending
-            .push(record, before.clone().filter(|_| want_value));
-        Ok(before)
+            .push(record, prev_kv.clone().filter(|_| want_value));
+        Ok(prev_kv)
     }
 
     /// Deletes the keys of a range (bounds as in a range request) and returns their previous state
@@ -135,14 +139,14 @@ impl<'a> Mutation<'a> {
         };
         let hits = reader.gather(&bounds, &read_revision, usize::MAX)?;
         let states: Vec<_> = hits.iter().map(|hit| hit.latest).collect();
-        let before: Vec<KeyValue> = match want_values {
+        let prev_kvs: Vec<KeyValue> = match want_values {
             true => reader.fetch(hits, &read_revision)?,
             false => hits
                 .into_iter()
                 .map(|hit| hit.into_kv_without_value())
                 .collect(),
         };
-        for (kv, latest) in before.iter().zip(states) {
+        for (kv, latest) in prev_kvs.iter().zip(states) {
             self.core
                 .state
                 .accounting
@@ -157,7 +161,7 @@ impl<'a> Mutation<'a> {
                 .pending
                 .push(record, want_values.then(|| kv.clone()));
         }
-        Ok(before)
+        Ok(prev_kvs)
     }
 
     fn next_revision(&self) -> Revision {

@@ -49,7 +49,7 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
         // the checkpoint needs.
         remove_checkpoint(&database)?;
     }
-    let (index, replayed) = replay(&db, &state, checkpoint)?;
+    let (index, record_count) = replay(&db, &state, checkpoint)?;
     let shared = Shared {
         index,
         revision: state.revision,
@@ -62,7 +62,7 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
         options.checkpoint.then(|| database.clone()),
         checkpoint_revision,
     );
-    compactor.count_records(replayed);
+    compactor.count_records(record_count);
     let inner = Arc::new(Inner::new(db, shared, compactor, logical_bytes));
     if state.compact > progress.superseded_through {
         // The previous process ended before it had removed all compacted records.
@@ -90,8 +90,8 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
     Ok((Store(handle), writer))
 }
 
-/// Waits until every handle of the store is dropped, then closes it; the files of a retired store
-/// are removed. This can take seconds, so the last reader's thread must not do it.
+/// Waits until every handle is dropped, then closes the store. Removes the files if the store is retired.
+/// This work can take seconds, so it must not run on the thread of the last reader.
 fn close(inner: Arc<Inner>, last_handle_dropped: &Receiver<NoMessage>, database: &Path) {
     // No message is ever sent: this returns when the last handle is dropped.
     let Err(_) = last_handle_dropped.recv();
@@ -150,11 +150,11 @@ fn replay(db: &Db, state: &State, checkpoint: Option<Checkpoint>) -> Result<(Ind
         Some(checkpoint) => (checkpoint.index, checkpoint.from),
         None => (Index::default(), EMPTY_STORE - 1),
     };
-    let (mut last, mut replayed) = (from.max(EMPTY_STORE), 0);
+    let (mut last, mut record_count) = (from.max(EMPTY_STORE), 0);
     for record in db.records(Revision::new(from + 1, 0), Revision::last_of(i64::MAX)) {
         let record = record?;
         last = record.revision.main;
-        replayed += 1;
+        record_count += 1;
         index.add(&record.key, Latest::of(&record));
     }
     // In a restored etcd backup, compaction may have removed the last record.
@@ -171,5 +171,5 @@ fn replay(db: &Db, state: &State, checkpoint: Option<Checkpoint>) -> Result<(Ind
         revision = last,
         "index loaded"
     );
-    Ok((index, replayed))
+    Ok((index, record_count))
 }

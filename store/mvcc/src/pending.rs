@@ -69,7 +69,7 @@ impl Pending {
 
     /// For each key in the bounds, its newest write up to revision `main`, in key order.
     pub fn within(&self, bounds: &Bounds<'_>, main: i64) -> Vec<&PendingWrite> {
-        let visible = |at: &usize| {
+        let visible_write = |at: &usize| {
             let mut write = self.writes.get(*at)?;
             while write.record.revision.main > main {
                 write = self.writes.get(write.previous_position?)?;
@@ -81,7 +81,7 @@ impl Pending {
             Bounds::One(key) => self
                 .newest_positions
                 .get(*key)
-                .and_then(visible)
+                .and_then(visible_write)
                 .into_iter()
                 .collect(),
             Bounds::Span { from, end } => {
@@ -89,7 +89,7 @@ impl Pending {
                 let keys = self
                     .newest_positions
                     .range::<[u8], _>((Bound::Included(*from), end));
-                keys.filter_map(|(_, at)| visible(at)).collect()
+                keys.filter_map(|(_, at)| visible_write(at)).collect()
             }
         }
     }

@@ -81,13 +81,13 @@ pub(crate) fn range(reader: &Reader<'_>, request: &RangeRequest) -> Result<Range
         .ok()
         .filter(|limit| *limit > 0);
     let order = Order::of(request);
-    let needs_all = order.sorts() || has_filters(request);
-    if let Some(limit) = limit.filter(|_| order.last_keys() && !has_filters(request))
+    let needs_all_keys = order.needs_sorting() || has_filters(request);
+    if let Some(limit) = limit.filter(|_| order.selects_last_keys() && !has_filters(request))
         && let Some((hits, count)) = reader.tail(&bounds, &read_revision, limit)?
     {
         result.count = count as i64;
         result.more = true;
-        result.kvs = values(
+        result.kvs = hits_to_kvs(
             reader,
             hits.into_iter().rev().collect(),
             request,
@@ -97,22 +97,22 @@ pub(crate) fn range(reader: &Reader<'_>, request: &RangeRequest) -> Result<Range
         return Ok(result);
     }
     let mut hits = match limit {
-        Some(limit) if !needs_all => reader.gather(&bounds, &read_revision, limit)?,
+        Some(limit) if !needs_all_keys => reader.gather(&bounds, &read_revision, limit)?,
         _ => reader.gather(&bounds, &read_revision, usize::MAX)?,
     };
     result.count = match limit {
-        Some(limit) if !needs_all && hits.len() == limit => {
+        Some(limit) if !needs_all_keys && hits.len() == limit => {
             reader.count(&bounds, &read_revision)? as i64
         }
         _ => hits.len() as i64,
     };
     hits.retain(|hit| passes_filters(request, hit));
-    let kept = if needs_all {
+    let matching_count = if needs_all_keys {
         hits.len() as i64
     } else {
         result.count
     };
-    result.more = limit.is_some_and(|limit| kept > limit as i64);
+    result.more = limit.is_some_and(|limit| matching_count > limit as i64);
     result.kvs = if order.target == SortTarget::Value {
         let mut kvs = reader.fetch(hits, &read_revision)?;
         order.sort(&mut kvs, |kv| kv.value.clone());
@@ -124,13 +124,13 @@ pub(crate) fn range(reader: &Reader<'_>, request: &RangeRequest) -> Result<Range
     } else {
         order.sort_hits(&mut hits);
         hits.truncate(limit.unwrap_or(usize::MAX));
-        values(reader, hits, request, &read_revision)?
+        hits_to_kvs(reader, hits, request, &read_revision)?
     };
     reader.ensure_not_compacted(&read_revision)?;
     Ok(result)
 }
 
-fn values(
+fn hits_to_kvs(
     reader: &Reader<'_>,
     hits: Vec<Hit>,
     request: &RangeRequest,
@@ -143,7 +143,8 @@ fn values(
     }
 }
 
-/// Sort order of the result. Keys are read in ascending order, so `NONE` means ascending keys.
+/// Sort order of the result. Keys are read in ascending order, so a request without sort options gets
+/// this order.
 #[derive(Debug, Clone, Copy)]
 struct Order {
     target: SortTarget,
@@ -160,12 +161,12 @@ impl Order {
         }
     }
 
-    fn sorts(&self) -> bool {
+    fn needs_sorting(&self) -> bool {
         self.descending || self.target != SortTarget::Key
     }
 
     /// Whether a limit selects the last keys of the range.
-    fn last_keys(&self) -> bool {
+    fn selects_last_keys(&self) -> bool {
         self.descending && self.target == SortTarget::Key
     }
 
@@ -196,7 +197,7 @@ fn has_filters(request: &RangeRequest) -> bool {
         || request.max_create_revision != 0
 }
 
-/// A bound of zero means no bound.
+/// A minimum or maximum of zero is ignored.
 fn passes_filters(request: &RangeRequest, hit: &Hit) -> bool {
     let within = |revision: i64, min: i64, max: i64| {
         (min == 0 || revision >= min) && (max == 0 || revision <= max)

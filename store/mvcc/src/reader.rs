@@ -63,7 +63,7 @@ pub(crate) struct Hit {
 struct IndexEntry {
     key: Bytes,
     latest: Latest,
-    /// Set if the newest record is after the revision of the read.
+    /// Where to start the search for the older record. Set if the newest record is after the revision of the read.
     start: Option<ReadStart>,
 }
 
@@ -99,7 +99,7 @@ impl Reader<'_> {
     pub fn ensure_not_compacted(&self, read_revision: &ReadRevision) -> Result<(), Error> {
         let compact = match &self.batch {
             Some(batch) => batch.compact,
-            None => self.inner.compact(),
+            None => self.inner.compact_revision(),
         };
         if read_revision.main < compact {
             Err(Error::Compacted)
@@ -108,8 +108,8 @@ impl Reader<'_> {
         }
     }
 
-    /// The uncommitted writes that this read sees, and the committed revision to read for the other
-    /// keys.
+    /// Returns the uncommitted writes that this read sees, and the committed revision at which all other
+    /// keys must be read.
     fn uncommitted_writes(
         &self,
         bounds: &Bounds<'_>,
@@ -156,7 +156,7 @@ impl Reader<'_> {
         Ok(hits)
     }
 
-    /// Calls `take` for each committed key that exists at `main`, in order and for at most `limit` keys.
+    /// Calls `take` for each committed key that exists at the revision `main`, in order and for at most `limit` keys.
     pub fn scan(
         &self,
         bounds: &Bounds<'_>,
@@ -171,10 +171,10 @@ impl Reader<'_> {
                 (Some(from), Bounds::Span { end, .. }) => Bounds::Span { from, end: *end },
                 _ => *bounds,
             };
-            let want = CHUNK_KEYS.min(limit - taken);
-            let found = self.find(&bounds, main, want);
+            let keys_max = CHUNK_KEYS.min(limit - taken);
+            let found = self.find(&bounds, main, keys_max);
             let last = found.last().map(|f| f.key.clone());
-            let full = found.len() == want && matches!(bounds, Bounds::Span { .. });
+            let may_have_more = found.len() == keys_max && matches!(bounds, Bounds::Span { .. });
             for key in found {
                 if let Some(hit) = self.resolve(key, main)? {
                     taken += 1;
@@ -182,15 +182,17 @@ impl Reader<'_> {
                 }
             }
             match last {
-                Some(last) if full && taken < limit => next_key = Some([&last[..], &[0]].concat()),
+                Some(last) if may_have_more && taken < limit => {
+                    next_key = Some([&last[..], &[0]].concat())
+                }
                 _ => return Ok(()),
             }
         }
     }
 
-    /// The last `limit` keys of a range in ascending order, and the number of keys in it. `None` if
-    /// the range is not longer than `limit`, or if the read is not at the latest committed
-    /// revision: the index knows the positions of keys only at that revision.
+    /// Returns the last `limit` keys of a range in ascending order, and the number of keys in the whole
+    /// range. Returns `None` if the range has at most `limit` keys. Also returns `None` if the read is not
+    /// at the latest committed revision, because the index knows the positions of keys only at that revision.
     pub fn tail(
         &self,
         bounds: &Bounds<'_>,
@@ -225,14 +227,14 @@ impl Reader<'_> {
         )))
     }
 
-    /// Up to `want` keys of the index that may exist at `main`.
-    fn find(&self, bounds: &Bounds<'_>, main: i64, want: usize) -> Vec<IndexEntry> {
+    /// Up to `keys_max` keys of the index that may exist at the revision `main`.
+    fn find(&self, bounds: &Bounds<'_>, main: i64, keys_max: usize) -> Vec<IndexEntry> {
         let mut found = Vec::with_capacity(if matches!(bounds, Bounds::One(_)) {
             1
         } else {
             16
         });
-        if want == 0 {
+        if keys_max == 0 {
             return found;
         }
         let shared = self.inner.shared.read();
@@ -246,7 +248,7 @@ impl Reader<'_> {
                 latest: *latest,
                 start,
             });
-            match found.len() < want {
+            match found.len() < keys_max {
                 true => ControlFlow::Continue(()),
                 false => ControlFlow::Break(()),
             }
@@ -254,7 +256,7 @@ impl Reader<'_> {
         found
     }
 
-    /// The state of the key at `main`, if it existed then.
+    /// The state of the key at the revision `main`, if it existed then.
     fn resolve(&self, found: IndexEntry, main: i64) -> Result<Option<Hit>, Error> {
         let IndexEntry { key, latest, start } = found;
         let Some(start) = start else {
@@ -312,7 +314,7 @@ impl Reader<'_> {
         self.must_exist(self.inner.db.record(revision)?, key, revision, main)
     }
 
-    /// Checks the result of reading a record that must exist. If the record is missing, the error is
+    /// Checks the result of reading a record that must exist. A missing record gives the error
     /// `Compacted` if a compaction has passed the revision of the read, and `Corrupt` otherwise.
     fn must_exist(
         &self,
@@ -326,7 +328,7 @@ impl Reader<'_> {
             Some(_) => Err(Error::corrupt(format!(
                 "record {revision:?} is of another key"
             ))),
-            None if self.inner.compact() > main => Err(Error::Compacted),
+            None if self.inner.compact_revision() > main => Err(Error::Compacted),
             None => Err(Error::corrupt(format!("record {revision:?} is missing"))),
         }
     }
@@ -387,8 +389,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Computes the count at `main` from `count`, which is the count at the revision `newest`, by
-    /// undoing the changes between the two revisions.
+    /// Computes the number of keys at the revision `main`. Starts with `count`, the number of keys at the
+    /// revision `newest`, and undoes the changes between the two revisions.
     fn count_back(
         &self,
         bounds: &Bounds<'_>,
@@ -401,8 +403,8 @@ impl Reader<'_> {
         for record in self.inner.db.records(from, newest) {
             let record = record?;
             if bounds.contains(&record.key) {
-                let (before, now) = (record.follows_value(), !record.tombstone);
-                count += i64::from(before) - i64::from(now);
+                let (existed, exists) = (record.follows_value(), !record.tombstone);
+                count += i64::from(existed) - i64::from(exists);
             }
         }
         // `count` can be negative only if a compaction has removed records. `ensure_not_compacted` detects

@@ -23,6 +23,7 @@ pub(crate) struct Record {
     pub key: Bytes,
     /// Empty for a tombstone. A tombstone also has 0 as `create`, `version` and `lease`.
     pub value: Bytes,
+    /// The create revision of the key.
     pub create: i64,
     pub version: i64,
     pub lease: i64,
@@ -30,8 +31,9 @@ pub(crate) struct Record {
     /// The previous record of this key. If that record is a tombstone, only reads at revisions before
     /// the tombstone follow this link.
     pub prev: Option<Revision>,
-    /// The total bytes that are freed once the store is compacted up to this main revision, counted since
-    /// the store was created. Valid only in the last record of a main revision. See `accounting.rs`.
+    /// The total bytes that are freed once the store is compacted up to this main revision. The total
+    /// includes all earlier compactions since the store was created. Valid only in the last record of a
+    /// main revision. See `accounting.rs`.
     pub compactable_bytes: u64,
 }
 
@@ -95,7 +97,7 @@ impl Record {
         let key = varint::take_bytes(&mut input, key_len)?;
         let (mut create, mut version, mut lease, mut prev) = (0, 0, 0, None);
         if !tombstone {
-            create = before(revision.main, varint::take_i64(&mut input)?)?;
+            create = earlier_revision(revision.main, varint::take_i64(&mut input)?)?;
             version = varint::take_i64(&mut input)?;
         }
         if flags & HAS_LEASE != 0 {
@@ -106,7 +108,7 @@ impl Record {
                 .unwrap_or_default();
         }
         if flags & HAS_PREV != 0 {
-            let main = before(revision.main, varint::take_i64(&mut input)?)?;
+            let main = earlier_revision(revision.main, varint::take_i64(&mut input)?)?;
             prev = Some(Revision::new(main, varint::take_u32(&mut input)?));
         }
         let compactable_bytes = varint::take(&mut input)?;
@@ -138,15 +140,15 @@ impl Record {
         }
     }
 
-    /// Whether the previous record of this key is a value. If this record creates the key, the previous
-    /// record is a tombstone or does not exist.
+    /// Whether the previous record of this key is a value. False if this record creates the key: the
+    /// previous record is then a tombstone or does not exist.
     pub fn follows_value(&self) -> bool {
         self.prev.is_some() && (self.tombstone || self.version > 1)
     }
 }
 
 /// The revision that is `distance` before `main`.
-fn before(main: i64, distance: i64) -> Result<i64, Error> {
+fn earlier_revision(main: i64, distance: i64) -> Result<i64, Error> {
     match main.checked_sub(distance) {
         Some(earlier) if earlier >= 0 => Ok(earlier),
         _ => Err(Error::corrupt(

@@ -19,7 +19,7 @@ impl Revision {
         Revision { main, sub }
     }
 
-    /// The highest possible revision of a record of `main`.
+    /// The highest possible `Revision` with this main revision.
     pub fn last_of(main: i64) -> Revision {
         Revision {
             main,

@@ -7,7 +7,7 @@ use crate::{Error, revision::Revision};
 
 /// Records by revision: `r`, main revision (8 bytes, big-endian), sub revision (4 bytes).
 pub(crate) const RECORDS: u8 = b'r';
-/// Metadata rows of other crates (leases, alarms, ...): `m` and their own key.
+/// Metadata rows of other crates (leases, alarms, ...): `m`, then the key that the other crate has chosen.
 pub(crate) const META: u8 = b'm';
 
 /// The applied position of the last commit. This crate does not interpret its bytes.
@@ -35,14 +35,14 @@ pub(crate) fn record_key(revision: Revision) -> [u8; RECORD_KEY_BYTES] {
 }
 
 pub(crate) fn record_revision(key: &[u8]) -> Result<Revision, Error> {
-    let wrong = || Error::corrupt("the key of a record has the wrong format");
-    let key: &[u8; RECORD_KEY_BYTES] = key.try_into().map_err(|_| wrong())?;
-    let (prefix, rest) = key.split_first_chunk::<1>().ok_or_else(wrong)?;
-    let (main, rest) = rest.split_first_chunk::<8>().ok_or_else(wrong)?;
-    let (sub, _) = rest.split_first_chunk::<4>().ok_or_else(wrong)?;
+    let format_error = || Error::corrupt("the key of a record has the wrong format");
+    let key: &[u8; RECORD_KEY_BYTES] = key.try_into().map_err(|_| format_error())?;
+    let (prefix, rest) = key.split_first_chunk::<1>().ok_or_else(format_error)?;
+    let (main, rest) = rest.split_first_chunk::<8>().ok_or_else(format_error)?;
+    let (sub, _) = rest.split_first_chunk::<4>().ok_or_else(format_error)?;
     let main = i64::from_be_bytes(*main);
     if prefix != &[RECORDS] || main < 0 {
-        return Err(wrong());
+        return Err(format_error());
     }
     Ok(Revision {
         main,

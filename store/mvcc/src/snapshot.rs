@@ -33,15 +33,15 @@ pub struct SnapshotFile {
 /// Description of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotInfo {
-    /// The applied position of its last commit.
+    /// The applied position of the last commit in the snapshot.
     pub applied: Bytes,
     pub revision: i64,
     pub files: Vec<SnapshotFile>,
 }
 
-/// Flushes the store and creates links to its files in `dir`. Reads all files to compute checksums and to
-/// find damage here instead of on the receiver. So do not call this function on a thread that other tasks
-/// need.
+/// Flushes the store and creates links to its files in `dir`. Reads all files to compute their checksums.
+/// Also verifies them, so that the sender finds damage before the receiver does. This work takes time, so
+/// do not call this function on a thread that other tasks need.
 ///
 /// Errors: `Corrupt` if this store is damaged.
 pub(crate) fn snapshot_to(inner: &Inner, dir: &Path) -> Result<SnapshotInfo, Error> {
@@ -65,7 +65,7 @@ pub(crate) fn snapshot_to(inner: &Inner, dir: &Path) -> Result<SnapshotInfo, Err
             fs::remove_file(entry.path())?;
             continue;
         }
-        let (size, crc32c) = checksum(&entry.path())?;
+        let (size, crc32c) = size_and_checksum(&entry.path())?;
         files.push(SnapshotFile { name, size, crc32c });
     }
     files.sort_by(|a, b| a.name.cmp(&b.name));
@@ -76,8 +76,8 @@ pub(crate) fn snapshot_to(inner: &Inner, dir: &Path) -> Result<SnapshotInfo, Err
     })
 }
 
-/// A received store, verified and opened beside the current one. Dropping it before
-/// [`ReceivedSnapshot::install`] removes it.
+/// A received store, verified and opened beside the current one. If this value is dropped before
+/// [`ReceivedSnapshot::install`], the received store is removed.
 pub struct ReceivedSnapshot {
     dir: PathBuf,
     number: u64,
@@ -87,7 +87,7 @@ pub struct ReceivedSnapshot {
 impl ReceivedSnapshot {
     /// Verifies the files in `received`, moves this directory into `options.dir` (on the same file
     /// system), and opens the new store there. The current store is not changed, even if the files are
-    /// damaged. Reads all files, so do not call it on a thread that other tasks need.
+    /// damaged. This function reads all files, so do not call it on a thread that other tasks need.
     ///
     /// Errors: `Corrupt` if a file is missing, is not listed or differs from `info`, or if the
     /// sender's own files were damaged.
@@ -131,8 +131,8 @@ impl ReceivedSnapshot {
     /// the caller must call [`Store::retire`] on it. After a crash at any point, either the old or the new
     /// store is the current one.
     pub fn install(mut self) -> Result<(Store, Writer), Error> {
-        // Take the store out first, so that `drop` does not remove its files: it may already be the
-        // current store even if `set_current` returns an error.
+        // Take the store out of `self` first, so that `drop` does not remove its files. The received store
+        // may already be the current one even if `set_current` returns an error.
         let opened = self.opened.take().ok_or(Error::Failed)?;
         directory::set_current(&self.dir, self.number)?;
         Ok(opened)
@@ -188,7 +188,7 @@ fn verify_files(received: &Path, info: &SnapshotInfo) -> Result<(), Error> {
             )));
         }
         let path = received.join(&file.name);
-        let found = checksum(&path)?;
+        let found = size_and_checksum(&path)?;
         if found != (file.size, file.crc32c) {
             return Err(Error::corrupt(format!(
                 "file {:?} of the snapshot: expected size and checksum {:?}, found {found:?}",
@@ -211,7 +211,7 @@ fn is_snapshot_file(name: &str) -> bool {
         || name.ends_with(".blob")
 }
 
-fn checksum(path: &Path) -> Result<(u64, u32), Error> {
+fn size_and_checksum(path: &Path) -> Result<(u64, u32), Error> {
     let mut file = File::open(path)?;
     let mut buffer = vec![0; READ_BYTES];
     let (mut size, mut crc) = (0, 0);

@@ -59,8 +59,7 @@ pub struct Options {
 }
 
 /// Called with true when the store begins to remove compacted records, and with false when it has
-/// finished.
-/// Callers can measure the time; this crate does not use a clock.
+/// finished. The observer can measure the time between the two calls; this crate does not use a clock.
 #[derive(Clone)]
 pub struct CompactionObserver(pub Arc<dyn Fn(bool) + Send + Sync>);
 
@@ -117,7 +116,8 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Whether the newest state in the index is the state at `main` for every key.
+    /// Whether the index has no record after the revision `main`. Then the newest state of every key is its
+    /// state at `main`.
     pub fn is_newest(&self, main: i64) -> bool {
         main >= self.newest_indexed.main
     }
@@ -154,7 +154,7 @@ impl Inner {
         self.revision.load(Ordering::Acquire)
     }
 
-    pub fn compact(&self) -> i64 {
+    pub fn compact_revision(&self) -> i64 {
         self.compact.load(Ordering::Acquire)
     }
 
@@ -162,8 +162,8 @@ impl Inner {
         self.retired.load(Ordering::Acquire)
     }
 
-    /// Makes a whole commit visible: first the records go into the index, then the revision is
-    /// raised. The records must already be in the database, because readers follow their links.
+    /// Makes a whole commit visible: first the records go into the index, then the revision is raised.
+    /// The records must already be in the database, because readers follow the link from a record to the previous one.
     pub fn publish(&self, state: &State, writes: &[PendingWrite]) {
         let mut shared = self.shared.write();
         for (number, chunk) in writes.chunks(PUBLISH_RECORDS).enumerate() {
@@ -187,14 +187,14 @@ impl Inner {
 /// A message that is never sent: the receiver only waits until the channel is closed.
 pub(crate) enum NoMessage {}
 
-/// Shared by the [`Writer`] and all clones of the [`Store`]. When the last of them is dropped, the drop
-/// waits until the store is closed. It does not wait for a retired store, which the background thread
-/// closes later.
+/// Shared by the [`Writer`] and all clones of the [`Store`]. When the last of them is dropped, `drop` waits
+/// until the store is closed. If the store is retired, `drop` does not wait, and the background thread
+/// closes the store later.
 pub(crate) struct Handle {
     pub inner: Arc<Inner>,
     pub thread: Option<JoinHandle<()>>,
-    /// Tells the background thread that the store is in use. In a retired store this is dropped after
-    /// `inner`, so that the background thread has the last reference to `inner` and closes the store.
+    /// Tells the background thread that the store is in use. In a retired store this field is dropped
+    /// after `inner`, so that the background thread has the last reference to `inner` and closes the store.
     pub in_use: Option<Sender<NoMessage>>,
 }
 
@@ -242,7 +242,7 @@ impl Store {
 
     /// -1 if the store was never compacted.
     pub fn compact_revision(&self) -> i64 {
-        self.inner().compact()
+        self.inner().compact_revision()
     }
 
     /// Executes a range request. Supports every field except `serializable`.
@@ -259,15 +259,15 @@ impl Store {
         Err(Error::Compacted)
     }
 
-    /// Returns a reader for one revision (0 or less: the latest) that reads it in chunks.
+    /// Returns a reader that reads one revision in chunks. A `revision` of 0 or less means the latest revision.
     pub fn pin(&self, revision: i64) -> Result<PinnedRead, Error> {
         let read_revision = self.reader().read_revision(revision)?;
         Ok(PinnedRead::new(self.clone(), read_revision))
     }
 
-    /// Changes with a main revision from `from` to `to`, both inclusive, in order. It returns whole
-    /// revisions, and stops after the revision with which the total size of keys and values exceeds
-    /// `bytes_max`. So there is at least one change if any exists. `to` may be above the latest revision.
+    /// Returns the changes whose main revision is in `from..=to`, in order. `to` may be above the latest
+    /// revision. The result has only whole revisions. Once the total size of keys and values exceeds
+    /// `bytes_max`, no further revision is added. So the result has at least one change if any exists.
     ///
     /// `want_prev` adds the previous record of each change, at the cost of one read per change. Errors:
     /// `Compacted` if `from` is below the compact revision.
@@ -360,7 +360,7 @@ impl Store {
         (!latest.is_tombstone()).then(|| latest.revision())
     }
 
-    /// Every existing key that has a lease; the lessor loads them at a start.
+    /// Every existing key that has a lease; the lessor loads these keys when the member starts.
     pub fn leased_keys(&self) -> Vec<(i64, Bytes)> {
         let mut leased = Vec::new();
         let shared = self.inner().shared.read();
@@ -424,10 +424,10 @@ impl Store {
 mod tests {
     use super::*;
 
-    fn put(writer: &mut Writer, keys: usize, value: &[u8]) {
+    fn put(writer: &mut Writer, key_count: usize, value: &[u8]) {
         let mut batch = writer.begin();
         let mut mutation = batch.mutate();
-        for number in 0..keys {
+        for number in 0..key_count {
             let value = Bytes::copy_from_slice(value);
             let key = format!("key{number:06}");
             mutation.put(key.as_bytes(), value, 0, false).unwrap();

@@ -12,7 +12,7 @@ use mainstay_proto::etcdserverpb::RangeRequest;
 const KEYS: usize = 64;
 const ROUNDS: usize = 1500;
 
-fn all() -> RangeRequest {
+fn all_keys() -> RangeRequest {
     let zero = Bytes::from_static(b"\0");
     RangeRequest {
         key: zero.clone(),
@@ -21,8 +21,8 @@ fn all() -> RangeRequest {
     }
 }
 
-/// Each round writes its number to all keys but one, which it deletes. The next round writes that
-/// key again.
+/// Each round deletes one key and writes the number of the round to all other keys. The next round
+/// writes the deleted key again.
 fn write(writer: &mut Writer, round: usize) {
     let mut batch = writer.begin();
     let mut mutation = batch.mutate();
@@ -46,7 +46,7 @@ fn write(writer: &mut Writer, round: usize) {
 
 /// Checks reads at the latest revision, and at the revision that is `distance` before it.
 fn read(store: &Store, distance: i64) -> Result<(), Error> {
-    let latest = store.range(&all())?;
+    let latest = store.range(&all_keys())?;
     if latest.revision > 1 {
         assert_eq!(latest.count, KEYS as i64 - 1);
         assert!(latest.kvs.iter().all(|kv| kv.value == latest.kvs[0].value));
@@ -55,7 +55,10 @@ fn read(store: &Store, distance: i64) -> Result<(), Error> {
     if revision < 2 {
         return Ok(());
     }
-    let older = store.range(&RangeRequest { revision, ..all() })?;
+    let older = store.range(&RangeRequest {
+        revision,
+        ..all_keys()
+    })?;
     assert_eq!(older.kvs.len(), KEYS - 1);
     assert!(older.kvs.iter().all(|kv| kv.mod_revision == revision));
     let pinned = store.pin(revision)?;
@@ -115,25 +118,28 @@ fn readers_see_complete_revisions() {
 const LARGE_COMMIT_KEYS: usize = 20_000;
 
 /// Checks that reads see all keys at even revisions, and no key at odd revisions.
-fn read_many(store: &Store) {
-    let one = RangeRequest { limit: 1, ..all() };
-    let found = store.range(&one).unwrap();
+fn check_all_or_nothing(store: &Store) {
+    let first_key_request = RangeRequest {
+        limit: 1,
+        ..all_keys()
+    };
+    let found = store.range(&first_key_request).unwrap();
     let keys_exist = found.revision % 2 == 0;
-    let (keys, count) = (
+    let (expected_kvs, count) = (
         usize::from(keys_exist),
         if keys_exist { LARGE_COMMIT_KEYS } else { 0 },
     );
-    assert_eq!((found.kvs.len(), found.count), (keys, count as i64));
-    let last = RangeRequest {
+    assert_eq!((found.kvs.len(), found.count), (expected_kvs, count as i64));
+    let last_key_request = RangeRequest {
         key: format!("key{:05}", LARGE_COMMIT_KEYS - 1).into(),
         ..RangeRequest::default()
     };
-    let found = store.range(&last).unwrap();
+    let found = store.range(&last_key_request).unwrap();
     assert_eq!(found.kvs.len(), usize::from(found.revision % 2 == 0));
     let count_request = RangeRequest {
         count_only: true,
         revision: found.revision,
-        ..all()
+        ..all_keys()
     };
     let count = store.range(&count_request).unwrap().count;
     assert_eq!(
@@ -169,7 +175,7 @@ fn readers_see_all_of_a_large_commit_or_nothing() {
         for _ in 0..2 {
             scope.spawn(|| {
                 while !done.load(Ordering::Relaxed) {
-                    read_many(&store);
+                    check_all_or_nothing(&store);
                 }
             });
         }

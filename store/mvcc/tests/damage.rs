@@ -103,9 +103,9 @@ fn a_damaged_index_checkpoint_is_not_used() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path(), true);
     let path = dir.path().join("db-000001.index");
-    let whole = fs::read(&path).unwrap();
-    for at in (0..=whole.len()).step_by(7) {
-        let mut bytes = whole.clone();
+    let intact = fs::read(&path).unwrap();
+    for at in (0..=intact.len()).step_by(7) {
+        let mut bytes = intact.clone();
         match bytes.get_mut(at) {
             Some(byte) => *byte ^= 0x20,
             None => bytes.clear(),
@@ -139,7 +139,7 @@ fn find_file(database: &Path, prefix: &str) -> std::path::PathBuf {
     found.unwrap().path()
 }
 
-fn records(store: &Inspector) -> usize {
+fn count_records(store: &Inspector) -> usize {
     let mut count = 0;
     store.records(i64::MAX, |record| count += usize::from(record.is_ok()));
     count
@@ -160,7 +160,7 @@ fn a_database_without_a_valid_manifest_is_salvaged_from_its_tables() {
         ("MANIFEST is gone", &|db| {
             fs::remove_file(find_file(db, "MANIFEST-")).unwrap()
         }),
-        ("MANIFEST is cut", &|db| {
+        ("MANIFEST is truncated", &|db| {
             let manifest = fs::File::options()
                 .write(true)
                 .open(find_file(db, "MANIFEST-"));
@@ -171,24 +171,24 @@ fn a_database_without_a_valid_manifest_is_salvaged_from_its_tables() {
         let (dir, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         fill(dir.path(), false);
         let intact = Inspector::open(dir.path()).unwrap();
-        assert_eq!((records(&intact), intact.damage().len()), (63, 0));
+        assert_eq!((count_records(&intact), intact.damage().len()), (63, 0));
         drop(intact);
         let database = dir.path().join("db-000001");
         apply_damage(&database);
-        let before = names(&database);
+        let before = file_names(&database);
         assert!(Inspector::open(dir.path()).is_err(), "{what}");
         let salvaged = Inspector::salvage(dir.path(), scratch.path()).unwrap();
-        assert_eq!(records(&salvaged), 63, "{what}");
+        assert_eq!(count_records(&salvaged), 63, "{what}");
         assert_eq!(salvaged.revisions().unwrap(), Some((4, -1)), "{what}");
         assert_eq!(
-            names(&database),
+            file_names(&database),
             before,
             "{what}: the salvage changed the database itself"
         );
     }
 }
 
-fn names(dir: &Path) -> Vec<std::ffi::OsString> {
+fn file_names(dir: &Path) -> Vec<std::ffi::OsString> {
     let entries = fs::read_dir(dir).unwrap();
     let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
     names.sort();
@@ -203,7 +203,7 @@ fn an_unreadable_table_is_reported_by_name() {
     fs::remove_file(database.join("CURRENT")).unwrap();
     fs::write(database.join("009999.sst"), vec![7; 5000]).unwrap();
     let salvaged = Inspector::salvage(dir.path(), scratch.path()).unwrap();
-    assert_eq!(records(&salvaged), 63);
+    assert_eq!(count_records(&salvaged), 63);
     let damage: Vec<String> = salvaged.damage().iter().map(ToString::to_string).collect();
     assert!(
         damage.len() == 1 && damage[0].contains("009999.sst"),
@@ -216,6 +216,6 @@ fn a_damaged_pointer_file_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path(), false);
     fs::write(dir.path().join("CURRENT_DB"), "nonsense").unwrap();
-    let found = Inspector::open(dir.path()).unwrap();
-    assert_eq!((records(&found), found.damage().len()), (63, 1));
+    let store = Inspector::open(dir.path()).unwrap();
+    assert_eq!((count_records(&store), store.damage().len()), (63, 1));
 }

@@ -1,4 +1,5 @@
-//! Which tombstones a compaction removes, with and without an index checkpoint, and what the next start reads.
+//! Tests which tombstones a compaction removes, with and without an index checkpoint. Also tests what the
+//! store reads at the next start.
 
 use std::path::Path;
 
@@ -32,7 +33,7 @@ fn compact(store: &Store, writer: &mut Writer) {
 }
 
 /// Number of records in a closed store.
-fn records(dir: &Path) -> usize {
+fn count_records(dir: &Path) -> usize {
     let rocks = mainstay_rocksdb::DB::open_default(dir.join("db-000001")).unwrap();
     let rows = rocks
         .iterator(mainstay_rocksdb::IteratorMode::Start)
@@ -53,7 +54,7 @@ fn a_key_deleted_and_compacted_after_the_checkpoint_stays_deleted() {
     compact(&store, &mut writer);
     drop((store, writer));
     // In the checkpoint the key exists, so the compaction must keep the tombstone.
-    assert_eq!(records(dir.path()), 2);
+    assert_eq!(count_records(dir.path()), 2);
 
     let (store, writer) = open();
     assert_eq!(store.key_meta(b"gone"), None);
@@ -64,7 +65,7 @@ fn a_key_deleted_and_compacted_after_the_checkpoint_stays_deleted() {
     // The next checkpoint has the deletion, so the tombstone can be removed.
     store.checkpoint_index().unwrap();
     drop((store, writer));
-    assert_eq!(records(dir.path()), 1);
+    assert_eq!(count_records(dir.path()), 1);
 
     let (store, _writer) = open();
     assert_eq!(store.key_meta(b"gone"), None);
@@ -91,5 +92,5 @@ fn without_checkpoints_a_compaction_removes_tombstones_immediately() {
     compact(&store, &mut writer);
     assert_eq!(store.stats().keys, 2);
     drop((store, writer));
-    assert_eq!(records(dir.path()), 2);
+    assert_eq!(count_records(dir.path()), 2);
 }

@@ -24,12 +24,16 @@ fn open(dir: &Path) -> (Store, Writer) {
     Store::open(Options::new(dir)).unwrap()
 }
 
-fn receive(into: &Path, sent: &Path, info: &SnapshotInfo) -> Result<ReceivedSnapshot, Error> {
-    ReceivedSnapshot::open(Options::new(into), sent, info)
+fn receive(
+    receiver_dir: &Path,
+    sent_dir: &Path,
+    info: &SnapshotInfo,
+) -> Result<ReceivedSnapshot, Error> {
+    ReceivedSnapshot::open(Options::new(receiver_dir), sent_dir, info)
 }
 
 /// Number of databases in the directory of a store.
-fn databases(dir: &Path) -> usize {
+fn count_databases(dir: &Path) -> usize {
     let names = fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name());
     names
         .filter(|name| !name.to_string_lossy().contains('.'))
@@ -40,7 +44,7 @@ fn databases(dir: &Path) -> usize {
 /// Waits until the files of retired stores are removed.
 fn wait_for_one_database(dir: &Path) {
     let deadline = Instant::now() + Duration::from_secs(30);
-    while databases(dir) > 1 {
+    while count_databases(dir) > 1 {
         assert!(
             Instant::now() < deadline,
             "a replaced database was not removed"
@@ -67,12 +71,12 @@ fn damage(dir: &Path) -> String {
 #[test]
 fn an_installed_snapshot_equals_the_original_store() {
     let dir = tempfile::tempdir().unwrap();
-    let (from, into, sent) = (
+    let (sender_dir, receiver_dir, sent_dir) = (
         dir.path().join("a"),
         dir.path().join("b"),
         dir.path().join("sent"),
     );
-    let (store, mut writer) = open(&from);
+    let (store, mut writer) = open(&sender_dir);
     for number in 0..100 {
         put(
             &mut writer,
@@ -80,7 +84,7 @@ fn an_installed_snapshot_equals_the_original_store() {
             &format!("entry {number}"),
         );
     }
-    let info = store.snapshot_to(&sent).unwrap();
+    let info = store.snapshot_to(&sent_dir).unwrap();
     assert_eq!(
         (info.revision, &info.applied[..]),
         (101, b"entry 99".as_slice())
@@ -89,23 +93,23 @@ fn an_installed_snapshot_equals_the_original_store() {
     // Later writes are not in the snapshot.
     put(&mut writer, "later", "entry 100");
 
-    let (other, mut other_writer) = open(&into);
-    put(&mut other_writer, "forgotten", "other");
-    other.checkpoint_index().unwrap();
-    let received = receive(&into, &sent, &info).unwrap();
+    let (old_store, mut old_writer) = open(&receiver_dir);
+    put(&mut old_writer, "forgotten", "other");
+    old_store.checkpoint_index().unwrap();
+    let received = receive(&receiver_dir, &sent_dir, &info).unwrap();
     assert_eq!(
-        other.revision(),
+        old_store.revision(),
         2,
         "the received store must not be the current one yet"
     );
     let (store, mut writer) = received.install().unwrap();
-    // Readers of the old store can continue. Its files are removed with the last handle.
-    other.retire();
-    drop(other_writer);
-    assert_eq!(other.history(2, 2, 1, false).unwrap().len(), 1);
-    assert_eq!(databases(&into), 2);
-    drop(other);
-    wait_for_one_database(&into);
+    // Readers of the old store can continue. Its files are removed when its last handle is dropped.
+    old_store.retire();
+    drop(old_writer);
+    assert_eq!(old_store.history(2, 2, 1, false).unwrap().len(), 1);
+    assert_eq!(count_databases(&receiver_dir), 2);
+    drop(old_store);
+    wait_for_one_database(&receiver_dir);
     assert_eq!(store.revision(), 101);
     assert_eq!(store.applied().unwrap().unwrap(), info.applied);
     assert_eq!(store.flushed_applied().unwrap().unwrap(), info.applied);
@@ -116,42 +120,42 @@ fn an_installed_snapshot_equals_the_original_store() {
     put(&mut writer, "key0", "next");
     assert_eq!(store.key_meta(b"key0").unwrap().version, 2);
     drop((store, writer));
-    let (store, _writer) = open(&into);
+    let (store, _writer) = open(&receiver_dir);
     assert_eq!(store.revision(), 102);
 }
 
 #[test]
 fn a_damaged_snapshot_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    let (from, into) = (dir.path().join("a"), dir.path().join("b"));
-    let (store, mut writer) = open(&from);
+    let (sender_dir, receiver_dir) = (dir.path().join("a"), dir.path().join("b"));
+    let (store, mut writer) = open(&sender_dir);
     put(&mut writer, "key", "entry");
-    let (current, mut current_writer) = open(&into);
-    for kind in ["flip", "cut", "lose", "add", "other"] {
-        let sent = dir.path().join(kind);
-        let mut info = store.snapshot_to(&sent).unwrap();
+    let (current, mut current_writer) = open(&receiver_dir);
+    for kind in ["bit-flip", "truncate", "remove", "add", "wrong-revision"] {
+        let sent_dir = dir.path().join(kind);
+        let mut info = store.snapshot_to(&sent_dir).unwrap();
         let table = info
             .files
             .iter()
             .find(|f| f.name.ends_with(".sst"))
             .unwrap();
-        let path = sent.join(&table.name);
+        let path = sent_dir.join(&table.name);
         let mut bytes = fs::read(&path).unwrap();
         // The files of a snapshot are hard links to those of the store. Remove the link, so that the write
         // below does not damage the store.
         fs::remove_file(&path).unwrap();
         match kind {
-            "flip" => bytes[20] ^= 1,
-            "cut" => bytes.truncate(bytes.len() - 1),
-            "add" => fs::write(sent.join("odd"), "x").unwrap(),
-            "other" => info.revision += 1,
+            "bit-flip" => bytes[20] ^= 1,
+            "truncate" => bytes.truncate(bytes.len() - 1),
+            "add" => fs::write(sent_dir.join("unlisted"), "x").unwrap(),
+            "wrong-revision" => info.revision += 1,
             _ => {}
         }
-        if kind != "lose" {
+        if kind != "remove" {
             fs::write(&path, bytes).unwrap();
         }
-        let refused = receive(&into, &sent, &info);
-        assert!(matches!(refused, Err(Error::Corrupt { .. })), "{kind}");
+        let result = receive(&receiver_dir, &sent_dir, &info);
+        assert!(matches!(result, Err(Error::Corrupt { .. })), "{kind}");
     }
     put(&mut current_writer, "own", "entry");
     assert_eq!(
@@ -159,32 +163,33 @@ fn a_damaged_snapshot_changes_nothing() {
         2,
         "the current store must still accept writes"
     );
-    let sent = dir.path().join("good");
-    let info = store.snapshot_to(&sent).unwrap();
-    let (new, _writer) = receive(&into, &sent, &info).unwrap().install().unwrap();
+    let sent_dir = dir.path().join("good");
+    let info = store.snapshot_to(&sent_dir).unwrap();
+    let received = receive(&receiver_dir, &sent_dir, &info).unwrap();
+    let (new, _writer) = received.install().unwrap();
     assert!(new.key_meta(b"key").is_some());
 }
 
 #[test]
 fn damage_on_the_sender_is_detected_although_checksums_match() {
     let dir = tempfile::tempdir().unwrap();
-    let (from, into) = (dir.path().join("a"), dir.path().join("b"));
-    let (store, mut writer) = open(&from);
+    let (sender_dir, receiver_dir) = (dir.path().join("a"), dir.path().join("b"));
+    let (store, mut writer) = open(&sender_dir);
     put(&mut writer, "key", "entry");
-    let (current, _current_writer) = open(&into);
-    let sent = dir.path().join("sent");
-    let mut info = store.snapshot_to(&sent).unwrap();
+    let (current, _current_writer) = open(&receiver_dir);
+    let sent_dir = dir.path().join("sent");
+    let mut info = store.snapshot_to(&sent_dir).unwrap();
     // The snapshot links to the store's own files, so this damages the sender too.
-    let name = damage(&sent);
-    let bytes = fs::read(sent.join(&name)).unwrap();
+    let name = damage(&sent_dir);
+    let bytes = fs::read(sent_dir.join(&name)).unwrap();
     let file = info.files.iter_mut().find(|f| f.name == name).unwrap();
     file.crc32c = crc32c::crc32c(&bytes);
-    let refused = receive(&into, &sent, &info).map(drop);
-    assert!(matches!(refused, Err(Error::Corrupt { .. })), "{refused:?}");
-    assert_eq!((current.revision(), databases(&into)), (1, 1));
-    let refused = store.snapshot_to(&dir.path().join("again"));
-    let Err(Error::Corrupt { what }) = refused else {
-        panic!("the sender does not detect its own damage: {refused:?}");
+    let result = receive(&receiver_dir, &sent_dir, &info).map(drop);
+    assert!(matches!(result, Err(Error::Corrupt { .. })), "{result:?}");
+    assert_eq!((current.revision(), count_databases(&receiver_dir)), (1, 1));
+    let result = store.snapshot_to(&dir.path().join("again"));
+    let Err(Error::Corrupt { what }) = result else {
+        panic!("the sender does not detect its own damage: {result:?}");
     };
     assert!(
         what.contains(&name),
@@ -195,39 +200,41 @@ fn damage_on_the_sender_is_detected_although_checksums_match() {
 #[test]
 fn a_snapshot_that_is_not_installed_is_removed() {
     let dir = tempfile::tempdir().unwrap();
-    let (from, into) = (dir.path().join("a"), dir.path().join("b"));
-    let (store, mut writer) = open(&from);
+    let (sender_dir, receiver_dir) = (dir.path().join("a"), dir.path().join("b"));
+    let (store, mut writer) = open(&sender_dir);
     put(&mut writer, "key", "entry");
-    let (current, _current_writer) = open(&into);
+    let (current, _current_writer) = open(&receiver_dir);
     let received = ["first", "second"].map(|name| {
-        let sent = dir.path().join(name);
-        let info = store.snapshot_to(&sent).unwrap();
-        receive(&into, &sent, &info).unwrap()
+        let sent_dir = dir.path().join(name);
+        let info = store.snapshot_to(&sent_dir).unwrap();
+        receive(&receiver_dir, &sent_dir, &info).unwrap()
     });
-    assert_eq!(databases(&into), 3);
+    assert_eq!(count_databases(&receiver_dir), 3);
     drop(received);
-    wait_for_one_database(&into);
+    wait_for_one_database(&receiver_dir);
     assert_eq!(current.revision(), 1);
 }
 
 #[test]
 fn an_install_interrupted_before_the_pointer_switch_keeps_the_old_store() {
     let dir = tempfile::tempdir().unwrap();
-    let (from, into, sent) = (
+    let (sender_dir, receiver_dir, sent_dir) = (
         dir.path().join("a"),
         dir.path().join("b"),
         dir.path().join("sent"),
     );
-    let (store, mut writer) = open(&from);
+    let (store, mut writer) = open(&sender_dir);
     put(&mut writer, "new", "entry");
-    let info = store.snapshot_to(&sent).unwrap();
-    let (old, mut old_writer) = open(&into);
+    let info = store.snapshot_to(&sent_dir).unwrap();
+    let (old, mut old_writer) = open(&receiver_dir);
     put(&mut old_writer, "old", "other");
-    let pointer = fs::read(into.join("CURRENT_DB")).unwrap();
-    drop(receive(&into, &sent, &info).unwrap().install().unwrap());
+    let pointer = fs::read(receiver_dir.join("CURRENT_DB")).unwrap();
+    let received = receive(&receiver_dir, &sent_dir, &info).unwrap();
+    drop(received.install().unwrap());
     drop((old, old_writer));
-    // This is the state after a crash between moving the directory and switching the pointer.
-    fs::write(into.join("CURRENT_DB"), pointer).unwrap();
-    let (store, _writer) = open(&into);
+    // The file `CURRENT_DB` is the pointer to the current database. With its old content, the files look like those after
+    // a crash between moving the directory and switching the pointer.
+    fs::write(receiver_dir.join("CURRENT_DB"), pointer).unwrap();
+    let (store, _writer) = open(&receiver_dir);
     assert!(store.key_meta(b"old").is_some() && store.key_meta(b"new").is_none());
 }

@@ -31,7 +31,7 @@ use crate::types::{AppendRequest, LogId, TypeConfig};
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 type AppendResult = RpcResult<StreamAppendResult<TypeConfig>>;
 
-/// If no response arrives for this long although appends wait for one, the stream fails. This is
+/// The stream fails if appends wait for a response and none arrives within this time. The time is
 /// longer than any sync of a healthy disk.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -221,21 +221,21 @@ async fn read_response<R: tokio::io::AsyncRead + Unpin>(
         ..
     } = responses;
     let member = *member;
-    // Keep the same read across timeouts: dropping it could lose the start of a frame.
+    // Keep the same future across timeouts. If it were dropped, the start of a frame could be lost.
     let mut read = pin!(read_frame(reader));
     let mut waiting_since = Instant::now();
     loop {
-        let is_complete = all_sent.is_cancelled();
-        if is_complete && sent.lock().is_empty() {
+        let is_all_sent = all_sent.is_cancelled();
+        if is_all_sent && sent.lock().is_empty() {
             return Ok(None);
         }
         let read = tokio::select! {
             read = timeout_at(waiting_since + RESPONSE_TIMEOUT, read.as_mut()) => read,
-            () = all_sent.cancelled(), if !is_complete => continue,
+            () = all_sent.cancelled(), if !is_all_sent => continue,
         };
         match read {
             Ok(Ok(Some(frame))) => return Ok(Some(frame)),
-            // The follower closes only after all responses or after a failure.
+            // The follower closes the connection only after it has sent all responses, or after a failure.
             Ok(Ok(None)) if sent.lock().is_empty() => return Ok(None),
             Ok(_) => return Err(PeerError::Lost { member }),
             Err(_) => {
@@ -299,11 +299,11 @@ mod tests {
     /// between the responses, but no append waits as long as `RESPONSE_TIMEOUT`.
     #[tokio::test(start_paused = true)]
     async fn the_response_timeout_begins_when_an_append_is_sent() {
-        let later = stream::once(async {
+        let second_append = stream::once(async {
             sleep(Duration::from_secs(8)).await;
             append()
         });
-        let (mut responses, far) = start(stream::iter([append()]).chain(Box::pin(later)));
+        let (mut responses, far) = start(stream::iter([append()]).chain(Box::pin(second_append)));
         let follower = tokio::spawn(async move {
             let (reader, mut writer) = split(far);
             let mut reader = BufReader::new(reader);
@@ -334,8 +334,8 @@ mod tests {
                 let frame = read_frame(&mut reader).await.unwrap().unwrap();
                 assert_eq!(frame.kind, MessageKind::Append);
             }
-            let closed = timeout(Duration::from_millis(50), reader.read_u8()).await;
-            assert!(closed.is_err(), "closed before the responses: {closed:?}");
+            let read = timeout(Duration::from_millis(50), reader.read_u8()).await;
+            assert!(read.is_err(), "the leader closed too early: {read:?}");
             let mut out = BytesMut::new();
             for _ in 0..2 {
                 let result = codec::encode_append_response(&AppendResponse::Success);

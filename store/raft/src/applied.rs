@@ -9,9 +9,11 @@ use prost::Message;
 use crate::codec;
 use crate::types::{LogId, StoredMembership};
 
-/// The last applied entry, and the last applied membership.
-pub fn positions(state: &AppliedPosition) -> io::Result<(Option<LogId>, StoredMembership)> {
-    let membership = match &state.membership {
+/// The id of the last applied entry, and the last applied membership.
+pub fn id_and_membership(
+    applied: &AppliedPosition,
+) -> io::Result<(Option<LogId>, StoredMembership)> {
+    let membership = match &applied.membership {
         Some((position, bytes)) => {
             let message = peer::Membership::decode(bytes.clone()).map_err(io::Error::other)?;
             StoredMembership::new(
@@ -21,12 +23,12 @@ pub fn positions(state: &AppliedPosition) -> io::Result<(Option<LogId>, StoredMe
         }
         None => StoredMembership::default(),
     };
-    Ok((state.log.as_ref().map(log_id), membership))
+    Ok((applied.log.as_ref().map(log_id), membership))
 }
 
-/// Like [`positions`], from the encoded position in the store.
-pub fn positions_of(blob: &[u8]) -> io::Result<(Option<LogId>, StoredMembership)> {
-    positions(&AppliedPosition::decode(Some(blob)).map_err(io::Error::other)?)
+/// Like [`id_and_membership`], but takes the applied position in the encoding of the store.
+pub fn decode_id_and_membership(blob: &[u8]) -> io::Result<(Option<LogId>, StoredMembership)> {
+    id_and_membership(&AppliedPosition::decode(Some(blob)).map_err(io::Error::other)?)
 }
 
 pub fn log_id(position: &LogPosition) -> LogId {

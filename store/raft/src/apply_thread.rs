@@ -43,7 +43,7 @@ pub struct ApplyThread {
 impl ApplyThread {
     pub fn start(applier: Applier, observer: Arc<dyn Observer>) -> io::Result<ApplyThread> {
         let jobs = Arc::new(Queue::default());
-        let (report, failure) = watch::channel(None);
+        let (failure_sender, failure) = watch::channel(None);
         let worker = Worker {
             applier,
             observer,
@@ -54,7 +54,7 @@ impl ApplyThread {
         let thread = thread.stack_size(STACK_BYTES).spawn(move || {
             use_normal_priority();
             if let Err(error) = worker.run() {
-                report.send_replace(Some(format!("cannot apply log entries: {error}")));
+                failure_sender.send_replace(Some(format!("cannot apply log entries: {error}")));
             }
         })?;
         Ok(ApplyThread {
@@ -118,7 +118,7 @@ impl Drop for ApplyThread {
         // could not send a postponed wake-up.
         self.jobs.push_and_wake(Job::Stop);
         if let Some(thread) = self.thread.take() {
-            // The panic hook has already reported a panic.
+            // If the thread has panicked, the panic hook has already reported that.
             drop(thread.join());
         }
     }
@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waiting_entries_form_one_batch_up_to_the_next_other_job() {
+    fn waiting_entries_form_one_batch_until_it_is_full_or_another_kind_of_job_follows() {
         let budget = RaftBudget::default();
         let apply = |indices: std::ops::Range<u64>| {
             let entries = indices.map(|index| CommittedEntry {
@@ -202,9 +202,9 @@ mod tests {
             let permit = budget.acquire([0].into_iter()).now_or_never().flatten();
             Job::Apply(entries.collect(), permit.expect("the budget has room"))
         };
-        let install = Job::Run(Box::new(|_| {}));
+        let other_job = Job::Run(Box::new(|_| {}));
         let large = apply(10..10 + BATCH_ENTRIES_MAX as u64);
-        let mut jobs = VecDeque::from([apply(1..3), apply(3..4), install, large, apply(0..1)]);
+        let mut jobs = VecDeque::from([apply(1..3), apply(3..4), other_job, large, apply(0..1)]);
         let batches = std::iter::from_fn(|| next_job(&mut jobs)).map(|job| match job {
             Job::Apply(entries, _) => entries.len(),
             Job::Run(_) | Job::Stop => 0,

@@ -1,10 +1,11 @@
 //! Forms a new cluster, exactly once.
 //!
-//! A member without data asks all other members of its initial cluster. It initialises raft only if
-//! a majority, including itself, is in no cluster yet and has the same initial cluster and token. (The
-//! cluster id is a hash of these two, and members compare it when they connect.) If another member
-//! already belongs to a running cluster, there are two cases. If this member has never started in
-//! that cluster, it joins. Otherwise its data was lost, and it refuses to start, as in etcd: a
+//! A member without data sends a probe to all other members of its initial cluster. It initialises raft
+//! only if a majority, including itself, is in no cluster yet. These members must also have the same
+//! initial cluster and token. (The cluster id is a hash of both, and members compare ids when they connect.)
+//!
+//! If another member already belongs to a running cluster, there are two cases. If this member has never
+//! started in that cluster, it joins. Otherwise its data was lost, and it refuses to start, as in etcd: a
 //! member that has forgotten its votes and entries could undo decisions of a quorum.
 
 use std::collections::BTreeMap;
@@ -90,7 +91,7 @@ impl Bootstrap {
         let mut rounds = 0_u32;
         loop {
             let responses = self.probe(&members).await;
-            let mut without_cluster = 1;
+            let mut members_without_cluster = 1;
             let mut cluster_exists = false;
             for response in responses.iter().flatten() {
                 if response.formed && response.bootstrapped {
@@ -98,19 +99,19 @@ impl Bootstrap {
                     return Err(BootstrapError::AlreadyBootstrapped { member });
                 }
                 cluster_exists |= response.formed;
-                without_cluster += usize::from(!response.formed);
+                members_without_cluster += usize::from(!response.formed);
             }
             if cluster_exists {
                 tracing::info!("the cluster exists already; waiting for its leader");
                 self.enable_raft();
                 return Ok(());
             }
-            if without_cluster > members.len() / 2 {
+            if members_without_cluster > members.len() / 2 {
                 return self.initialise(members).await;
             }
             if rounds.is_multiple_of(ROUNDS_PER_LOG) {
                 tracing::info!(
-                    answered = without_cluster,
+                    answered = members_without_cluster,
                     members = members.len(),
                     "waiting for a majority of the initial cluster"
                 );

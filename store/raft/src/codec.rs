@@ -177,7 +177,7 @@ pub fn encode_append(request: &AppendRequest) -> peer::AppendRequest {
 }
 
 /// Decodes an append. Refuses entries whose indexes or terms are out of order, which a correct leader
-/// never sends. openraft does not check for such entries, and they would make it stop this member.
+/// never sends. openraft does not check the order itself, and such entries would stop this member.
 pub fn decode_append(request: peer::AppendRequest) -> Result<AppendRequest, DecodeError> {
     let vote = decode_vote(request.vote)?;
     let prev = request.prev.map(decode_log_id);
@@ -185,9 +185,9 @@ pub fn decode_append(request: peer::AppendRequest) -> Result<AppendRequest, Deco
     let mut entries = Vec::with_capacity(request.entries.len());
     for entry in request.entries {
         let id = decode_log_id(entry.log_id.ok_or(DecodeError::Missing("log id"))?);
-        let index = last.map_or(Some(0), |last| last.index.checked_add(1));
-        let terms = last.map_or(0, |last| term_of(&last))..=vote.leader_id.term;
-        if Some(id.index) != index || !terms.contains(&term_of(&id)) {
+        let expected_index = last.map_or(Some(0), |last| last.index.checked_add(1));
+        let allowed_terms = last.map_or(0, |last| term_of(&last))..=vote.leader_id.term;
+        if Some(id.index) != expected_index || !allowed_terms.contains(&term_of(&id)) {
             return Err(DecodeError::Order);
         }
         last = Some(id);

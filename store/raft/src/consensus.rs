@@ -47,8 +47,8 @@ use crate::types::{Raft, Vote};
 /// Maximum entries in one append. The module `log` limits the size of an append in bytes.
 const APPEND_ENTRIES_MAX: u64 = 4096;
 /// The size of openraft's queue for the state machine. When the queue is full, openraft's task blocks: it
-/// sends no heartbeats and does not vote. An apply can take very long, so this size is so large that it is
-/// never reached. The real limit is the number of entries inside raft (`propose::raft_budget` on a leader).
+/// sends no heartbeats and does not vote. Applying entries can take very long, so we choose a size that is
+/// never reached. Instead, we limit the number of entries inside raft (`propose::raft_budget` on a leader).
 const STATE_MACHINE_COMMANDS_MAX: u64 = u32::MAX as u64;
 /// Long enough for a snapshot of any size. A lost connection ends the transfer sooner.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -86,7 +86,7 @@ impl Consensus {
             peers: peers.clone(),
             pins: pins.clone(),
         };
-        let applied = parts.applier.applied().log.as_ref().map(applied::log_id);
+        let applied_log_id = parts.applier.applied().log.as_ref().map(applied::log_id);
         let apply_thread = ApplyThread::start(parts.applier, parts.observer.clone());
         let apply_thread = Arc::new(apply_thread.map_err(StartError::Apply)?);
         let machine = StateMachine {
@@ -99,7 +99,7 @@ impl Consensus {
         };
         let log = Log::new(parts.wal.clone()).map_err(StartError::Log)?;
         let former_vote = log.vote();
-        let committed_at_start = CommittedAtStart::read(&parts.wal, applied, former_vote);
+        let committed_at_start = CommittedAtStart::read(&parts.wal, applied_log_id, former_vote);
         let committed_at_start = committed_at_start.map_err(StartError::Log)?;
         let raft = open_raft(settings, log, machine, factory).await?;
         let leadership = Leadership::new(member, &raft, peers.clone(), settings.election_timeout);
@@ -142,9 +142,9 @@ impl Consensus {
         tasks: &Tasks,
     ) -> Handler {
         let own_id = settings.identity.member;
-        let lease = settings.election_timeout;
+        let leader_lease = settings.election_timeout;
         Handler {
-            former_leader: FormerLeader::new(self.former_vote.as_ref(), own_id, lease),
+            former_leader: FormerLeader::new(self.former_vote.as_ref(), own_id, leader_lease),
             committed_at_start: self.committed_at_start,
             tasks: tasks.clone(),
             raft: self.raft.clone(),
@@ -177,21 +177,21 @@ impl Consensus {
         let check_connections =
             connectivity::run(connectivity, self.members.clone(), self.peers.clone());
         let own_id = settings.identity.member;
-        let removed = self
+        let watch_removal = self
             .removal
             .clone()
             .watch_applied(self.applied_state.clone(), own_id);
         let promote = joining::promote_when_ready(self.changer.clone(), settings.election_timeout);
         let pauses = self.pauses.clone();
-        let pauses = pauses.measure(self.raft.clone(), own_id, settings.heartbeat);
-        tasks.spawn("measure pauses", pauses);
+        let measure_pauses = pauses.measure(self.raft.clone(), own_id, settings.heartbeat);
+        tasks.spawn("measure pauses", measure_pauses);
         tasks.spawn("confirm reads", self.read_index.clone().run());
         tasks.spawn("propose", proposer.run());
         tasks.spawn("follow the leader", track_leader);
         tasks.spawn("revoke expired leases", revoke_expired);
         tasks.spawn("compact the log", compact_log);
         tasks.spawn("check connections", check_connections);
-        tasks.spawn_until_done("wait for the removal of this member", removed);
+        tasks.spawn_until_done("wait for the removal of this member", watch_removal);
         tasks.spawn("promote joining members", promote);
     }
 
@@ -271,7 +271,7 @@ impl Shared {
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),
             leases,
-            listing: Arc::default(),
+            list_lock: Arc::default(),
             applied_state: self.applied_state.clone(),
         }
     }
@@ -293,7 +293,7 @@ impl Shared {
             applied_state: self.applied_state.clone(),
             connectivity: Arc::new(Connectivity::default()),
             removal,
-            serial: tokio::sync::Mutex::new(()),
+            change_lock: tokio::sync::Mutex::new(()),
         }
     }
 }
@@ -324,7 +324,7 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
         heartbeat_interval: heartbeat,
         // Without a leader, a follower waits for `election_timeout_max`, and then for a random time between
         // `election_timeout_min` and `election_timeout_max`. So it starts an election after 1.5 to 2 times
-        // `settings.election_timeout`; in etcd after 1 to 2 times.
+        // `settings.election_timeout`. In etcd, the factor is 1 to 2.
         election_timeout_min: (election / 2).max(heartbeat.saturating_add(1)),
         election_timeout_max: election,
         max_payload_entries: APPEND_ENTRIES_MAX,
@@ -332,8 +332,8 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
         replication_lag_threshold: u64::MAX / 2,
         state_machine_channel_size: Some(STATE_MACHINE_COMMANDS_MAX),
         snapshot_policy: SnapshotPolicy::Never,
-        // Only `log_compaction` removes entries: openraft does not know about snapshots that are
-        // being sent.
+        // Only `log_compaction` removes entries. openraft does not know about snapshots that are
+        // being sent, so it could remove the entries that their receivers need next.
         max_in_snapshot_log_to_keep: u64::MAX,
         install_snapshot_timeout: millis(SNAPSHOT_TIMEOUT),
         enable_pre_vote: Some(settings.pre_vote),

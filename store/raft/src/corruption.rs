@@ -30,7 +30,7 @@ pub enum HashError {
     #[error("cannot hash the store: {0}")]
     Store(#[from] mainstay_mvcc::Error),
     #[error("hashing the store was interrupted")]
-    Ended,
+    Interrupted,
 }
 
 /// Hashes the keys of this member, one request at a time, on a blocking thread.
@@ -50,20 +50,20 @@ impl KeyHasher {
     /// Returns the hash at a revision (0 is the latest) and the store's current revision.
     async fn hash(&self, revision: i64) -> Result<(HashKv, i64), HashError> {
         let permit = self.permit.clone().acquire_owned().await;
-        let permit = permit.map_err(|_| HashError::Ended)?;
+        let permit = permit.map_err(|_| HashError::Interrupted)?;
         let store = self.applied_state.store();
         let hashing = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             let hash = store.hash_kv(revision)?;
             Ok((hash, store.revision()))
         });
-        hashing.await.map_err(|_| HashError::Ended)?
+        hashing.await.map_err(|_| HashError::Interrupted)?
     }
 
-    /// Responds to another member.
+    /// Responds to the hash request of another member.
     pub async fn handle(&self, request: peer::HashRequest) -> peer::HashResponse {
-        let reached = self.applied_state.wait_applied(request.applied_index);
-        if timeout(CATCH_UP_TIMEOUT, reached).await.is_err() {
+        let catch_up = self.applied_state.wait_applied(request.applied_index);
+        if timeout(CATCH_UP_TIMEOUT, catch_up).await.is_err() {
             return peer::HashResponse::default();
         }
         match self.hash(request.revision).await {
@@ -92,9 +92,9 @@ pub struct CorruptionChecker {
 impl CorruptionChecker {
     /// Compares the keys at the latest revision.
     pub async fn compare_latest(&self) -> Result<HashComparison, HashError> {
-        let applied = self.applied_state.applied_index();
+        let applied_index = self.applied_state.applied_index();
         let (local_hash, _) = self.hasher.hash(0).await?;
-        Ok(self.compare(local_hash, applied).await)
+        Ok(self.compare(local_hash, applied_index).await)
     }
 
     /// Compares the hashes that the store has kept from recent compactions, newest first, but only
@@ -106,9 +106,9 @@ impl CorruptionChecker {
             .into_iter()
             .filter(|hash| hash.hash_revision > checked_revision)
         {
-            let found = self.compare(local_hash, 0).await;
-            let is_conclusive = found.is_conclusive();
-            last = Some(found);
+            let comparison = self.compare(local_hash, 0).await;
+            let is_conclusive = comparison.is_conclusive();
+            last = Some(comparison);
             if is_conclusive {
                 break;
             }

@@ -31,12 +31,12 @@ pub fn is_membership(kind: u8) -> bool {
 pub fn vote(payload: Bytes) -> String {
     match peer::Vote::decode(payload) {
         Ok(vote) => {
-            let how = if vote.committed {
+            let role = if vote.committed {
                 "leader"
             } else {
                 "candidate"
             };
-            format!("vote in term {} for {:x} as {how}", vote.term, vote.node)
+            format!("vote in term {} for {:x} as {role}", vote.term, vote.node)
         }
         Err(error) => format!("an invalid vote: {error}"),
     }
@@ -109,8 +109,8 @@ fn name(body: &Body) -> String {
 /// A key in quotes, with unprintable bytes escaped.
 pub fn key(key: &[u8]) -> String {
     let start = key.get(..KEY_BYTES_MAX).unwrap_or(key);
-    let more = if start.len() < key.len() { "…" } else { "" };
-    format!("\"{}{more}\"", start.escape_ascii())
+    let ellipsis = if start.len() < key.len() { "…" } else { "" };
+    format!("\"{}{ellipsis}\"", start.escape_ascii())
 }
 
 #[cfg(test)]

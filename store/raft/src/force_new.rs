@@ -26,18 +26,18 @@ pub async fn remove_other_members(
     own_id: u64,
 ) -> io::Result<()> {
     let state = wal.state();
-    let applied_to = applied.log.map(|log| EntryId {
+    let last_applied = applied.log.map(|log| EntryId {
         term: log.term,
         index: log.index,
     });
     let by_index = |id: &EntryId| id.index;
-    let last = [state.last, state.purged, applied_to];
-    let Some(last) = last.into_iter().flatten().max_by_key(by_index) else {
+    let candidates = [state.last, state.purged, last_applied];
+    let Some(last) = candidates.into_iter().flatten().max_by_key(by_index) else {
         return Err(io::Error::other("there is no data to start a cluster with"));
     };
     // A store from a backup or a snapshot has no log. The log then starts after the last entry that
     // the store contains.
-    if state.last.is_none_or(|kept| kept.index < last.index) {
+    if state.last.is_none_or(|entry| entry.index < last.index) {
         wait_until_durable(|done| wal.purge(last, done)).await?;
     }
     let membership = last_membership(wal, applied, last.index)?;
@@ -74,26 +74,26 @@ pub async fn remove_other_members(
 fn last_membership(
     wal: &Wal,
     applied: &AppliedPosition,
-    last: u64,
+    last_index: u64,
 ) -> io::Result<peer::Membership> {
-    let mut found = applied.membership.as_ref().map(|(_, bytes)| bytes.clone());
+    let mut encoded = applied.membership.as_ref().map(|(_, bytes)| bytes.clone());
     let mut from = applied.index().saturating_add(1);
     if applied.log.is_none() {
         from = 0;
     }
-    while from <= last {
-        let entries = wal.read(from, last.saturating_add(1), READ_BYTES_MAX);
+    while from <= last_index {
+        let entries = wal.read(from, last_index.saturating_add(1), READ_BYTES_MAX);
         let entries = entries.map_err(io::Error::other)?;
         let Some(end) = entries.last().map(|entry| entry.id.index) else {
             break;
         };
         for entry in entries.iter().filter(|entry| entry.kind == KIND_MEMBERSHIP) {
-            found = Some(entry.payload.clone());
+            encoded = Some(entry.payload.clone());
         }
         from = end.saturating_add(1);
     }
-    let found = found.ok_or_else(|| io::Error::other("the data contains no membership"))?;
-    peer::Membership::decode(found).map_err(io::Error::other)
+    let encoded = encoded.ok_or_else(|| io::Error::other("the data contains no membership"))?;
+    peer::Membership::decode(encoded).map_err(io::Error::other)
 }
 
 async fn wait_until_durable(
@@ -136,9 +136,9 @@ mod tests {
     async fn the_new_membership_follows_all_entries_of_the_survivor() {
         let dir = tempfile::tempdir().unwrap();
         let wal = Wal::open(Options::new(dir.path())).unwrap();
-        let three = membership(&[1, 2, 3]).encode_to_vec();
+        let three_members = membership(&[1, 2, 3]).encode_to_vec();
         let entries = vec![
-            entry(0, KIND_MEMBERSHIP, three),
+            entry(0, KIND_MEMBERSHIP, three_members),
             entry(1, 1, b"a command".to_vec()),
         ];
         wait_until_durable(|done| wal.append(entries, done))
@@ -154,10 +154,10 @@ mod tests {
             assert_eq!((last.term, last.index), (3, 2));
         }
         let written = wal.read(2, 3, usize::MAX).unwrap();
-        let alone = peer::Membership::decode(written[0].payload.clone()).unwrap();
-        assert_eq!(alone.nodes.len(), 1);
-        assert_eq!(alone.configs[0].ids, [2]);
-        assert_eq!(alone.nodes[0].peer_urls, ["http://m2:1"]);
+        let new_membership = peer::Membership::decode(written[0].payload.clone()).unwrap();
+        assert_eq!(new_membership.nodes.len(), 1);
+        assert_eq!(new_membership.configs[0].ids, [2]);
+        assert_eq!(new_membership.nodes[0].peer_urls, ["http://m2:1"]);
         assert!(
             remove_other_members(&wal, &nothing_applied, 9)
                 .await

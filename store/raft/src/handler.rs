@@ -29,7 +29,7 @@ use crate::types::{AppendRequest, AppendResponse, Raft, TypeConfig};
 /// at most this long.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest time that a vote request waits for this member to join its cluster. This is longer than
-/// the pause between two rounds in `bootstrap.rs`.
+/// the pause between two rounds of probes in `bootstrap.rs`.
 const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Answers the probes of members that want to form a cluster, even before this member has joined
@@ -166,7 +166,7 @@ impl Handler {
                 name: member.name,
                 peer_urls: member.peer_urls,
                 learner: member.learner,
-                votes: member.votes,
+                is_voter: member.is_voter,
             });
         peer::MembersResponse {
             cluster,

@@ -55,17 +55,17 @@ impl InitialCluster {
 
     /// The members with their ids, sorted by id.
     pub fn by_id(&self) -> Vec<(u64, Peer)> {
-        let mut all: Vec<_> = self
+        let mut members: Vec<_> = self
             .members
             .iter()
             .map(|peer| (self.member_id(peer), peer.clone()))
             .collect();
-        all.sort_by_key(|(id, _)| *id);
-        all
+        members.sort_by_key(|(id, _)| *id);
+        members
     }
 
-    /// The applied position that the store of every member gets if a new cluster starts with existing
-    /// data. Its index is the number of members, as if one entry had added each member. etcd's
+    /// The applied position for a new cluster that starts with existing data. Every member's store gets this
+    /// position. Its index is the number of members, as if each member had been added by one entry. etcd's
     /// restored clusters do the same. All members must start with the same data.
     pub fn initial_position(&self) -> AppliedPosition {
         let members = self.by_id();
@@ -151,7 +151,7 @@ pub fn load(dir: &Path) -> Result<Option<SavedIdentity>, IdentityError> {
     }
 }
 
-/// Writes the file atomically: temporary file, sync, rename, sync of the directory.
+/// Writes the identity file atomically: temporary file, sync, rename, sync of the directory.
 pub fn save(dir: &Path, identity: Identity, joined: bool) -> Result<(), IdentityError> {
     let Identity { member, cluster } = identity;
     let joined = if joined { "joined\n" } else { "" };
@@ -159,7 +159,7 @@ pub fn save(dir: &Path, identity: Identity, joined: bool) -> Result<(), Identity
     write(dir, IDENTITY_FILE, &text)
 }
 
-/// Deletes the stored identity before raft starts.
+/// Deletes the stored identity. Call this only before raft starts.
 pub fn delete(dir: &Path) -> Result<(), IdentityError> {
     let path = dir.join(IDENTITY_FILE);
     match fs::remove_file(&path) {

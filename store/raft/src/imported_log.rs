@@ -42,8 +42,8 @@ impl ImportedLog<'_> {
         let ids = self.entries.iter().map(|entry| (entry.index, entry.term));
         let committed = ids.filter(|(index, _)| *index <= self.commit).last();
         if let Some((index, term)) = committed {
-            let hint = peer::LogId { term, index };
-            let saved = wal.save_committed(hint.encode_to_vec().into());
+            let committed_id = peer::LogId { term, index };
+            let saved = wal.save_committed(committed_id.encode_to_vec().into());
             saved.map_err(io::Error::other)?;
         }
         let vote = peer::Vote {
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_imported_log_starts_after_its_store_and_is_written_once() {
+    fn an_imported_log_starts_after_the_last_applied_entry_and_is_written_once() {
         let dir = tempfile::tempdir().unwrap();
         let entry = |term, index| CommittedEntry {
             term,
@@ -112,7 +112,7 @@ mod tests {
         assert_eq!(state.last.map(|id| (id.term, id.index)), Some((3, 9)));
         let vote = peer::Vote::decode(state.vote.unwrap()).unwrap();
         assert_eq!((vote.term, vote.node, vote.committed), (4, 11, false));
-        let hint = peer::LogId::decode(state.committed.unwrap()).unwrap();
-        assert_eq!((hint.term, hint.index), (2, 8));
+        let committed_id = peer::LogId::decode(state.committed.unwrap()).unwrap();
+        assert_eq!((committed_id.term, committed_id.index), (2, 8));
     }
 }

@@ -2,8 +2,8 @@
 //! member finds itself in the list by its peer URLs, and so learns its id.
 //!
 //! The rules are etcd's: the members of the cluster must match those of `--initial-cluster`, either
-//! by the text of their URLs or by the addresses that these resolve to. There is one more rule: if a member has run before
-//! and has lost its data, it cannot join. It may have forgotten votes and entries that a quorum relied on.
+//! by the text of their URLs or by the addresses that the URLs resolve to. There is one more rule: if a member has
+//! run before and has lost its data, it cannot join. It may have forgotten votes and entries that a quorum relied on.
 
 use std::time::Duration;
 
@@ -55,7 +55,7 @@ pub async fn join(
     let mut last_error = "the initial cluster has no other member".to_owned();
     for url in urls {
         match timeout(REQUEST_TIMEOUT, fetch_members(dialler, url)).await {
-            Ok(Ok(found)) => return identify(initial, own_peer, &found, &dialler.resolver).await,
+            Ok(Ok(list)) => return identify(initial, own_peer, &list, &dialler.resolver).await,
             Ok(Err(error)) => last_error = error.to_string(),
             Err(_) => last_error = format!("{url} did not respond in time"),
         }
@@ -66,19 +66,19 @@ pub async fn join(
 async fn identify(
     initial: &InitialCluster,
     own_peer: &Peer,
-    found: &peer::MembersResponse,
+    list: &peer::MembersResponse,
     resolver: &Resolver,
 ) -> Result<Identity, JoinError> {
     let mismatch = |reason: String| JoinError::Mismatch {
-        members: describe(found),
+        members: describe(list),
         reason,
     };
-    if found.members.len() != initial.members.len() {
+    if list.members.len() != initial.members.len() {
         return Err(mismatch("member count is unequal".to_owned()));
     }
     let deadline = Instant::now() + RESOLVE_TIMEOUT;
     let mut own_row = None;
-    for member in &found.members {
+    for member in &list.members {
         let peer = find_peer(initial, member, resolver, deadline).await;
         let peer = peer.map_err(|reason| {
             let urls = member.peer_urls.join(" ");
@@ -92,12 +92,12 @@ async fn identify(
         }
     }
     let row = own_row.ok_or_else(|| mismatch("this member is not in the cluster".to_owned()))?;
-    if row.votes || !row.name.is_empty() {
+    if row.is_voter || !row.name.is_empty() {
         return Err(JoinError::AlreadyBootstrapped { member: row.id });
     }
     Ok(Identity {
         member: row.id,
-        cluster: found.cluster,
+        cluster: list.cluster,
     })
 }
 
@@ -126,15 +126,15 @@ async fn find_peer<'a>(
     Err(reason)
 }
 
-fn describe(found: &peer::MembersResponse) -> String {
-    let members = found.members.iter().map(|row| {
+fn describe(list: &peer::MembersResponse) -> String {
+    let members = list.members.iter().map(|row| {
         let urls = row.peer_urls.join(" ");
         format!("&{{{:x} [{urls}]}}", row.id)
     });
     let members: Vec<String> = members.collect();
     format!(
         "{{ClusterID:{:x} Members:[{}]}}",
-        found.cluster,
+        list.cluster,
         members.join(" ")
     )
 }
@@ -162,7 +162,7 @@ mod tests {
             name: if started { name.into() } else { String::new() },
             peer_urls: vec![url(name)],
             learner: false,
-            votes: started,
+            is_voter: started,
         }
     }
 

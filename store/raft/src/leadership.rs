@@ -176,17 +176,17 @@ impl Leadership {
         self.confirmed(|sent| sent >= begin)
     }
 
-    /// True if a quorum has accepted an append with a send time for which `counts` is true.
+    /// True if a quorum has accepted a recent append. `is_recent` gets the time when the append was sent.
     ///
     /// openraft's `last_quorum_acked` is not reliable enough: a response to one append also counts
     /// for later appends without new entries (`InflightAppendQueue::drain_acked` of openraft alpha.37).
     /// So a leader that was suspended for a while could be confirmed by a response from before the
     /// suspension.
-    fn confirmed(&self, counts: impl Fn(Instant) -> bool) -> bool {
+    fn confirmed(&self, is_recent: impl Fn(Instant) -> bool) -> bool {
         let metrics = self.metrics.borrow_watched();
         let lists = metrics.membership_config.get_joint_config();
         quorum_of_each(lists, |id| {
-            id == self.own_id || self.peers.last_ack(id).is_some_and(&counts)
+            id == self.own_id || self.peers.last_ack(id).is_some_and(&is_recent)
         })
     }
 }
@@ -197,8 +197,8 @@ fn known_leader_in(metrics: &RaftServerMetrics<TypeConfig>) -> Option<KnownLeade
     Some(KnownLeader { id: leader, term })
 }
 
-/// True if more than half of each list confirms. During a joint consensus there are two lists, and
-/// both must agree (section 6 of the Raft paper).
+/// True if more than half of each list of voters confirms. During a joint consensus there are two lists,
+/// and both must agree (section 6 of the Raft paper).
 fn quorum_of_each(lists: &[BTreeSet<u64>], confirms: impl Fn(u64) -> bool) -> bool {
     let agrees = |voters: &BTreeSet<u64>| {
         let confirming = voters.iter().filter(|id| confirms(**id)).count();
@@ -211,20 +211,20 @@ fn quorum_of_each(lists: &[BTreeSet<u64>], confirms: impl Fn(u64) -> bool) -> bo
 /// leases, and counts leader changes.
 pub async fn track_leader(leadership: Arc<Leadership>, leases: Leases, term: Arc<AtomicU64>) {
     let mut metrics = leadership.watch();
-    let mut leading_in = None;
+    let mut leading_term = None;
     let mut last_leader = None;
     loop {
         let (state, vote, leader) = {
-            let now = metrics.borrow_watched();
-            (now.state, now.vote, now.current_leader)
+            let latest = metrics.borrow_watched();
+            (latest.state, latest.vote, latest.current_leader)
         };
         let current_term = vote.leader_id.term;
         term.store(current_term, Ordering::Relaxed);
         let leads = state == ServerState::Leader && vote.committed;
-        if leads && leading_in != Some(current_term) {
+        if leads && leading_term != Some(current_term) {
             leases.timers().promote();
-            leading_in = Some(current_term);
-        } else if !leads && leading_in.take().is_some() {
+            leading_term = Some(current_term);
+        } else if !leads && leading_term.take().is_some() {
             leases.timers().demote();
         }
         if leader.is_some() && leader != last_leader {

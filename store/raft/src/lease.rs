@@ -57,7 +57,7 @@ impl LeaseCalls {
                 local
             } else {
                 let request = peer::LeaseRenewRequest { id };
-                self.ask(MessageKind::LeaseRenew, request).await
+                self.ask_leader(MessageKind::LeaseRenew, request).await
             };
             match response {
                 response if response.leading && response.ttl >= 0 => return Ok(response.ttl),
@@ -74,7 +74,7 @@ impl LeaseCalls {
             let response = if local.leading {
                 local
             } else {
-                self.ask(MessageKind::LeaseTtl, peer::LeaseTtlRequest { id })
+                self.ask_leader(MessageKind::LeaseTtl, peer::LeaseTtlRequest { id })
                     .await
             };
             match response {
@@ -92,7 +92,8 @@ impl LeaseCalls {
             let response = if local.leading {
                 local
             } else {
-                self.ask(MessageKind::LeaseList, peer::Empty {}).await
+                self.ask_leader(MessageKind::LeaseList, peer::Empty {})
+                    .await
             };
             match response {
                 response if response.leading => return Ok(response.ids),
@@ -103,7 +104,7 @@ impl LeaseCalls {
     }
 
     /// Returns the leader's response, or an empty one, which means "not leading".
-    async fn ask<A: prost::Message + Default + 'static>(
+    async fn ask_leader<A: prost::Message + Default + 'static>(
         &self,
         kind: MessageKind,
         request: impl prost::Message + 'static,
@@ -130,8 +131,8 @@ impl LeaseCalls {
     }
 }
 
-/// Revokes expired leases while this member leads. The entry contains the term, so a leader that
-/// was suspended and replaced revokes nothing when it continues (etcd issue 15247).
+/// Revokes expired leases while this member leads. The log entry of each revocation contains the leader's term.
+/// So if a leader was suspended and replaced, it revokes nothing when it runs again (etcd issue 15247).
 pub async fn revoke_expired(leadership: Arc<Leadership>, leases: Leases, proposer: Arc<Proposer>) {
     let mut ticks = interval(EXPIRY_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -1,8 +1,8 @@
 //! Consensus: turns a request on any member into a log entry that every member applies, and makes
-//! reads linearizable. openraft implements the Raft algorithm. This crate provides its log, network
-//! and state machine, and what openraft leaves to the application: forwarding proposals to the
-//! leader, read index on followers, forming a cluster only once, and lease requests, which only the
-//! leader answers.
+//! reads linearizable. openraft implements the Raft algorithm. This crate gives openraft a log, a
+//! network and a state machine. It also implements what openraft leaves to the application: forwarding
+//! proposals to the leader, read index on followers, forming a cluster only once, and lease requests,
+//! which only the leader answers.
 //!
 //! Other crates use [`Node`]. They never see openraft's types, so openraft could be replaced. This
 //! crate does not know gRPC.

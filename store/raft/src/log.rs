@@ -48,7 +48,7 @@ impl Log {
         *self.vote.lock()
     }
 
-    /// Old entries may no longer be in memory. Read them from disk on another thread.
+    /// Reads entries. Old entries that are no longer in memory are read from disk on another thread.
     async fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let cached = self.wal.read_cached(from, to, bytes_max);
         let entries = match cached.map_err(io::Error::other)? {
@@ -123,7 +123,7 @@ impl RaftLogStorage<TypeConfig> for Log {
         self.wal
             .save_vote(bytes.into(), Box::new(|result| drop(done.send(result))))
             .map_err(io::Error::other)?;
-        wait(durable).await?;
+        wait_for_disk(durable).await?;
         *self.vote.lock() = Some(*vote);
         Ok(())
     }
@@ -145,10 +145,10 @@ impl RaftLogStorage<TypeConfig> for Log {
         let Some(bytes) = state.committed else {
             return Ok(None);
         };
-        let hint = peer::LogId::decode(bytes).map_err(io::Error::other)?;
-        // openraft reads all entries up to this index, so it must not be after the end of the log.
+        let saved = peer::LogId::decode(bytes).map_err(io::Error::other)?;
+        // openraft reads all entries up to this index, so the index must not be after the end of the log.
         let last = state.last.map(log_id);
-        Ok(Some(codec::decode_log_id(hint)).min(last))
+        Ok(Some(codec::decode_log_id(saved)).min(last))
     }
 
     async fn append<I>(
@@ -179,19 +179,19 @@ impl RaftLogStorage<TypeConfig> for Log {
         self.wal.append(entries, done).map_err(io::Error::other)
     }
 
-    /// Returns once the truncation is on disk. A snapshot may be installed next, and removed
-    /// entries that came back after a crash would contradict it.
+    /// Returns once the truncation is on disk. A snapshot may be installed next. If the removed
+    /// entries came back after a crash, they would contradict that snapshot.
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let (done, durable) = oneshot::channel();
         let index = last.map(|id| id.index);
         self.wal
             .truncate_after(index, Box::new(|result| drop(done.send(result))))
             .map_err(io::Error::other)?;
-        wait(durable).await
+        wait_for_disk(durable).await
     }
 
-    /// Does not wait for the disk, because raft's task would be blocked. If a power cut undoes a
-    /// purge, the remaining entries are already applied, and the next start or purge removes them.
+    /// Does not wait for the disk, because raft's task would be blocked. A power cut may undo the purge.
+    /// That is harmless: the entries are already applied, and the next start or purge removes them again.
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         self.wal
             .purge(entry_id(&upto), Box::new(|_| {}))
@@ -199,7 +199,9 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 }
 
-async fn wait(durable: oneshot::Receiver<Result<(), mainstay_wal::Error>>) -> io::Result<()> {
+async fn wait_for_disk(
+    durable: oneshot::Receiver<Result<(), mainstay_wal::Error>>,
+) -> io::Result<()> {
     match durable.await {
         Ok(result) => result.map_err(io::Error::other),
         Err(_) => Err(io::Error::other("the log's writer has stopped")),

@@ -1,5 +1,5 @@
-//! Removes old entries from the raft log: those that RocksDB has written to its files, except for
-//! the ones that slow followers may still need.
+//! Removes old entries from the raft log. An entry can be removed once RocksDB has flushed the entry's
+//! effects to disk. The newest entries are kept longer, because slow followers may still need them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// If more applied entries than this are not flushed to RocksDB's files yet, a flush is forced.
+    /// Maximum number of applied entries that are not in RocksDB's files yet. Above it, a flush is forced.
     /// This limits how many entries a restart must apply again.
     pub unflushed_entries_max: u64,
     /// Entries to keep before the applied index for slow followers (etcd's
@@ -56,9 +56,9 @@ pub async fn run(
         if applied.saturating_sub(flushed) > limits.unflushed_entries_max
             || must_purge_upto > flushed
         {
-            let flushing = store.clone();
-            let done = tokio::task::spawn_blocking(move || flushing.flush()).await;
-            if let Ok(Err(error)) = done {
+            let store_to_flush = store.clone();
+            let result = tokio::task::spawn_blocking(move || store_to_flush.flush()).await;
+            if let Ok(Err(error)) = result {
                 tracing::error!(%error, "cannot flush the store");
                 continue;
             }
@@ -71,11 +71,11 @@ pub async fn run(
         let upto = upto.min(pins.lowest().unwrap_or(upto));
         // Each purge writes a record to the log. So purge only when enough entries can be removed, or
         // when the log is too large.
-        let step_min = match must_purge_upto > purged {
+        let entries_min = match must_purge_upto > purged {
             true => 0,
             false => limits.catchup_entries / 10,
         };
-        if upto <= purged.saturating_add(step_min) {
+        if upto <= purged.saturating_add(entries_min) {
             continue;
         }
         match purge(&raft, upto).await {
@@ -97,8 +97,8 @@ enum PurgeError {
 }
 
 /// Removes the entries up to `upto` and returns the last removed index. openraft removes entries
-/// only up to its last snapshot, which here is just a position. openraft updates that position
-/// asynchronously, so this function first waits until the position is at or after `upto`.
+/// only up to its last snapshot. In this crate, that snapshot is just a log position. openraft updates the
+/// position asynchronously, so this function first waits until the position is at or after `upto`.
 async fn purge(raft: &Raft, upto: u64) -> Result<u64, PurgeError> {
     let stopped = |_| PurgeError::Stopped;
     raft.trigger().snapshot().await.map_err(stopped)?;
@@ -107,12 +107,12 @@ async fn purge(raft: &Raft, upto: u64) -> Result<u64, PurgeError> {
         .await
         .map_err(|_| PurgeError::Timeout)?;
     raft.trigger().purge_log(upto).await.map_err(stopped)?;
-    let now = raft
+    let metrics = raft
         .wait(Some(STEP_TIMEOUT))
         .metrics(|now| index(&now.purged) >= upto, "the purge of the log")
         .await
         .map_err(|_| PurgeError::Timeout)?;
-    Ok(index(&now.purged))
+    Ok(index(&metrics.purged))
 }
 
 fn index(id: &Option<LogId>) -> u64 {
@@ -125,7 +125,10 @@ async fn flushed_index(store: &Store) -> Option<u64> {
         .await
         .ok()?;
     match blob {
-        Ok(Some(blob)) => applied::positions_of(&blob).ok()?.0.map(|id| id.index),
+        Ok(Some(blob)) => applied::decode_id_and_membership(&blob)
+            .ok()?
+            .0
+            .map(|id| id.index),
         Ok(None) => Some(0),
         Err(error) => {
             tracing::error!(%error, "cannot read the flushed position");

@@ -14,8 +14,8 @@ use prost::Message;
 use crate::codec;
 use crate::types::{AppendRequest, LogId, Vote, term_of};
 
-/// What this member knew when it started. It is not updated later, because all members are usually stopped while disks are
-/// restored.
+/// What this member knew when it started. It is not updated later: all members are usually stopped while disks are
+/// restored, so this member meets the restored members only after a start.
 #[derive(Clone, Copy, Debug)]
 pub struct CommittedAtStart {
     last_committed: Option<LogId>,
@@ -49,9 +49,9 @@ impl CommittedAtStart {
     /// least one entry there in its own, higher term. So it is enough to compare terms, without reading the log.
     pub fn contradiction(&self, request: &AppendRequest) -> Option<String> {
         let committed = self.last_committed?;
-        let is_older = |vote: Vote| request.vote.leader_id.term < vote.leader_id.term;
+        let is_newer_than_append = |vote: Vote| request.vote.leader_id.term < vote.leader_id.term;
         // A former leader may lack entries that were committed after its term. Raft refuses its appends.
-        if self.vote.is_some_and(is_older) {
+        if self.vote.is_some_and(is_newer_than_append) {
             return None;
         }
         let (last, term) = (committed.index, term_of(&committed));
@@ -61,7 +61,7 @@ impl CommittedAtStart {
         let entries = request.entries.iter().map(|entry| entry.log_id);
         let entries = entries.take_while(|id| id.index <= last);
         let commit = request.leader_commit.into_iter();
-        let wrong = commit
+        let conflicting_id = commit
             .chain(request.prev_log_id)
             .chain(entries)
             .find(differs)?;
@@ -69,8 +69,8 @@ impl CommittedAtStart {
             "the leader's entry {} has term {}, but this member has committed entries up to {last} in term {term}. The \
              other members have lost entries that they had confirmed, probably because their disks were restored from \
              older copies. Keep a copy of this member's data if you need these entries, then replace the member",
-            wrong.index,
-            term_of(&wrong)
+            conflicting_id.index,
+            term_of(&conflicting_id)
         ))
     }
 }

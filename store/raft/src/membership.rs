@@ -5,7 +5,7 @@
 //!
 //! Members change one at a time, with one log entry each (`change`). So every quorum before a
 //! change overlaps with every quorum after it, and a lost leader cannot leave a change half done.
-//! An added voter is a learner to raft until it has caught up with the log (`joining`).
+//! Raft treats an added voter as a learner until that member has caught up with the log (`joining`).
 
 pub mod change;
 pub mod connectivity;
@@ -31,14 +31,14 @@ pub struct Members {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub id: u64,
-    /// Empty until the member has started and has published its name in the log.
+    /// The name of an added member is empty until the member has started and has published it in the log.
     pub name: String,
     pub peer_urls: Vec<String>,
     pub client_urls: Vec<String>,
     /// True only for members that were added as learners and not promoted.
     pub learner: bool,
     /// True if the member counts in the quorum. A voter that was just added does not count yet.
-    pub votes: bool,
+    pub is_voter: bool,
 }
 
 impl Members {
@@ -114,10 +114,10 @@ impl Members {
 pub fn is_learner(applied_state: &AppliedState, id: u64) -> bool {
     let membership = applied_state.membership();
     let node = membership.nodes.iter().find(|node| node.id == id);
-    node.is_some_and(|node| !node.joining && !votes(&membership, id))
+    node.is_some_and(|node| !node.joining && !is_voter(&membership, id))
 }
 
-fn votes(membership: &peer::Membership, id: u64) -> bool {
+fn is_voter(membership: &peer::Membership, id: u64) -> bool {
     let mut voters = membership.configs.iter().flat_map(|voters| &voters.ids);
     voters.any(|voter| *voter == id)
 }
@@ -136,14 +136,14 @@ pub fn list_members(applied_state: &AppliedState) -> Vec<Member> {
                     name: node.name.clone(),
                     ..Attributes::default()
                 });
-            let votes = votes(&membership, node.id);
+            let is_voter = is_voter(&membership, node.id);
             Member {
                 id: node.id,
                 name: published.name,
                 peer_urls: node.peer_urls.clone(),
                 client_urls: published.client_urls,
-                learner: !votes && !node.joining,
-                votes,
+                learner: !is_voter && !node.joining,
+                is_voter,
             }
         })
         .collect();

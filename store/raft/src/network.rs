@@ -1,5 +1,5 @@
 //! openraft's network, implemented with the peer connections: one `Network` per target member and
-//! purpose.
+//! purpose. For example, heartbeats have their own `Network`.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> RpcResult<AppendResponse> {
         let message = codec::encode_append(&request);
-        let sent = Instant::now();
+        let sent_at = Instant::now();
         let response: peer::AppendResponse = self
             .client
             .call(MessageKind::Append, &message, option.soft_ttl())
@@ -85,7 +85,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         match codec::decode_append_response(response) {
             Ok(Ok(response)) => {
                 if !matches!(response, AppendResponse::HigherVote(_)) {
-                    self.client.traffic().record_ack(sent);
+                    self.client.traffic().record_ack(sent_at);
                 }
                 Ok(response)
             }
@@ -149,10 +149,10 @@ impl RaftNetworkV2<TypeConfig> for Network {
         }
     }
 
-    /// openraft calls this for every voter, but this function sends the request only to the member that
-    /// is to take over. If the other voters got the request, they would forget their leader, and could
-    /// start an election before that member does. They vote for that member even without the request,
-    /// because its vote request says that the leader has asked for the election.
+    /// openraft calls this for every voter, but this function sends the request only to the successor.
+    /// If the other voters got the request, they would forget their leader, and could start an election
+    /// before the successor does. They do not need the request to vote for the successor: its vote
+    /// request says that the leader has asked for the election.
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,

@@ -99,14 +99,14 @@ impl Node {
         &self.0.lease_calls.local.leases
     }
 
-    /// Replicates a command of this member itself, without permission checks, and waits until this
+    /// Replicates one of this member's own commands, without permission checks, and waits until this
     /// member has applied it. After [`ProposeError::Timeout`] and [`ProposeError::TimeoutLeaderFail`]
     /// the command may still be applied. For requests of clients use [`Node::propose_for`].
     pub async fn propose(&self, body: Body, deadline: Instant) -> Result<Outcome, ProposeError> {
         self.propose_for(Caller::Member, body, deadline).await
     }
 
-    /// Like [`Node::propose`], for a client. Its permissions are checked when the entry is applied.
+    /// Like [`Node::propose`], for a client. The client's permissions are checked when the entry is applied.
     pub async fn propose_for(
         &self,
         caller: Caller,
@@ -139,7 +139,7 @@ impl Node {
         NodeStatus {
             leader: self.leader(),
             term: self.term(),
-            // The apply thread can be faster than raft updates its metrics.
+            // Raft's metrics can be behind the apply thread.
             last_index: last_index.max(applied_index),
             applied_index,
             learner: self.is_learner(),
@@ -161,12 +161,12 @@ impl Node {
         self.0.changer.change(change, deadline).await
     }
 
-    /// Returns once this member takes part in its cluster. A voter does so when it counts in the quorum,
-    /// a learner when it is in the applied membership.
+    /// Returns once this member takes part in its cluster. A voter takes part when it counts in the
+    /// quorum. A learner takes part when it is in the applied membership.
     pub async fn wait_until_participating(&self) {
         let own_id = self.0.own_id;
         let participates =
-            |member: &Member| member.id == own_id && (member.votes || member.learner);
+            |member: &Member| member.id == own_id && (member.is_voter || member.learner);
         let is_participating =
             |applied_state: &AppliedState| list_members(applied_state).iter().any(participates);
         self.0.applied_state.wait_until(is_participating).await;
@@ -183,12 +183,13 @@ impl Node {
         self.0.transfer.move_to(target).await
     }
 
-    /// Renews a lease. Returns its new time to live in seconds; 0 if it does not exist.
+    /// Renews a lease. Returns its new time to live in seconds; 0 if the lease does not exist.
     pub async fn lease_renew(&self, id: i64, deadline: Instant) -> Result<i64, LeaseError> {
         self.0.lease_calls.renew(id, deadline).await
     }
 
-    /// Returns the remaining time to live of a lease (-1 if it does not exist) and the granted one, in seconds.
+    /// Returns the remaining and the granted time to live of a lease, in seconds. The remaining time is -1
+    /// if the lease does not exist.
     pub async fn lease_ttl(&self, id: i64, deadline: Instant) -> Result<(i64, i64), LeaseError> {
         self.0.lease_calls.ttl(id, deadline).await
     }
@@ -229,9 +230,9 @@ impl Node {
             biased;
             reason = self.0.apply_thread.wait_for_failure() => reason,
             reason = self.wait_for_raft_failure() => format!("raft stopped: {reason}"),
-            task = self.0.tasks.wait_for_failure() => {
-                let raft = timeout(TASK_FAILURE_PAUSE, self.wait_for_raft_failure()).await;
-                raft.map_or(task, |reason| format!("raft stopped: {reason}"))
+            task_failure = self.0.tasks.wait_for_failure() => {
+                let raft_failure = timeout(TASK_FAILURE_PAUSE, self.wait_for_raft_failure()).await;
+                raft_failure.map_or(task_failure, |reason| format!("raft stopped: {reason}"))
             }
         }
     }
@@ -242,11 +243,11 @@ impl Node {
     }
 
     async fn wait_for_raft_failure(&self) -> String {
-        // `metrics()` contains the reason, but it changes with every entry and would wake the calling
-        // thread each time. So first wait until the channel of `server_metrics()` closes. That channel
-        // changes rarely, and closes when raft stops.
-        let mut roles = self.0.raft.server_metrics();
-        while roles.changed().await.is_ok() {}
+        // `raft.metrics()` contains the reason for the failure. But these metrics change with every entry
+        // and would wake the calling thread each time. So first wait until the channel of
+        // `raft.server_metrics()` closes. That channel changes rarely, and closes when raft stops.
+        let mut server_metrics = self.0.raft.server_metrics();
+        while server_metrics.changed().await.is_ok() {}
         let mut metrics = self.0.raft.metrics();
         loop {
             if let Err(fatal) = &metrics.borrow_watched().running_state {

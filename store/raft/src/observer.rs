@@ -18,9 +18,9 @@ pub trait Observer: Send + Sync {
         let _ = in_progress;
     }
 
-    /// A snapshot has been received from the leader. `synced` is the part of `took` in which its
-    /// files were verified, synced and opened.
-    fn received(&self, took: Duration, synced: Duration) {
-        let _ = (took, synced);
+    /// A snapshot has been received from the leader. `took` is the total time. It includes
+    /// `sync_time`, the time to verify, sync and open the files.
+    fn snapshot_received(&self, took: Duration, sync_time: Duration) {
+        let _ = (took, sync_time);
     }
 }

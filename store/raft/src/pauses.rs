@@ -15,14 +15,15 @@ use crate::types::{Raft, TypeConfig, Vote};
 /// A time of openraft's clock.
 type RaftInstant = InstantOf<TypeConfig>;
 
-/// A timer on the consensus thread. Its delay shows how long other work has blocked the thread.
+/// Duration of a timer on the consensus thread. If the timer fires late, the delay shows how long other
+/// work has blocked the thread.
 const THREAD_TIMER: Duration = Duration::from_millis(10);
-/// How often this module asks raft's task for the time of the last message from the leader. If half a
-/// heartbeat interval is shorter, that is used instead, so that no heartbeat is missed.
+/// How often this module asks raft's task for the time of the last message from the leader. The module
+/// asks at least twice per heartbeat interval, so that it misses no heartbeat.
 const RAFT_TASK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The first bound of the histogram. The bounds double up to 16 s, and one of them is 500 ms, half of
-/// the default election timeout.
+/// The first bound of the histogram [`HeartbeatGaps`]. The bounds double up to 16 s, and one of them is
+/// 500 ms, half of the default election timeout.
 const GAP_BOUND_MICROS: u64 = 15_625;
 const GAP_BUCKETS: usize = 11;
 
@@ -37,7 +38,7 @@ pub struct Pauses {
     gap_micros: AtomicU64,
 }
 
-/// The longest pauses since the last reading.
+/// The longest pauses since the previous call of [`Pauses::take_longest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LongestPauses {
     /// Longest time without an append or heartbeat from the leader. Zero while this member leads.
@@ -128,33 +129,33 @@ impl Pauses {
     }
 
     async fn measure_raft_task(&self, raft: Raft, own_id: u64, heartbeat: Duration) {
-        let mut leader = LeaderSilence::default();
+        let mut silence = LeaderSilence::default();
         loop {
-            let asked = Instant::now();
+            let asked_at = Instant::now();
             // Raft's task updates `vote_last_modified` when it accepts an append, before it waits for a
             // disk.
-            let heard =
+            let query =
                 raft.with_raft_state(|state| (*state.vote_ref(), state.vote_last_modified()));
-            let mut heard = pin!(heard);
-            let (vote, heard) = loop {
-                match timeout(RAFT_TASK_POLL_INTERVAL, heard.as_mut()).await {
-                    Ok(Ok(heard)) => break heard,
+            let mut query = pin!(query);
+            let (vote, heard_at) = loop {
+                match timeout(RAFT_TASK_POLL_INTERVAL, query.as_mut()).await {
+                    Ok(Ok(answer)) => break answer,
                     Ok(Err(_)) => return,
                     // The task may be blocked for a long time, so record the delay so far, without
                     // waiting for the answer.
                     Err(_) => {
-                        self.raft_task.record(asked.elapsed());
-                        leader.record_silence(self, RaftInstant::now());
+                        self.raft_task.record(asked_at.elapsed());
+                        silence.record_silence(self, RaftInstant::now());
                     }
                 }
             };
-            let delay = asked.elapsed();
+            let delay = asked_at.elapsed();
             self.raft_task.record(delay);
-            let contact = LeaderContact::of(&vote, own_id, heard);
+            let contact = LeaderContact::of(&vote, own_id, heard_at);
             if delay > heartbeat && matches!(contact, LeaderContact::ThisMember) {
                 self.late_heartbeats.fetch_add(1, Ordering::Relaxed);
             }
-            leader.update(self, contact, RaftInstant::now());
+            silence.update(self, contact, RaftInstant::now());
             sleep(RAFT_TASK_POLL_INTERVAL.min(heartbeat / 2)).await;
         }
     }
@@ -175,16 +176,16 @@ enum LeaderContact {
 }
 
 impl LeaderContact {
-    fn of(vote: &Vote, own_id: u64, heard: Option<RaftInstant>) -> LeaderContact {
-        match heard {
+    fn of(vote: &Vote, own_id: u64, heard_at: Option<RaftInstant>) -> LeaderContact {
+        match heard_at {
             _ if vote.committed && vote.leader_id.voted_for == own_id => LeaderContact::ThisMember,
-            Some(heard) if vote.committed => LeaderContact::Leader(heard),
+            Some(heard_at) if vote.committed => LeaderContact::Leader(heard_at),
             _ => LeaderContact::NoLeader,
         }
     }
 }
 
-/// When a leader was last heard. An election does not end the silence, only the next leader does.
+/// When a leader was last heard. The silence continues during an election, until there is a new leader.
 #[derive(Default)]
 struct LeaderSilence(Option<RaftInstant>);
 
@@ -192,19 +193,19 @@ impl LeaderSilence {
     fn update(&mut self, pauses: &Pauses, contact: LeaderContact, now: RaftInstant) {
         match (contact, self.0) {
             (LeaderContact::ThisMember, _) => self.0 = None,
-            (LeaderContact::Leader(heard), Some(before)) if heard > before => {
-                pauses.record_gap(heard - before);
-                self.0 = Some(heard);
+            (LeaderContact::Leader(heard_at), Some(before)) if heard_at > before => {
+                pauses.record_gap(heard_at - before);
+                self.0 = Some(heard_at);
             }
-            (LeaderContact::Leader(heard), None) => self.0 = Some(heard),
+            (LeaderContact::Leader(heard_at), None) => self.0 = Some(heard_at),
             (LeaderContact::Leader(_) | LeaderContact::NoLeader, _) => {}
         }
         self.record_silence(pauses, now);
     }
 
     fn record_silence(&self, pauses: &Pauses, now: RaftInstant) {
-        if let Some(heard) = self.0 {
-            pauses.heartbeat.record(now - heard);
+        if let Some(heard_at) = self.0 {
+            pauses.heartbeat.record(now - heard_at);
         }
     }
 }
@@ -227,7 +228,7 @@ mod tests {
         assert_eq!(
             pauses.take_longest().heartbeat,
             MS * 1300,
-            "no new leader yet"
+            "the gap must grow while there is no leader"
         );
         silence.update(&pauses, LeaderContact::Leader(at(1500)), at(1501));
         assert_eq!(pauses.take_longest().heartbeat, MS * 1400);
@@ -236,7 +237,7 @@ mod tests {
         assert_eq!(
             pauses.take_longest().heartbeat,
             Duration::ZERO,
-            "this member was the leader"
+            "the time in which this member leads must not count as a gap"
         );
 
         let gaps = pauses.heartbeat_gaps();

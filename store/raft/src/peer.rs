@@ -1,5 +1,5 @@
-//! The protocol between members: frames, and both sides of the connections. `network` sends the
-//! messages, `handler` responds to them.
+//! The protocol between members: frames, and both sides of the connections. The module `network`
+//! sends the messages, and the module `handler` responds to them.
 
 pub mod client;
 pub mod dial;
@@ -84,7 +84,7 @@ impl Traffic {
             .fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    pub fn round_trip(&self, took: Duration) {
+    pub fn record_round_trip(&self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.round_trip_micros.fetch_add(micros, Ordering::Relaxed);
         self.round_trips.fetch_add(1, Ordering::Relaxed);
@@ -98,10 +98,10 @@ impl Traffic {
         }
     }
 
-    /// Records that the member has accepted an append sent at `sent`.
-    pub fn record_ack(&self, sent: Instant) {
+    /// Records that the member has accepted an append. `sent_at` is the send time of that append.
+    pub fn record_ack(&self, sent_at: Instant) {
         let mut last_ack = self.last_ack.lock();
-        *last_ack = (*last_ack).max(Some(sent));
+        *last_ack = (*last_ack).max(Some(sent_at));
     }
 
     pub fn count_failure(&self) {

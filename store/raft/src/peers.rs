@@ -22,9 +22,9 @@ pub struct Peers {
     removal: Removal,
     runtime: Handle,
     clients: Mutex<HashMap<u64, PeerClient>>,
-    /// The last ack of each member. It stays when the member's client is removed from `clients`, because
-    /// openraft may still use that old client, which records acks here. The values of removed members
-    /// do no harm, because ids are never reused.
+    /// The last ack of each member. An entry stays when the member's client is removed from `clients`.
+    /// The reason is that openraft may still use the old client, which records its acks in that entry. The
+    /// entries of removed members do no harm, because ids are never reused.
     acks: Mutex<HashMap<u64, LastAck>>,
 }
 
@@ -84,7 +84,7 @@ impl Peers {
     /// Metrics of each member.
     pub fn metrics(&self) -> Vec<PeerMetrics> {
         let clients = self.clients.lock();
-        let mut all: Vec<_> = clients
+        let mut metrics: Vec<_> = clients
             .iter()
             .map(|(id, client)| PeerMetrics {
                 id: *id,
@@ -93,8 +93,8 @@ impl Peers {
                 outages: client.target().reachability.outages(),
             })
             .collect();
-        all.sort_by_key(|peer| peer.id);
-        all
+        metrics.sort_by_key(|peer| peer.id);
+        metrics
     }
 }
 
@@ -122,16 +122,16 @@ mod tests {
         };
         let peers = Peers::new(dialler, 1, 1, Removal::default());
         assert_eq!(peers.last_ack(2), None);
-        let before = peers.client(2, &peer(1));
+        let old_client = peers.client(2, &peer(1));
         peers.update(&[]);
-        let after = peers.client(2, &peer(1));
+        let new_client = peers.client(2, &peer(1));
 
         let early = Instant::now();
-        before.traffic().record_ack(early);
+        old_client.traffic().record_ack(early);
         assert_eq!(peers.last_ack(2), Some(early), "recorded by the old client");
         let late = early + Duration::from_secs(1);
-        after.traffic().record_ack(late);
-        before.traffic().record_ack(early);
+        new_client.traffic().record_ack(late);
+        old_client.traffic().record_ack(early);
         assert_eq!(
             peers.last_ack(2),
             Some(late),

@@ -1,12 +1,12 @@
-//! Proposals: bring a request from any member into the leader's log.
+//! Brings a request from any member into the leader's log.
 //!
 //! The member that received the request waits until it has applied the entry itself, even if another
 //! member is the leader. A command is sent again only if it was certainly not appended, so that it is
-//! never applied twice. Clients of etcd know that a request may have been executed in spite of a
-//! timeout.
+//! never applied twice. If the result is unknown, the client may get a timeout. Clients of etcd know that
+//! a request may have been executed in spite of a timeout.
 //!
-//! [`Proposer::propose`] runs on the thread of the request. Everything after the queue runs on the
-//! consensus thread.
+//! [`Proposer::propose`] runs on the thread of the request and puts the request into a queue. The consensus
+//! thread takes it from there. A follower forwards commands to the leader in batches, one batch per frame.
 
 mod proposal_state;
 pub mod raft_budget;
@@ -42,14 +42,14 @@ use crate::peer::frame::{BATCH_BYTES_MAX, MessageKind};
 use crate::peers::Peers;
 use crate::types::{Command, Raft};
 
-/// Request number of commands that have no waiter.
+/// The request number of commands that have no waiter.
 const NO_WAITER: u64 = 0;
 /// Maximum proposals in one batch to raft, and in one frame to the leader.
 const BATCH_ENTRIES_MAX: usize = 2048;
 /// If the commands of a follower's frame have at most this size, the consensus thread checks them
 /// itself, which takes at most about 1 ms. Larger frames are checked on a blocking thread.
 const INLINE_CHECK_BYTES: usize = 128 << 10;
-/// Concurrent frames to the leader. With only one, the member would idle during each round trip.
+/// Maximum concurrent frames to the leader. With only one, the member would idle during each round trip.
 const FORWARDS_MAX: usize = 4;
 /// Timeout for the leader's response to a frame. After a timeout, the result is unknown.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
@@ -60,7 +60,7 @@ const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
 /// If raft is busy, the leader keeps a follower's frame for this long, then refuses it. The follower
 /// tries again. This time is well below the follower's `FORWARD_TIMEOUT`.
 const FORWARD_BUDGET_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pause before the next attempt if there was no leader or it refused.
+/// Pause before the next attempt if there was no leader, or if the leader refused the commands.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How often a waiting request checks whether it can still succeed.
 const STATE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -201,9 +201,9 @@ impl Proposer {
         }
     }
 
-    /// Appends commands of this member that have no waiter, but only if it leads in `term`. Returns
-    /// when they are applied. If this function returned earlier, the caller could propose to revoke the
-    /// same lease twice. The second command could then revoke a new lease with the same id.
+    /// Appends commands of this member that have no waiter, but only if this member leads in `term`.
+    /// Returns when the commands are applied. If this function returned earlier, the caller could propose to
+    /// revoke the same lease twice. The second command could then revoke a new lease with the same id.
     pub async fn propose_as_leader(&self, term: u64, bodies: Vec<Body>) {
         if self.leadership.leading_term() != Some(term) {
             return;
@@ -219,7 +219,7 @@ impl Proposer {
         let Ok(commands) = commands else {
             return;
         };
-        let Some(_permit) = self.acquire(&commands).await else {
+        let Some(_permit) = self.acquire_budget(&commands).await else {
             return;
         };
         let Ok(mut results) = self.raft.client_write_many(commands).await else {
@@ -237,20 +237,20 @@ impl Proposer {
     pub async fn accept_forward(&self, commands: Vec<Bytes>) -> Option<u64> {
         let term = self.leadership.leading_term()?;
         let commands = check_forwarded(commands).await?;
-        let permit = timeout(FORWARD_BUDGET_TIMEOUT, self.acquire(&commands)).await;
+        let permit = timeout(FORWARD_BUDGET_TIMEOUT, self.acquire_budget(&commands)).await;
         let permit = permit.ok()??;
         // The leadership may have changed in the meantime.
         let term = self.leadership.leading_term().filter(|now| *now == term)?;
         let mut results = self.raft.client_write_many(commands).await.ok()?;
         // openraft may refuse the commands although `leading_term` says that this member leads, for
-        // example before it has counted the first responses to a new leader. It refuses either the
-        // whole batch or nothing, and it does so before it answers the next call. So after the empty
-        // call below, the first result shows whether it has refused the batch.
-        let handled = self.raft.with_raft_state(|_| ()).await;
-        let first = results.next().now_or_never();
-        if handled.is_ok()
+        // example before it has counted the first responses to a new leader. openraft refuses either
+        // the whole batch or nothing. It decides before it answers the next call. So after the empty call
+        // below, the first result shows whether openraft has refused the batch.
+        let empty_call = self.raft.with_raft_state(|_| ()).await;
+        let first_result = results.next().now_or_never();
+        if empty_call.is_ok()
             && matches!(
-                first,
+                first_result,
                 Some(Some(Ok(Err(ClientWriteError::ForwardToLeader(_)))))
             )
         {
@@ -263,7 +263,7 @@ impl Proposer {
         Some(term)
     }
 
-    async fn acquire(&self, commands: &[Command]) -> Option<BudgetPermit> {
+    async fn acquire_budget(&self, commands: &[Command]) -> Option<BudgetPermit> {
         let sizes = commands.iter().map(|command| command.0.len());
         self.budget.acquire(sizes).await
     }
@@ -281,9 +281,9 @@ impl Proposer {
     /// Returns commands to the queue. Only for commands that were certainly not appended anywhere.
     fn return_to_queue(&self, batch: Vec<QueuedRequest>) {
         self.queue.change(|queue| {
-            for pending in batch.into_iter().rev() {
-                if pending.state.return_to_queue() {
-                    queue.push_front(pending);
+            for request in batch.into_iter().rev() {
+                if request.state.return_to_queue() {
+                    queue.push_front(request);
                 }
             }
         });
@@ -301,7 +301,7 @@ impl Proposer {
             return self.requeue_then_back_off(batch).await;
         };
         // All permits may be held by frames to a crashed leader. Stop waiting when the leader
-        // changes: the next one may be this member.
+        // changes: the next leader may be this member.
         let permit = tokio::select! {
             permit = self.forwards.clone().acquire_owned() => permit.ok(),
             () = self.leadership.wait_until_changed(leader) => None,
@@ -335,7 +335,7 @@ impl Proposer {
         leader: KnownLeader,
         mut batch: Vec<QueuedRequest>,
     ) {
-        let sizes = batch.iter().map(|pending| pending.bytes.len());
+        let sizes = batch.iter().map(|request| request.bytes.len());
         let permit = tokio::select! {
             biased;
             permit = self.budget.acquire(sizes) => permit,
@@ -345,31 +345,31 @@ impl Proposer {
             return self.return_to_queue(batch);
         };
         // Drop requests that were cancelled in the meantime.
-        batch.retain(|pending| pending.state.start_sending());
+        batch.retain(|request| request.state.start_sending());
         if batch.is_empty() {
             return;
         }
-        for pending in &batch {
-            pending.state.set_term(term);
+        for request in &batch {
+            request.state.set_term(term);
         }
         let commands: Vec<Command> = batch
             .iter()
-            .map(|pending| Command(pending.bytes.clone()))
+            .map(|request| Command(request.bytes.clone()))
             .collect();
         let Ok(mut results) = self.raft.client_write_many(commands).await else {
-            for pending in batch {
-                pending.state.set_lost();
+            for request in batch {
+                request.state.set_lost();
             }
             return;
         };
         let proposer = self.clone();
         tokio::spawn(async move {
             let mut refused = Vec::new();
-            for pending in batch {
+            for request in batch {
                 match results.next().await {
                     Some(Ok(Ok(_))) => {}
-                    Some(Ok(Err(ClientWriteError::ForwardToLeader(_)))) => refused.push(pending),
-                    _ => pending.state.set_lost(),
+                    Some(Ok(Err(ClientWriteError::ForwardToLeader(_)))) => refused.push(request),
+                    _ => request.state.set_lost(),
                 }
             }
             drop(permit);
@@ -381,28 +381,28 @@ impl Proposer {
     }
 
     async fn forward(&self, client: PeerClient, leader: KnownLeader, batch: Vec<QueuedRequest>) {
-        let request = peer::ForwardRequest {
-            commands: batch.iter().map(|pending| pending.bytes.clone()).collect(),
+        let message = peer::ForwardRequest {
+            commands: batch.iter().map(|request| request.bytes.clone()).collect(),
         };
         let leader_lost = async {
             self.leadership.wait_until_changed(leader).await;
             sleep(LATE_RESPONSE_TIMEOUT).await;
         };
         let response: Result<peer::ForwardResponse, _> = client
-            .call_until(MessageKind::Forward, &request, FORWARD_TIMEOUT, leader_lost)
+            .call_until(MessageKind::Forward, &message, FORWARD_TIMEOUT, leader_lost)
             .await;
         match response {
             Ok(response) if response.accepted => {
-                for pending in batch {
-                    pending.state.set_term(response.term);
+                for request in batch {
+                    request.state.set_term(response.term);
                 }
             }
             Ok(_) => self.requeue_after_delay(batch).await,
             Err(error) if error.never_sent() => self.requeue_after_delay(batch).await,
             Err(error) => {
                 tracing::debug!(%error, "the result of forwarded requests is unknown");
-                for pending in batch {
-                    pending.state.set_term(leader.term);
+                for request in batch {
+                    request.state.set_term(leader.term);
                 }
             }
         }
@@ -420,11 +420,11 @@ fn take_batch(queue: &mut VecDeque<QueuedRequest>) -> Vec<QueuedRequest> {
     let mut bytes = 0_usize;
     while batch.len() < BATCH_ENTRIES_MAX
         && bytes < BATCH_BYTES_MAX
-        && let Some(pending) = queue.pop_front()
+        && let Some(request) = queue.pop_front()
     {
-        if pending.state.start_sending() {
-            bytes = bytes.saturating_add(pending.bytes.len());
-            batch.push(pending);
+        if request.state.start_sending() {
+            bytes = bytes.saturating_add(request.bytes.len());
+            batch.push(request);
         }
     }
     batch

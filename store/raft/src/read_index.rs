@@ -28,7 +28,7 @@ use crate::types::Raft;
 const ROUND_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Timeout of one round.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum parallel rounds. When this many are running, the first one is about to time out.
+/// Maximum parallel rounds. With the current timeouts, the first round ends before this limit is reached.
 const ROUNDS_MAX: usize = 8;
 /// Pause before the next attempt if all rounds failed immediately, because there is no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -118,9 +118,9 @@ impl ReadIndex {
         }
     }
 
-    /// Returns the first result of one or more rounds. While a round is slow, others start in
-    /// parallel instead of replacing it: if slow rounds were cancelled, no round would ever
-    /// finish on a slow disk. Returns `None` once all rounds have failed.
+    /// Returns the first result of one or more rounds. A slow round continues, and further rounds
+    /// start in parallel. If slow rounds were cancelled, no round would ever finish on a slow disk.
+    /// Returns `None` once all rounds have failed.
     async fn first_result(&self) -> Option<u64> {
         let mut rounds = FuturesUnordered::new();
         rounds.push(self.round());
@@ -147,7 +147,7 @@ impl ReadIndex {
     async fn ask(&self) -> Option<u64> {
         let leader = self.leadership.known_leader()?;
         if leader.id == self.members.own_id() {
-            return self.confirm(leader.term).await;
+            return self.ask_quorum(leader.term).await;
         }
         tokio::select! {
             index = self.ask_member(leader.id) => index,
@@ -156,7 +156,7 @@ impl ReadIndex {
     }
 
     /// Asks another member for its read index. Returns `None` unless that member leads and a quorum
-    /// has confirmed it.
+    /// has confirmed its leadership.
     pub async fn ask_member(&self, id: u64) -> Option<u64> {
         let node = self.members.peer(id)?;
         let client = self.peers.client(id, &node);
@@ -166,7 +166,7 @@ impl ReadIndex {
         response.confirmed.then_some(response.index)
     }
 
-    async fn confirm(&self, term: u64) -> Option<u64> {
+    async fn ask_quorum(&self, term: u64) -> Option<u64> {
         let begin = Instant::now();
         let linearizer = self
             .raft
@@ -191,7 +191,7 @@ impl ReadIndex {
 }
 
 /// Waits until a quorum confirms this member. Returns false if the member stops leading in the term in
-/// which the index was read. It can lead again later, but then the index may be too old.
+/// which the index was read. A later term does not count, because the index may then be too old.
 async fn confirmed_while_leading(leads: impl Fn() -> bool, confirmed: impl Fn() -> bool) -> bool {
     while leads() {
         if confirmed() {
@@ -212,7 +212,7 @@ mod tests {
     async fn a_confirmation_in_a_later_term_does_not_count() {
         assert!(!confirmed_while_leading(|| false, || true).await);
         let checks = Cell::new(0);
-        let later = || checks.replace(checks.get() + 1) > 2;
-        assert!(confirmed_while_leading(|| true, later).await);
+        let is_confirmed = || checks.replace(checks.get() + 1) > 2;
+        assert!(confirmed_while_leading(|| true, is_confirmed).await);
     }
 }

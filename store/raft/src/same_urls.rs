@@ -63,12 +63,16 @@ impl Endpoint {
         loop {
             let error = match resolver.lookup(&self.host).await {
                 Ok(addresses) => {
-                    let at = |host: String| Endpoint {
+                    let with_host = |host: String| Endpoint {
                         host,
                         is_name: false,
                         ..self.clone()
                     };
-                    return Ok(addresses.iter().map(ToString::to_string).map(at).collect());
+                    return Ok(addresses
+                        .iter()
+                        .map(ToString::to_string)
+                        .map(with_host)
+                        .collect());
                 }
                 Err(error) => error.to_string(),
             };
@@ -124,13 +128,13 @@ pub async fn same_urls(
     }
     for endpoint in endpoints(a) {
         let addresses = endpoint.resolve(resolver, deadline).await?;
-        let Some(at) = unmatched
+        let Some(index) = unmatched
             .iter()
             .position(|other| !addresses.is_disjoint(other))
         else {
             return Ok(false);
         };
-        unmatched.swap_remove(at);
+        unmatched.swap_remove(index);
     }
     Ok(true)
 }
@@ -200,8 +204,8 @@ mod tests {
             list("http://no.such.name.invalid:1"),
             list("http://10.0.0.1:1"),
         );
-        let refused = same_urls(&a, &b, &resolver, deadline).await.unwrap_err();
-        assert!(refused.contains("no.such.name.invalid"), "{refused}");
+        let error = same_urls(&a, &b, &resolver, deadline).await.unwrap_err();
+        assert!(error.contains("no.such.name.invalid"), "{error}");
         // URLs with equal text need no resolution.
         assert_eq!(same_urls(&a, &a, &resolver, deadline).await, Ok(true));
     }

@@ -34,8 +34,8 @@ pub struct Source {
     pub scratch: PathBuf,
 }
 
-/// Reports the last entry in RocksDB's files. `log_compaction` flushes the store when these files are
-/// too far behind. So the builder flushes only if nothing has been flushed yet.
+/// Reports the position of the last entry in RocksDB's files. The builder flushes the store only if nothing
+/// has been flushed yet. Later, `log_compaction` flushes the store when these files are too far behind.
 pub struct Builder {
     pub source: Source,
 }
@@ -64,7 +64,7 @@ pub async fn current(source: &Source) -> Result<Option<Snapshot>, io::Error> {
     let Some(blob) = flushed.map_err(io::Error::other)? else {
         return Ok(None);
     };
-    let (last_log_id, last_membership) = applied::positions_of(&blob)?;
+    let (last_log_id, last_membership) = applied::decode_id_and_membership(&blob)?;
     Ok(Some(Snapshot {
         meta: SnapshotMeta {
             last_log_id,

@@ -95,11 +95,11 @@ pub async fn start(settings: Settings, mut parts: Parts) -> Result<Node, StartEr
     let state = parts.wal.state();
     let has_data = state.last.is_some() || parts.applied_state.applied_index() > 0;
     let has_cluster = settings.joined || has_data || state.vote.is_some();
-    // Without data, the flag has no effect and the member starts normally, as in etcd.
+    // Without data, `--force-new-cluster` has no effect and the member starts normally, as in etcd.
     if settings.force_new_cluster && has_data {
         let applied = parts.applier.applied();
-        let appended = force_new::remove_other_members(&parts.wal, applied, identity.member).await;
-        appended.map_err(StartError::ForceNew)?;
+        let result = force_new::remove_other_members(&parts.wal, applied, identity.member).await;
+        result.map_err(StartError::ForceNew)?;
     }
     let listeners = std::mem::take(&mut parts.peer_listeners);
     let observer = parts.observer.clone();
@@ -139,7 +139,7 @@ pub async fn start(settings: Settings, mut parts: Parts) -> Result<Node, StartEr
         };
         tokio::select! {
             result = bootstrap.run() => result?,
-            task = tasks.wait_for_failure() => return Err(StartError::Task(task)),
+            failure = tasks.wait_for_failure() => return Err(StartError::Task(failure)),
         }
     } else if consensus.members.is_only_voter() {
         // The only voter can start an election immediately.

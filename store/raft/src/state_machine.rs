@@ -46,10 +46,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
         let position = self.apply_thread.run(|applier| applier.applied().clone());
-        applied::positions(&position.await?)
+        applied::id_and_membership(&position.await?)
     }
 
-    /// After an error openraft stops, and so does the server.
+    /// If this method fails, openraft stops, and so does the server.
     async fn apply<S>(&mut self, entries: S) -> Result<(), io::Error>
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
@@ -88,7 +88,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> Result<(), io::Error> {
         let SnapshotData::Received(received) = data else {
             return Err(io::Error::other(
-                "cannot install a snapshot of this member itself",
+                "cannot install a snapshot that this member has created",
             ));
         };
         let index = meta.last_log_id.map(|id| id.index);

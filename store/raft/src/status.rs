@@ -35,6 +35,6 @@ pub struct PeerMetrics {
     pub traffic: SharedTraffic,
     /// The last connection attempt failed.
     pub is_unreachable: bool,
-    /// How often the member has become unreachable.
+    /// How often this peer has become unreachable.
     pub outages: u64,
 }

@@ -128,22 +128,22 @@ mod tests {
 
     use super::*;
 
-    const SOON: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
 
     #[tokio::test]
     async fn a_task_that_ends_or_panics_is_reported() {
         let tasks = Tasks::default();
         tasks.spawn("lives", pending());
         tasks.spawn_until_done("done", async {});
-        let quiet = timeout(Duration::from_millis(50), tasks.wait_for_failure()).await;
-        assert!(quiet.is_err(), "{quiet:?}");
+        let result = timeout(Duration::from_millis(50), tasks.wait_for_failure()).await;
+        assert!(result.is_err(), "{result:?}");
         tasks.spawn("ends", async {});
-        let failure = timeout(SOON, tasks.wait_for_failure()).await.unwrap();
+        let failure = timeout(TIMEOUT, tasks.wait_for_failure()).await.unwrap();
         assert_eq!(failure, "background task \"ends\" has ended");
 
         let tasks = Tasks::default();
         tasks.spawn_until_done("breaks", async { panic!("planted") });
-        let failure = timeout(SOON, tasks.wait_for_failure()).await.unwrap();
+        let failure = timeout(TIMEOUT, tasks.wait_for_failure()).await.unwrap();
         assert_eq!(failure, "background task \"breaks\" has panicked");
     }
 
@@ -154,7 +154,7 @@ mod tests {
         tokio::task::yield_now().await;
         tasks.stop();
         tasks.spawn("late", async {});
-        let quiet = timeout(Duration::from_millis(50), tasks.wait_for_failure()).await;
-        assert!(quiet.is_err(), "{quiet:?}");
+        let result = timeout(Duration::from_millis(50), tasks.wait_for_failure()).await;
+        assert!(result.is_err(), "{result:?}");
     }
 }

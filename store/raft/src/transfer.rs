@@ -1,5 +1,5 @@
 //! Transfers the leadership: when an administrator requests it, when the leader stops, and before
-//! it is removed from the cluster.
+//! the leader is removed from the cluster.
 //!
 //! After openraft has started a transfer, the leader accepts no commands for the rest of its term,
 //! even if nobody takes over (`Leader::transfer_to` is never reset). So if the transfer fails, the
@@ -79,9 +79,9 @@ impl LeadershipTransfer {
         Err(TransferError::Timeout)
     }
 
-    /// Makes this member lead again after a failed transfer. Normally a member gives no vote for some
-    /// time after it has heard from its leader (openraft's leader lease). Here the members vote
-    /// immediately, because the vote requests say that the leader asked for the election.
+    /// Makes this member lead again after a failed transfer. Normally a member gives no vote for some time
+    /// after it has heard from its leader (openraft's leader lease). In the two steps below the members
+    /// vote immediately, because the vote requests say that the leader asked for the election.
     ///
     /// 1. This member votes for the target in `term + 1`, as if the target had asked. That ends `term`.
     ///    The target may still ask for this vote, but gets it only if the target's log is up to date.
@@ -89,8 +89,8 @@ impl LeadershipTransfer {
     ///    own election late.
     async fn regain_leadership(&self, term: u64, target: u64) {
         let vote = Vote::new(term.saturating_add(1), target);
-        let last = self.raft.data_metrics().borrow_watched().last_log;
-        let mut request: VoteRequest<TypeConfig> = VoteRequest::new(vote, last);
+        let last_log_id = self.raft.data_metrics().borrow_watched().last_log;
+        let mut request: VoteRequest<TypeConfig> = VoteRequest::new(vote, last_log_id);
         request.leadership_transfer = true;
         match self.raft.vote(request).await {
             Ok(response) if response.vote == vote => {}
@@ -102,7 +102,7 @@ impl LeadershipTransfer {
                 );
             }
         }
-        let transfer = TransferLeaderRequest::new(vote, self.members.own_id(), last);
+        let transfer = TransferLeaderRequest::new(vote, self.members.own_id(), last_log_id);
         match self.raft.handle_transfer_leader(transfer).await {
             Ok(_) => tracing::warn!(
                 to = format!("{target:x}"),
@@ -121,7 +121,7 @@ impl LeadershipTransfer {
     }
 
     /// Like [`LeadershipTransfer::resign`], for a member that stops. If the transfer fails, there
-    /// is no leader until the others notice.
+    /// is no leader until the others start an election.
     pub async fn resign_before_stop(&self) {
         if let Some(target) = self.successor() {
             log_result(self.transfer_to(target).await, target);

@@ -1,4 +1,4 @@
-//! The crate `rocksdb`, with a library that this machine compiles only once.
+//! Re-exports the crate `rocksdb`, and compiles the C++ library of RocksDB only once on each machine.
 //!
 //! Always use this crate instead of `rocksdb`. Otherwise the linker does not find the library. Read next: `build.rs`.
 

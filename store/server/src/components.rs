@@ -21,9 +21,9 @@ use crate::planted;
 use crate::settings::Settings;
 use crate::wal_observer::WalObserver;
 
-/// `--snapshot-count` multiplied by this factor is the number of entries after which the store is flushed. etcd
-/// writes a snapshot record after `--snapshot-count` entries, but a flush of RocksDB costs more. After a restart,
-/// the member applies the entries since the last flush again, in about a second.
+/// The number of entries between two flushes of the store is `--snapshot-count` multiplied by this factor. etcd writes a
+/// snapshot record every `--snapshot-count` entries. Our interval is longer, because a flush of RocksDB costs more than
+/// such a record. After a restart, the member applies the entries since the last flush again. That takes about a second.
 const FLUSH_INTERVAL_FACTOR: u64 = 10;
 
 /// Largest size of the log on disk: four segments, not counting the spare files. With entries of normal size, the
@@ -132,7 +132,7 @@ fn raft_settings(
         initial: initial_cluster,
         joined: false,
         force_new_cluster: settings.force_new_cluster,
-        members: settings.members,
+        members: settings.membership_policy,
         heartbeat: settings.heartbeat,
         election_timeout: settings.election_timeout,
         pre_vote: settings.pre_vote,

@@ -20,7 +20,7 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(7);
 /// the data differs and it is unknown which member is wrong.
 pub async fn check_at_start(node: &Node) -> Result<()> {
     let found = node.corruption().compare_latest().await?;
-    let (corrupt, hashes, revision) = (found.corrupt(), &found.hashes, found.revision);
+    let (corrupt, hashes, revision) = (found.corrupt_members(), &found.hashes, found.revision);
     if corrupt.contains(&node.member_id()) || corrupt.contains(&UNKNOWN_MEMBER) {
         bail!("found data inconsistency with peers at revision {revision}: {hashes:x?}");
     }
@@ -48,9 +48,9 @@ pub async fn compare_regularly(node: Node, checks: CorruptionChecks) {
     );
 }
 
-async fn compare_latest(node: &Node, every: Option<Duration>) {
-    let Some(every) = every else { return };
-    let mut ticks = ticks(every);
+async fn compare_latest(node: &Node, period: Option<Duration>) {
+    let Some(period) = period else { return };
+    let mut ticks = ticks(period);
     loop {
         ticks.tick().await;
         if !node.is_leader() {
@@ -63,9 +63,9 @@ async fn compare_latest(node: &Node, every: Option<Duration>) {
     }
 }
 
-async fn compare_compactions(node: &Node, every: Option<Duration>) {
-    let Some(every) = every else { return };
-    let mut ticks = ticks(every);
+async fn compare_compactions(node: &Node, period: Option<Duration>) {
+    let Some(period) = period else { return };
+    let mut ticks = ticks(period);
     let mut checked_revision = 0;
     loop {
         ticks.tick().await;
@@ -85,28 +85,28 @@ async fn compare_compactions(node: &Node, every: Option<Duration>) {
     }
 }
 
-fn ticks(every: Duration) -> tokio::time::Interval {
-    let mut ticks = interval_at(Instant::now() + every, every);
+fn ticks(period: Duration) -> tokio::time::Interval {
+    let mut ticks = interval_at(Instant::now() + period, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
 }
 
 /// Raises the CORRUPT alarm for each member with wrong data.
 async fn raise_alarms(node: &Node, found: &HashComparison) {
-    for member in found.corrupt() {
+    for member in found.corrupt_members() {
         tracing::error!(
             member = format!("{member:x}"),
             revision = found.revision,
             hashes = format!("{:x?}", found.hashes),
             "members have different data"
         );
-        let raise = AlarmRequest {
+        let request = AlarmRequest {
             action: AlarmAction::Activate.into(),
             member_id: member,
             alarm: AlarmType::Corrupt.into(),
         };
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
-        if let Err(error) = node.propose(Body::Alarm(raise), deadline).await {
+        if let Err(error) = node.propose(Body::Alarm(request), deadline).await {
             tracing::error!(%error, "cannot raise the CORRUPT alarm");
         }
     }

@@ -1,6 +1,6 @@
 //! The data directory. It is private to its owner, and only one process can use it at a time.
 //!
-//! The server sets the mode only of directories that it creates. A volume may belong to another user and be shared
+//! The server sets the mode of a directory only when it creates it. A volume may belong to another user and be shared
 //! with a group (`fsGroup` in Kubernetes); then the server has no permission to change the mode.
 
 use std::fs::{self, File};
@@ -30,7 +30,7 @@ pub enum DataDirError {
     #[error("data directory {path} is in use by another process")]
     InUse { path: PathBuf },
     #[error(
-        "the log of this member is in {actual}, not in {given}: start with --wal-dir={actual}, or move its files"
+        "the log of this member is in {actual}, not in {given}: start with --wal-dir={actual}, or move the log files"
     )]
     OtherLogDir { actual: PathBuf, given: PathBuf },
 }
@@ -41,7 +41,7 @@ pub enum DataDirError {
 /// <data-dir>/member/identity   ids of the member and its cluster
 /// <data-dir>/member/lock       locked while a process uses the directory
 /// <data-dir>/member/wal/       the raft log, unless `--wal-dir` is set
-/// <data-dir>/member/wal-dir    a file with the path in `--wal-dir`, if that is set
+/// <data-dir>/member/wal-dir    a file that contains the log's path, if `--wal-dir` is set
 /// <data-dir>/member/store/     RocksDB and the checkpoint of the index
 /// <data-dir>/member/transfer/  temporary files of snapshots; emptied at each start
 /// ```
@@ -90,7 +90,7 @@ impl DataDir {
 /// Creates the directory if it is missing, and syncs its parent. An existing directory keeps its mode; if its
 /// permissions differ from `MODE`, a warning is logged, as in etcd.
 fn create_private(path: &Path) -> Result<(), DataDirError> {
-    let failed = io_error(path);
+    let to_error = io_error(path);
     match fs::metadata(path) {
         Ok(found) => {
             let mode = found.permissions().mode();
@@ -105,12 +105,12 @@ fn create_private(path: &Path) -> Result<(), DataDirError> {
             return Ok(());
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(failed(error)),
+        Err(error) => return Err(to_error(error)),
     }
     let mut builder = fs::DirBuilder::new();
     let made = builder.recursive(true).mode(MODE).create(path);
-    made.map_err(&failed)?;
-    sync_parent(path).map_err(failed)
+    made.map_err(&to_error)?;
+    sync_parent(path).map_err(to_error)
 }
 
 fn io_error(path: &Path) -> impl Fn(io::Error) -> DataDirError {
@@ -152,7 +152,7 @@ fn save_log_dir(member: &Path, wal_dir: Option<&Path>) -> Result<(), DataDirErro
         Some(dir) => std::path::absolute(dir).and_then(|dir| {
             let text = dir.as_os_str().as_encoded_bytes();
             match fs::read(&path) {
-                Ok(saved) if saved == text => Ok(()),
+                Ok(old_text) if old_text == text => Ok(()),
                 _ => fs::write(&path, text),
             }
         }),
@@ -165,7 +165,7 @@ fn save_log_dir(member: &Path, wal_dir: Option<&Path>) -> Result<(), DataDirErro
 }
 
 fn lock(data_dir: &Path, path: &Path) -> Result<File, DataDirError> {
-    let failed = io_error(path);
+    let to_error = io_error(path);
     let open = File::options()
         .create(true)
         .truncate(false)
@@ -176,17 +176,17 @@ fn lock(data_dir: &Path, path: &Path) -> Result<File, DataDirError> {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => File::open(path),
         open => open,
     };
-    let file = file.map_err(&failed)?;
+    let file = file.map_err(&to_error)?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(file),
         Err(rustix::io::Errno::WOULDBLOCK) => Err(DataDirError::InUse {
             path: data_dir.to_owned(),
         }),
-        Err(error) => Err(failed(error.into())),
+        Err(error) => Err(to_error(error.into())),
     }
 }
 
-/// The parent directory of a path; `.` if it has only one part.
+/// The parent directory of a path; `.` if the path has only one component.
 pub fn parent(path: &Path) -> &Path {
     match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
@@ -237,8 +237,8 @@ mod tests {
             DataDir::open(dir.path(), None).unwrap();
             let found = fs::metadata(dir.path()).unwrap().permissions().mode();
             assert_eq!(found & 0o7777, mode);
-            let inner = fs::metadata(dir.path().join(MEMBER)).unwrap();
-            assert_eq!(inner.permissions().mode() & PERMISSIONS, MODE);
+            let member = fs::metadata(dir.path().join(MEMBER)).unwrap();
+            assert_eq!(member.permissions().mode() & PERMISSIONS, MODE);
         }
     }
 
@@ -250,17 +250,17 @@ mod tests {
         drop(DataDir::open(&data, Some(&log_dir)).unwrap());
         fs::write(log_dir.join(segment), "x").unwrap();
         for given in [None, Some(dir.path().join("other"))] {
-            let refused = DataDir::open(&data, given.as_deref())
+            let error = DataDir::open(&data, given.as_deref())
                 .map(drop)
                 .unwrap_err();
-            let named = format!("--wal-dir={}", log_dir.display());
-            assert!(refused.to_string().contains(&named), "{refused}");
+            let advice = format!("--wal-dir={}", log_dir.display());
+            assert!(error.to_string().contains(&advice), "{error}");
         }
         drop(DataDir::open(&data, Some(&log_dir)).unwrap());
         // After the log was moved by hand, it is found in its new directory.
-        let inner = data.join("member/wal");
-        fs::create_dir(&inner).unwrap();
-        fs::rename(log_dir.join(segment), inner.join(segment)).unwrap();
+        let default_dir = data.join("member/wal");
+        fs::create_dir(&default_dir).unwrap();
+        fs::rename(log_dir.join(segment), default_dir.join(segment)).unwrap();
         drop(DataDir::open(&data, None).unwrap());
         assert!(DataDir::open(&data, Some(&log_dir)).is_err());
     }

@@ -13,29 +13,29 @@ use tower::service_fn;
 
 use crate::flags::urls::host_and_port;
 
-/// Connects to the host and port or the unix socket in `url`.
+/// Connects to `url`, which names either a host and port or a unix socket.
 pub async fn channel(
     url: &str,
     tls: Option<ClientTls>,
     timeout: Duration,
     resolver: Resolver,
 ) -> Result<Channel> {
-    let (authority, target) = match unix_path(url) {
+    let (address, target) = match unix_path(url) {
         Some(path) => ("localhost".to_owned(), Target::UnixSocket(path.to_owned())),
         None => {
             let (host, port) = host_and_port(url).map_err(|error| anyhow!(error))?;
-            let authority = match host.contains(':') {
+            let address = match host.contains(':') {
                 true => format!("[{host}]:{port}"),
                 false => format!("{host}:{port}"),
             };
-            (authority, Target::Host(host, port))
+            (address, Target::Host(host, port))
         }
     };
-    // `connect` below handles TLS, so for tonic the connection is plain.
-    let endpoint = Endpoint::from_shared(format!("http://{authority}"))?;
+    // The function `open` handles TLS. So tonic gets the scheme `http` and adds no TLS.
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
     let connect = service_fn(move |_| open(resolver.clone(), tls.clone(), target.clone()));
-    let channel = endpoint.connect_timeout(timeout);
-    let channel = channel.connect_with_connector(connect).await;
+    let endpoint = endpoint.connect_timeout(timeout);
+    let channel = endpoint.connect_with_connector(connect).await;
     channel.map_err(|error| anyhow!("{url}: {}", root_cause(&error)))
 }
 
@@ -58,9 +58,9 @@ async fn open(
     let Some(tls) = tls else {
         return Ok(TokioIo::new(Box::new(stream)));
     };
-    let secure = tls.connect(stream, &name).await;
-    let secure = secure.map_err(std::io::Error::other)?;
-    Ok(TokioIo::new(Box::new(secure)))
+    let tls_stream = tls.connect(stream, &name).await;
+    let tls_stream = tls_stream.map_err(std::io::Error::other)?;
+    Ok(TokioIo::new(Box::new(tls_stream)))
 }
 
 /// A connection with TLS or without.

@@ -1,5 +1,5 @@
-//! Finds the initial cluster if no flag lists it: in DNS, or in another cluster that stores the list
-//! (`registry.rs`).
+//! Finds the members of the initial cluster if no flag lists them. The list comes from DNS, or from another
+//! cluster (`registry.rs`).
 //!
 //! The DNS names, and the keys in that other cluster, are the same as in etcd. So etcd and Mainstay can use the same
 //! lists.
@@ -38,12 +38,12 @@ async fn by_srv(
         suffix => format!("-{suffix}"),
     };
     let own_addresses = own_addresses(settings, resolver).await?;
-    let mut found = Vec::new();
+    let mut records = Vec::new();
     let mut reasons = Vec::new();
     for (scheme, service) in [("https", "etcd-server-ssl"), ("http", "etcd-server")] {
         let name = format!("_{service}{suffix}._tcp.{domain}.");
         match resolver.services(&name).await {
-            Ok(services) => found.extend(
+            Ok(services) => records.extend(
                 services
                     .into_iter()
                     .map(|(host, port)| (scheme, host, port)),
@@ -51,12 +51,12 @@ async fn by_srv(
             Err(error) => reasons.push(error.to_string()),
         }
     }
-    if found.is_empty() {
+    if records.is_empty() {
         bail!("error querying DNS SRV records: {}", reasons.join("; "));
     }
     let mut entries = Vec::new();
-    let mut other_members = 0;
-    for (scheme, host, port) in &found {
+    let mut next_number = 0;
+    for (scheme, host, port) in &records {
         let is_own = match resolver.lookup(host).await {
             Ok(addresses) => addresses
                 .iter()
@@ -68,9 +68,9 @@ async fn by_srv(
         };
         let name = match is_own {
             true => settings.name.clone(),
-            false => other_members.to_string(),
+            false => next_number.to_string(),
         };
-        other_members += usize::from(!is_own);
+        next_number += usize::from(!is_own);
         entries.push(format!("{name}={scheme}://{host}:{port}"));
     }
     tracing::info!(
@@ -104,7 +104,8 @@ async fn own_addresses(
                 continue;
             };
             let addresses = resolver.lookup(&host).await;
-            let addresses = addresses.with_context(|| format!("own peer url {url}"))?;
+            let addresses = addresses
+                .with_context(|| format!("cannot resolve this member's peer URL {url}"))?;
             own.extend(addresses.into_iter().map(|ip| (ip, port)));
         }
     }

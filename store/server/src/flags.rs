@@ -1,8 +1,8 @@
 //! Reads etcd's flags and environment variables into [`Settings`].
 //!
 //! One table (`flags/table.rs`) lists every flag of etcd 3.7 with its default, and whether it has an effect
-//! here. A wrong flag ends the process with exit code 2 and one line that names the flag, before any file is
-//! created.
+//! in Mainstay. If a flag is wrong, the process prints one line that names the flag, and exits with code 2. It
+//! creates no file before that.
 
 mod access;
 mod auth;
@@ -58,7 +58,7 @@ pub fn from_process() -> Action {
             }
         }
     }
-    // Skip variables that are not UTF-8. Those of etcd always are.
+    // Skip variables that are not UTF-8. The variables of etcd are always UTF-8.
     let environment = std::env::vars_os()
         .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)));
     match read(&arguments, environment) {
@@ -124,6 +124,7 @@ mod tests {
 
     #[test]
     fn help_and_version_print_text() {
+        // An unknown flag before `--help` is reported as an error.
         assert!(
             settings(&["--nonsense", "--help"], &[])
                 .unwrap_err()
@@ -143,20 +144,20 @@ mod tests {
 
     #[test]
     fn a_flag_and_its_variable_cannot_both_be_set() {
-        let named = settings(&[], &[("ETCD_NAME", "infra1")]).unwrap();
-        assert_eq!(named.name, "infra1");
+        let from_variable = settings(&[], &[("ETCD_NAME", "infra1")]).unwrap();
+        assert_eq!(from_variable.name, "infra1");
         for value in ["infra1", "other", ""] {
-            let both = settings(&["--name=infra1"], &[("ETCD_NAME", value)]).unwrap_err();
+            let error = settings(&["--name=infra1"], &[("ETCD_NAME", value)]).unwrap_err();
             assert!(
-                both.contains("ETCD_NAME") && both.contains("shadowed"),
-                "{both}"
+                error.contains("ETCD_NAME") && error.contains("shadowed"),
+                "{error}"
             );
         }
     }
 
     #[test]
     fn the_flags_of_kubeadm_are_accepted() {
-        let pod = [
+        let flags = [
             "--name=cp-1",
             "--data-dir=/var/lib/etcd",
             "--feature-gates=InitialCorruptCheck=true",
@@ -169,7 +170,7 @@ mod tests {
             "--listen-metrics-urls=http://127.0.0.1:2381",
             "--watch-progress-notify-interval=5s",
         ];
-        let settings = settings(&pod, &[]).unwrap();
+        let settings = settings(&flags, &[]).unwrap();
         assert_eq!(settings.listen_client.len(), 2);
         assert_eq!(settings.watch_progress_interval.as_secs(), 5);
         assert_eq!(settings.initial_cluster[0].0, "cp-1");

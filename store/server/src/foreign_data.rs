@@ -19,7 +19,7 @@ const ENTRIES_MAX: usize = 10_000;
 pub const ETCD_SNAP: &str = "snap";
 pub const ETCD_DB: &str = "db";
 
-/// Number of hexadecimal digits in the file names of log segments and snapshots, here and in etcd.
+/// Number of hexadecimal digits in the file names of log segments and snapshots, in Mainstay and in etcd.
 const HEX_DIGITS: usize = 16;
 
 /// Data that does not belong to this member.
@@ -53,16 +53,16 @@ impl ForeignData {
 /// Whether the data directory has a member, of Mainstay or of etcd. Then all `--initial-*` flags are ignored.
 pub fn has_member(data_dir: &Path) -> bool {
     let member = data_dir.join(MEMBER);
-    let etcd = member.join(ETCD_SNAP).join(ETCD_DB);
-    member.join("identity").exists() || etcd.exists()
+    let etcd_database = member.join(ETCD_SNAP).join(ETCD_DB);
+    member.join("identity").exists() || etcd_database.exists()
 }
 
-/// Searches the directories of a member without an identity. A member that `joins` a running cluster gets its
-/// data from there, so for it only the member's own directory is searched.
+/// Searches the directories of a member that has no `identity` file yet. `joins` is true if the member joins a running cluster.
+/// A joining member gets its data from the cluster, so the search covers only the subdirectory `member` and the log.
 pub fn find(data_dir: &Path, wal_dir: Option<&Path>, joins: bool) -> Option<ForeignData> {
     let member = data_dir.join(MEMBER);
-    let inner_log = member.join(WAL);
-    let log = wal_dir.unwrap_or(&inner_log);
+    let default_log = member.join(WAL);
+    let log = wal_dir.unwrap_or(&default_log);
     let database = member.join(ETCD_SNAP).join(ETCD_DB);
     if database.exists() {
         return Some(match has_file(log, is_etcd_segment) {
@@ -82,7 +82,7 @@ pub fn find(data_dir: &Path, wal_dir: Option<&Path>, joins: bool) -> Option<Fore
             return Some(ForeignData::Other { found: file, help });
         }
     }
-    for log in [log, &inner_log] {
+    for log in [log, &default_log] {
         if let Some(found) = find_file(log, |name| is_own_segment(name) || is_etcd_segment(name)) {
             let help = "it is a log without its database: copy the member's whole directory, or move the log away";
             let help = help.to_owned();
@@ -90,8 +90,8 @@ pub fn find(data_dir: &Path, wal_dir: Option<&Path>, joins: bool) -> Option<Fore
         }
     }
     let mut entries_left = ENTRIES_MAX;
-    let searched = if joins { member } else { data_dir.to_owned() };
-    let found = search(&searched, DEPTH_MAX, &mut entries_left)?;
+    let search_root = if joins { member } else { data_dir.to_owned() };
+    let found = search(&search_root, DEPTH_MAX, &mut entries_left)?;
     let help = instructions(data_dir, &found);
     Some(ForeignData::Other { found, help })
 }
@@ -214,7 +214,7 @@ fn is_etcd_snapshot(name: &str) -> bool {
         || name.strip_suffix(".snap.db").is_some_and(is_number)
 }
 
-/// `member.<number>`: old data that was moved there because of a membership intent.
+/// `member.<number>`: a directory with old data that was renamed because of a membership intent.
 fn is_moved_data(name: &str) -> bool {
     let number = name.strip_prefix("member.");
     number.is_some_and(|number| number.parse::<u64>().is_ok())
@@ -277,8 +277,8 @@ mod tests {
         let (data, log) = (separate.path().join("data"), separate.path().join("log"));
         let found = find(&data, Some(&log), false);
         assert!(matches!(found, Some(ForeignData::Etcd { .. })), "{found:?}");
-        let found = find(&data, None, false).unwrap().error_message(&data);
-        assert!(found.contains("give --wal-dir"), "{found}");
+        let message = find(&data, None, false).unwrap().error_message(&data);
+        assert!(message.contains("give --wal-dir"), "{message}");
     }
 
     #[test]
@@ -327,10 +327,10 @@ mod tests {
         ] {
             let names: Vec<&str> = files.iter().map(String::as_str).collect();
             let dir = dir_with(&names);
-            let found = find(dir.path(), None, false)
+            let message = find(dir.path(), None, false)
                 .unwrap()
                 .error_message(dir.path());
-            assert!(found.contains(help), "{files:?}: {found}");
+            assert!(message.contains(help), "{files:?}: {message}");
         }
         // A member that joins a cluster gets its data from the others.
         let renamed = dir_with(&["member.bak/snap/db"]);

@@ -92,13 +92,13 @@ mod tests {
             members: String::new(),
             reason: String::new(),
         };
-        let joining = JoinError::AlreadyBootstrapped { member: 1 };
-        let forming = BootstrapError::AlreadyBootstrapped { member: 1 };
+        let join_error = JoinError::AlreadyBootstrapped { member: 1 };
+        let bootstrap_error = BootstrapError::AlreadyBootstrapped { member: 1 };
         for (error, text) in [
             (unreachable.to_string(), reason::NO_CLUSTER_FOUND),
             (mismatch.to_string(), reason::MEMBERS_DIFFER),
-            (joining.to_string(), reason::DATA_LOST),
-            (forming.to_string(), reason::DATA_LOST),
+            (join_error.to_string(), reason::DATA_LOST),
+            (bootstrap_error.to_string(), reason::DATA_LOST),
         ] {
             assert!(error.contains(text), "{error}");
         }

@@ -1,5 +1,5 @@
-//! Creates all listening sockets, and accepts client connections. `listeners/limits.rs` limits their number,
-//! `listeners/handshake.rs` detects TLS, and `listeners/connection.rs` serves them.
+//! Creates all listening sockets, and accepts client connections. `listeners/limits.rs` limits the number of connections,
+//! `listeners/handshake.rs` detects TLS, and `listeners/connection.rs` serves each connection.
 
 mod connection;
 mod handshake;
@@ -70,8 +70,8 @@ pub fn bind_each(urls: &[ListenUrl], tls: Option<&Tls>) -> Result<Vec<BoundListe
 pub fn bind_merged(urls: &[ListenUrl], tls: Option<&Tls>) -> Result<Vec<BoundListener>> {
     let mut merged: Vec<(&ListenAddress, Security)> = Vec::new();
     for url in urls {
-        let known = merged.iter().position(|(known, _)| **known == url.address);
-        let at = known.unwrap_or_else(|| {
+        let position = merged.iter().position(|(known, _)| **known == url.address);
+        let at = position.unwrap_or_else(|| {
             merged.push((&url.address, Security::default()));
             merged.len() - 1
         });
@@ -116,7 +116,8 @@ pub fn limits(settings: &Settings) -> Limits {
     }
 }
 
-/// Accepts clients until it is dropped. Then the listeners close, and connections end after their current requests.
+/// The listeners that accept clients. When this value is dropped, the listeners close, and connections end after their
+/// current requests.
 pub struct ActiveListeners {
     accepting: JoinSet<()>,
     _open: watch::Sender<()>,
@@ -133,8 +134,8 @@ pub struct ClientListeners {
 impl ClientListeners {
     pub fn bind(settings: &Settings, tls: Option<&Tls>) -> Result<ClientListeners> {
         let clients = &settings.listen_client;
-        let shared = |http: &&ListenUrl| clients.iter().any(|url| url.address == http.address);
-        if let Some(url) = settings.listen_client_http.iter().find(shared) {
+        let is_shared = |http: &&ListenUrl| clients.iter().any(|url| url.address == http.address);
+        if let Some(url) = settings.listen_client_http.iter().find(is_shared) {
             bail!(
                 "cannot bind both --listen-client-urls and --listen-client-http-urls on the same \
                  address {}",
@@ -216,13 +217,13 @@ mod tests {
             address: address.into(),
             tls: false,
         };
-        let any = url(([127, 0, 0, 1], 0).into());
-        let first = bind_each(&[any], None).unwrap();
+        let any_port = url(([127, 0, 0, 1], 0).into());
+        let first = bind_each(&[any_port], None).unwrap();
         let ListenAddress::Tcp(taken) = first[0].socket.address().unwrap() else {
-            panic!("not TCP");
+            panic!("expected a TCP address");
         };
-        let refused = bind_merged(&[url(taken)], None).err().unwrap();
-        let message = format!("{refused:#}");
+        let error = bind_merged(&[url(taken)], None).err().unwrap();
+        let message = format!("{error:#}");
         assert!(
             message.contains(&format!("listen tcp {taken}")),
             "{message}"

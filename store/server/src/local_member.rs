@@ -1,5 +1,5 @@
 //! Determines which member of which cluster this process is: from its data directory, from the initial cluster, or
-//! by asking a running cluster that has added it.
+//! by asking a running cluster that has added the member.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -22,14 +22,14 @@ const INITIAL_CLUSTER: &str = "initial-cluster";
 /// The member in the data directory.
 pub enum LocalMember {
     Active(ActiveMember),
-    /// It was removed from its cluster, so its data is no longer used.
+    /// The member was removed from its cluster, so its data is no longer used.
     Removed(Identity),
 }
 
 #[derive(Clone, Debug)]
 pub struct ActiveMember {
     pub identity: Identity,
-    /// Whether it was added to a running cluster.
+    /// Whether the member was added to a running cluster.
     pub joined: bool,
     /// Used only while the log is empty.
     pub initial_cluster: InitialCluster,
@@ -44,8 +44,8 @@ pub enum LocalMemberError {
     Other(#[from] anyhow::Error),
 }
 
-/// Loads the identity from the directory, or creates it. With `--initial-cluster-state=existing`, it asks the
-/// other members for the identity.
+/// Loads the identity from the directory, or creates it. With `--initial-cluster-state=existing`, asks the other
+/// members for the identity.
 pub async fn determine(
     settings: &Settings,
     dir: &DataDir,
@@ -100,7 +100,7 @@ pub async fn determine(
     }))
 }
 
-/// Fails if the URLs of this member in the list differ from those that the member advertises. Compares the addresses
+/// Fails if the initial cluster lists other URLs for this member than the member advertises. Compares the addresses
 /// that host names resolve to.
 pub async fn check_advertised_urls(
     name: &str,
@@ -122,8 +122,8 @@ pub async fn check_advertised_urls(
 }
 
 /// The initial cluster with the discovered members, or else with those of the flags.
-pub fn initial_cluster(settings: &Settings, found: Option<Members>) -> InitialCluster {
-    let members = found.unwrap_or_else(|| settings.initial_cluster.clone());
+pub fn initial_cluster(settings: &Settings, discovered: Option<Members>) -> InitialCluster {
+    let members = discovered.unwrap_or_else(|| settings.initial_cluster.clone());
     let token = match &settings.discovery {
         Some(Discovery::Registry(registry)) => &registry.token,
         _ => &settings.initial_cluster_token,

@@ -28,7 +28,7 @@ const NOISY_CRATE: &str = "openraft";
 /// Exit code if an output of `--log-outputs` cannot be opened.
 const EXIT_USAGE: i32 = 2;
 
-/// Starts the log of the process. Dropping the guard ends it.
+/// Starts the log of the process. Dropping the guard closes the log.
 pub fn start(settings: &LogSettings) -> Guard {
     let (writer, guard) = match writer::open(&settings.outputs, settings.rotation.as_ref()) {
         Ok(opened) => opened,
@@ -41,14 +41,14 @@ pub fn start(settings: &LogSettings) -> Guard {
         }
     };
     let level = settings.level.parse().unwrap_or(LevelFilter::INFO);
-    let others = level.min(LevelFilter::WARN);
-    let noisy = match level >= LevelFilter::DEBUG {
-        true => others,
+    let other_crates_level = level.min(LevelFilter::WARN);
+    let noisy_crate_level = match level >= LevelFilter::DEBUG {
+        true => other_crates_level,
         false => level.min(LevelFilter::ERROR),
     };
     let targets = Targets::new()
-        .with_default(others)
-        .with_target(NOISY_CRATE, noisy)
+        .with_default(other_crates_level)
+        .with_target(NOISY_CRATE, noisy_crate_level)
         .with_target(OWN_CRATES, level);
     let layer = line::Layer {
         writer,

@@ -36,7 +36,7 @@ mod wal_observer;
 static HEAP: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() {
-    if let Some(code) = offline::from_process() {
+    if let Some(code) = offline::run_if_requested() {
         std::process::exit(code);
     }
     let settings = match flags::from_process() {

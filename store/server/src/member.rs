@@ -51,22 +51,23 @@ pub struct WatchedIntent {
 }
 
 impl WatchedIntent {
-    /// Returns when the intent file says that the running member must stop. A file that cannot be read
-    /// changes nothing. `cluster` is the id of the member's cluster, if it is known; an intent that names
-    /// another cluster then stops the member. If it is not known, any change of the intent's cluster id stops it.
+    /// Returns when the intent file says that the running member must stop. A file that cannot be read changes nothing.
+    ///
+    /// `cluster` is the id of the member's cluster. If this id is known, the member must stop when the intent names another
+    /// cluster. If the id is not known yet, the member must stop when the cluster id in the intent changes.
     async fn wait_for_stop_request(&self, cluster: Option<u64>) {
-        let names_another = |now: &Intent| match cluster {
-            Some(_) => now.cluster_id.is_some() && now.cluster_id != cluster,
-            None => now.cluster_id != self.intent.cluster_id,
+        let names_another_cluster = |current: &Intent| match cluster {
+            Some(_) => current.cluster_id.is_some() && current.cluster_id != cluster,
+            None => current.cluster_id != self.intent.cluster_id,
         };
         loop {
-            if let Ok(now) = intent::read(&self.file)
-                && (now.mode == Mode::Hold
-                    || now.incarnation != self.intent.incarnation
-                    || names_another(&now))
+            if let Ok(current) = intent::read(&self.file)
+                && (current.mode == Mode::Hold
+                    || current.incarnation != self.intent.incarnation
+                    || names_another_cluster(&current))
             {
                 tracing::warn!(
-                    ?now,
+                    now = ?current,
                     "the membership intent has changed; stopping the member"
                 );
                 return;
@@ -113,8 +114,8 @@ pub async fn run(
             log_removed(identity.member);
             return Ok(StopReason::Removed);
         }
-        Err(LocalMemberError::Refused(refused)) => {
-            return Ok(StopReason::Refused(refused.to_string()));
+        Err(LocalMemberError::Refused(error)) => {
+            return Ok(StopReason::Refused(error.to_string()));
         }
         Err(LocalMemberError::Other(error)) => return Err(error),
     };
@@ -223,18 +224,20 @@ impl RunningMember<'_> {
         } = components;
         let starting = self.threads.start_raft(raft_settings, raft_parts);
         let node = match self
-            .start_raft(starting, &listeners, removal, signals)
+            .wait_for_raft(starting, &listeners, removal, signals)
             .await?
         {
             Ok(node) => node,
-            Err(ended) => {
+            Err(stop_reason) => {
                 wal.close();
-                return Ok(ended);
+                return Ok(stop_reason);
             }
         };
-        let incarnation = self.watched_intent.map(|found| found.intent.incarnation);
-        // This matters only for `forceNew`. If the process stops before raft has started, the data still has the old
-        // incarnation, so the next start does `forceNew` again.
+        let incarnation = self
+            .watched_intent
+            .map(|watched| watched.intent.incarnation);
+        // Saving the incarnation here matters only for `forceNew`. If the process stops before raft has started, the data
+        // still has the old incarnation, so the next start does `forceNew` again.
         if let Some(incarnation) = incarnation {
             intent::save_incarnation(&self.dir.member, incarnation)?;
         }
@@ -291,7 +294,7 @@ impl RunningMember<'_> {
     }
 
     /// Waits until raft has started, or until the member must stop before that.
-    async fn start_raft(
+    async fn wait_for_raft(
         &self,
         starting: impl Future<Output = Result<Node, StartError>>,
         listeners: &ClientListeners,
@@ -301,7 +304,7 @@ impl RunningMember<'_> {
         tokio::select! {
             started = starting => match started {
                 Ok(node) => Ok(Ok(node)),
-                Err(StartError::Bootstrap(refused)) => Ok(Err(StopReason::Refused(refused.to_string()))),
+                Err(StartError::Bootstrap(error)) => Ok(Err(StopReason::Refused(error.to_string()))),
                 Err(error) => Err(error.into()),
             },
             () = serve_not_ready(listeners, self.watched_intent, "the member is waiting for the others to form a cluster") => {
@@ -332,8 +335,8 @@ impl RunningMember<'_> {
             // URLs before that, clients would think that it already votes.
             node.wait_until_participating().await;
             // `publish` proposes an entry and waits until this member has applied it. Then the member has also applied
-            // everything that was committed before the member started. If it served clients earlier, they could read
-            // older data than before the restart.
+            // everything that was committed before the member started. If the member served clients earlier, they could
+            // read older data than before the restart.
             let urls = settings.advertise_client_urls.clone();
             node.publish(settings.name.clone(), urls).await;
         };

@@ -20,8 +20,8 @@ use crate::listeners::{self, ACCEPT_PAUSE, BoundListener, ClientStream, OpenTime
 /// A step of the start is slow if it takes longer than this. Probes wait five seconds for a response.
 const SLOW_STEP: Duration = Duration::from_secs(1);
 
-/// Runs one step of the start, which must not block this thread. If the step is slow, also runs `serve_probes` until the
-/// step ends.
+/// Runs one step of the start. The step must not block this thread. If the step is slow, also runs `serve_probes` until
+/// the step ends.
 pub async fn during_step<T>(
     step: impl Future<Output = T>,
     serve_probes: impl Future<Output = ()>,
@@ -110,15 +110,15 @@ mod tests {
             tls: false,
         };
         let bound = listeners::bind_each(&[url.clone(), url], None).unwrap();
-        let all: Vec<&BoundListener> = bound.iter().collect();
+        let client_listeners: Vec<&BoundListener> = bound.iter().collect();
         let probes = async {
-            let mut idle = Vec::new();
+            let mut idle_connections = Vec::new();
             for bound in &bound {
                 let Ok(ListenAddress::Tcp(port)) = bound.socket.address() else {
-                    panic!("not TCP");
+                    panic!("expected a TCP address");
                 };
                 for _ in 0..300 {
-                    idle.push(TcpStream::connect(port).await.unwrap());
+                    idle_connections.push(TcpStream::connect(port).await.unwrap());
                 }
                 let mut stream = TcpStream::connect(port).await.unwrap();
                 let request = b"GET /readyz HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
@@ -130,7 +130,7 @@ mod tests {
             }
         };
         tokio::select! {
-            () = serve(&all, NotReady::new("held")) => panic!("serve has returned"),
+            () = serve(&client_listeners, NotReady::new("held")) => panic!("serve has returned"),
             () = probes => {}
         }
     }

@@ -1,8 +1,8 @@
 //! Commands that run instead of a member: save, show and restore backups, import a data directory of etcd, and
 //! inspect a data directory of Mainstay. Flags and defaults are those of etcdutl; for `save`, those of etcdctl.
 //!
-//! An error is one line on stderr and exit code 1; wrong flags have exit code 2. A new data directory appears
-//! only when it is complete.
+//! After an error, a command prints one line on stderr and exits with code 1. With wrong flags, it exits with code 2.
+//! A new data directory appears only when it is complete.
 
 mod connect;
 mod import;
@@ -70,13 +70,13 @@ pub struct NewCluster {
     /// A text that makes the cluster id unique.
     #[arg(long, default_value = settings::DEFAULT_TOKEN)]
     initial_cluster_token: String,
-    /// This member's peer URLs, the same as in the list of members.
+    /// This member's peer URLs, the same as in `--initial-cluster`.
     #[arg(long, default_value = settings::DEFAULT_PEER_URL)]
     initial_advertise_peer_urls: String,
 }
 
 /// Runs an offline command if the arguments name one, and returns its exit code.
-pub fn from_process() -> Option<i32> {
+pub fn run_if_requested() -> Option<i32> {
     let first = std::env::args_os().nth(1)?;
     if let Some(proxy) = PROXIES.iter().find(|proxy| OsStr::new(proxy) == first) {
         eprintln!(
@@ -89,7 +89,7 @@ pub fn from_process() -> Option<i32> {
         return None;
     }
     let line = CommandLine::parse();
-    let done = match line.command {
+    let result = match line.command {
         Command::Snapshot { action } => match action {
             Snapshot::Save(arguments) => save::run(&arguments),
             Snapshot::Status(arguments) => status::run(&arguments),
@@ -98,7 +98,7 @@ pub fn from_process() -> Option<i32> {
         Command::Import(arguments) => import::run(&arguments),
         Command::Inspect(arguments) => inspect::run(&arguments),
     };
-    Some(match done {
+    Some(match result {
         Ok(()) => 0,
         Err(error) => {
             // Replace line breaks, so that every error is one line.

@@ -24,10 +24,10 @@ pub fn raise() {
 /// of that limit.
 pub fn connections_max() -> usize {
     // `None` means no limit.
-    let fits = getrlimit(Resource::Nofile)
+    let connections = getrlimit(Resource::Nofile)
         .current
         .map_or(u64::MAX, |files| {
             files.saturating_sub(RESERVE).max(files / 4)
         });
-    usize::try_from(fits).unwrap_or(usize::MAX)
+    usize::try_from(connections).unwrap_or(usize::MAX)
 }

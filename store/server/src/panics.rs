@@ -1,5 +1,5 @@
-//! Ends the process when a background thread panics. Without that thread, for example the one for compaction or
-//! the log, the member would seem to run but not work. A restart is better.
+//! Ends the process when a background thread panics. Examples are the threads for compaction and for the log.
+//! Without such a thread, the process would still run, but the member would not work. A restart is better.
 //!
 //! A panic on a thread of the async runtime ends only one task. `mainstay_raft::Tasks` watches the tasks that the
 //! member needs. If a request panics, only its caller is affected.
@@ -26,9 +26,9 @@ const FAILED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Installs a panic hook. It ends the process after a panic on any thread that is not in `RUNTIME_THREADS`.
 pub fn abort_on_panic() {
-    let report = panic::take_hook();
+    let previous_hook = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
-        report(panic);
+        previous_hook(panic);
         let thread = thread::current();
         let name = thread.name().unwrap_or("unnamed");
         if !RUNTIME_THREADS.contains(&name) {
@@ -59,28 +59,31 @@ mod tests {
 
     use super::*;
 
-    /// Environment variable with the name of the thread that panics in the child process of the test below.
-    const PANICS: &str = "MAINSTAY_TEST_PANICS_ON";
+    /// The test below starts a child process. This environment variable tells the child which thread must panic.
+    const THREAD_VARIABLE: &str = "MAINSTAY_TEST_PANICS_ON";
 
     #[test]
     fn a_background_thread_that_panics_ends_the_process() {
-        if let Ok(name) = std::env::var(PANICS) {
+        if let Ok(name) = std::env::var(THREAD_VARIABLE) {
             abort_on_panic();
             let thread = thread::Builder::new().name(name);
-            let panics = thread.spawn(|| panic!("planted")).unwrap();
-            assert!(panics.join().is_err());
+            let handle = thread.spawn(|| panic!("planted")).unwrap();
+            assert!(handle.join().is_err());
             thread::sleep(Duration::from_millis(100));
             return;
         }
-        let ends_well = |thread: &str| {
+        let survives_panic_on = |thread: &str| {
             let test = "panics::tests::a_background_thread_that_panics_ends_the_process";
             let program = std::env::current_exe().unwrap();
             let mut command = Command::new(program);
-            let output = command.args([test, "--exact"]).env(PANICS, thread).output();
+            let output = command
+                .args([test, "--exact"])
+                .env(THREAD_VARIABLE, thread)
+                .output();
             output.unwrap().status.success()
         };
-        assert!(!ends_well("mvcc-background"));
-        assert!(!ends_well(names::APPLY));
-        assert!(ends_well(names::CLIENT));
+        assert!(!survives_panic_on("mvcc-background"));
+        assert!(!survives_panic_on(names::APPLY));
+        assert!(survives_panic_on(names::CLIENT));
     }
 }

@@ -1,7 +1,7 @@
 //! Restores the snapshot of a membership intent into an empty data directory, like `mainstay snapshot restore`. After
 //! that the member forms its cluster with this data.
 //!
-//! The new directory appears only when it is complete and contains the incarnation of the intent. So an
+//! The new directory gets its final name only after all data and the incarnation of the intent are written. So an
 //! interrupted restore starts again, and a finished one is never repeated.
 
 use std::fs;
@@ -32,8 +32,8 @@ pub async fn run(settings: &Settings, intent: &Intent) -> Result<(), String> {
     let restored = spawn_blocking(move || restore(settings, &intent, &snapshot)).await;
     let restored = restored.unwrap_or_else(|error| Err(error.into()));
     restored.map_err(|error| {
-        let (path, failed) = (path.display(), reason::CANNOT_RESTORE);
-        let reason = format!("snapshot {path} {failed}: {error:#}");
+        let (path, cannot_restore) = (path.display(), reason::CANNOT_RESTORE);
+        let reason = format!("snapshot {path} {cannot_restore}: {error:#}");
         tracing::error!(
             reason,
             "waiting for another snapshot, a larger volume or another intent"
@@ -80,7 +80,7 @@ fn check_empty(wal_dir: Option<&Path>) -> Result<()> {
     Ok(())
 }
 
-/// Deletes the snapshot of an intent after it was restored.
+/// Deletes the snapshot file of an intent. Call this after the restore.
 pub fn delete_snapshot(intent: &Intent) {
     let Some(snapshot) = &intent.snapshot else {
         return;
@@ -121,8 +121,8 @@ impl Conditions {
     }
 }
 
-/// A restore has failed under the conditions `before`. Waits until the snapshot file has changed or the volume has
-/// grown, so that a retry may succeed. Never returns if the intent has no snapshot.
+/// Waits until the snapshot file has changed or the volume has grown, so that a retry of a failed restore may succeed.
+/// `before` holds the conditions under which the restore failed. Never returns if the intent has no snapshot.
 pub async fn wait_until_retry_may_succeed(
     data_dir: &Path,
     intent: Option<&Intent>,

@@ -1,4 +1,4 @@
-//! The settings of a member, from flags and environment variables. They are parsed and checked.
+//! The settings of a member: the parsed and checked values of its flags and environment variables.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -40,10 +40,10 @@ pub struct Settings {
     pub join: bool,
     /// How to find the initial cluster, if `--initial-cluster` does not list its members.
     pub discovery: Option<Discovery>,
-    pub members: MembershipPolicy,
+    pub membership_policy: MembershipPolicy,
     /// The member continues as the only member of its cluster.
     pub force_new_cluster: bool,
-    /// Import the data of a stopped etcd member in the data directory.
+    /// If the data directory contains the data of a stopped etcd member, import that data.
     pub import_etcd_data: bool,
     /// File with the membership intent, in which an operator says what this member must do.
     pub intent_file: Option<PathBuf>,
@@ -78,7 +78,7 @@ pub struct Settings {
     pub tracing: Option<Tracing>,
 }
 
-/// Where to export traces, and how many.
+/// Where traces are exported to, and what fraction of them is exported.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tracing {
     /// Host and port of the collector.
@@ -86,7 +86,7 @@ pub struct Tracing {
     pub service_name: String,
     pub instance_id: Option<String>,
     /// The fraction of new traces that is sampled, 0 to 1. If a client started the trace, the client decides
-    /// whether it is sampled.
+    /// whether that trace is sampled.
     pub sampling_rate: f64,
 }
 

@@ -21,20 +21,20 @@ use crate::tls::{self, TlsConfigs};
 use crate::{intent, logging, not_ready, open_files, restoration, takeover};
 
 /// Time between two attempts to join a cluster that does not accept this member. An operator may write the intent
-/// before it adds the member.
+/// before it adds the member to the cluster.
 const JOIN_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs the member until a signal or an error stops it.
 pub async fn run(settings: Settings, log: &logging::Guard) -> Result<()> {
     open_files::raise();
     tls::check(&settings)?;
-    // Handle signals from the start: joining or forming a cluster may take long.
+    // Install the signal handlers early, because it may take long to join or form a cluster.
     let mut signals = signals::install()?;
     if let Some(file) = settings.intent_file.clone() {
         let tls = tls::open(&settings)?;
         return follow_intent(settings, &file, &tls, &mut signals, log).await;
     }
-    // Nothing else runs yet, so a long import may block this thread. Signals are handled after the import.
+    // Nothing else runs yet, so a long import of etcd's data may block this thread. Signals are handled after the import.
     takeover::prepare(&settings, settings.join)?;
     let dir = DataDir::open(&settings.data_dir, settings.wal_dir.as_deref())?;
     let tls = tls::open(&settings)?;
@@ -54,13 +54,13 @@ async fn follow_intent(
     log: &logging::Guard,
 ) -> Result<()> {
     loop {
-        let read = intent::read(file);
-        let conditions = restoration::Conditions::read(&settings.data_dir, read.as_ref().ok());
-        let mut decision = match &read {
+        let parsed = intent::read(file);
+        let conditions = restoration::Conditions::read(&settings.data_dir, parsed.as_ref().ok());
+        let mut decision = match &parsed {
             Ok(intent) => check_data_directory(&settings, tls, intent).await?,
             Err(reason) => Decision::Wait(reason.clone()),
         };
-        if let (Ok(intent), Decision::Restore) = (&read, &decision) {
+        if let (Ok(intent), Decision::Restore) = (&parsed, &decision) {
             let restored = tokio::select! {
                 restored = restoration::run(&settings, intent) => restored,
                 () = serve_not_ready(&settings, tls, "a snapshot is being restored") => continue,
@@ -71,14 +71,14 @@ async fn follow_intent(
                 Err(reason) => decision = Decision::Wait(reason),
             }
         }
-        let (Ok(intent), false) = (&read, matches!(decision, Decision::Wait(_))) else {
+        let (Ok(intent), false) = (&parsed, matches!(decision, Decision::Wait(_))) else {
             let Decision::Wait(reason) = decision else {
                 continue;
             };
             tokio::select! {
                 () = serve_not_ready(&settings, tls, &reason) => {}
-                () = wait_for_changed_intent(file, &read) => {}
-                () = restoration::wait_until_retry_may_succeed(&settings.data_dir, read.as_ref().ok(), conditions) => {}
+                () = wait_for_changed_intent(file, &parsed) => {}
+                () = restoration::wait_until_retry_may_succeed(&settings.data_dir, parsed.as_ref().ok(), conditions) => {}
                 signal = signals.recv() => return log_shutdown(signal),
             }
             continue;
@@ -94,7 +94,8 @@ async fn follow_intent(
         }
         let dir = DataDir::open(&settings.data_dir, settings.wal_dir.as_deref())?;
         if settings.join || decision == Decision::FormCluster {
-            // Save the incarnation before the identity. After a crash, an identity without it would look like old data.
+            // Save the incarnation before the identity. Otherwise a crash could leave an identity without an
+            // incarnation, which would look like old data.
             intent::save_incarnation(&dir.member, intent.incarnation)?;
         }
         let watched_intent = WatchedIntent {
@@ -106,7 +107,7 @@ async fn follow_intent(
             StopReason::Removed | StopReason::IntentChanged => {}
             StopReason::Refused(reason) => tokio::select! {
                 () = serve_not_ready(&settings, tls, &reason) => {}
-                () = wait_for_changed_intent(file, &read) => {}
+                () = wait_for_changed_intent(file, &parsed) => {}
                 () = sleep(JOIN_RETRY_INTERVAL) => {}
                 signal = signals.recv() => return log_shutdown(signal),
             },
@@ -122,10 +123,10 @@ fn restart_process(log: &logging::Guard) -> Result<()> {
     let program = std::env::current_exe().context("cannot find the path of this program")?;
     tracing::info!("restarting the process");
     log.close();
-    let failed = std::process::Command::new(program)
+    let error = std::process::Command::new(program)
         .args(std::env::args_os().skip(1))
         .exec();
-    Err(failed).context("cannot restart the process")
+    Err(error).context("cannot restart the process")
 }
 
 fn log_shutdown(signal: &str) -> Result<()> {
@@ -133,7 +134,7 @@ fn log_shutdown(signal: &str) -> Result<()> {
     Ok(())
 }
 
-/// Runs [`prepare_and_decide`] on another thread, because an import takes long.
+/// Runs [`prepare_and_decide`] on another thread, because an import of etcd's data takes long.
 async fn check_data_directory(
     settings: &Settings,
     tls: &TlsConfigs,
@@ -170,8 +171,8 @@ fn prepare_and_decide(settings: &Settings, intent: &Intent) -> Result<Decision> 
     })))
 }
 
-/// Returns an error message if the list of members in the intent does not contain this member, or lists it with URLs
-/// that differ from its advertised URLs.
+/// Checks the list of members in the intent. Returns an error message if this member is not in the list, or if the
+/// listed URLs differ from the URLs that this member advertises.
 fn member_list_mismatch(settings: &Settings, intent: &Intent) -> Option<String> {
     let name = &settings.name;
     let urls_of = |members: &Members| {
@@ -182,8 +183,8 @@ fn member_list_mismatch(settings: &Settings, intent: &Intent) -> Option<String> 
         Ok(members) => members?,
         Err(reason) => return Some(reason),
     };
-    // `settings.initial_cluster` gives the advertised URLs: without `--initial-cluster`, it contains only this member,
-    // with these URLs.
+    // The advertised URLs are taken from `settings.initial_cluster`. If `--initial-cluster` is not set, that list
+    // contains only this member with its advertised URLs.
     match (urls_of(&members), urls_of(&settings.initial_cluster)) {
         (None, _) => Some(format!(
             "{name:?} is not in the initialCluster of the intent"
@@ -209,11 +210,12 @@ fn start_over(settings: &Settings) -> Result<()> {
     Ok(())
 }
 
-/// Serves the client ports with "not ready" and this reason. Never returns.
+/// Answers requests on the client ports with "not ready" and this reason. Never returns.
 async fn serve_not_ready(settings: &Settings, tls: &TlsConfigs, reason: &str) {
     let listeners = bind_with_retries(settings, tls).await;
     let listeners = listeners.all();
-    // Do not report `reason` yet. If a held member reports no data, the operator concludes that its volume is empty.
+    // Report `reason` only together with the description of the member's data. If the reason is "the intent is to hold"
+    // and the description is missing, the operator concludes that the member's volume is empty.
     let probes = not_ready::serve(&listeners, NotReady::new("the member is reading its log"));
     let member = not_ready::during_step(inactive_member(settings), probes).await;
     let reason = reason.to_owned();
@@ -241,8 +243,8 @@ async fn inactive_member(settings: &Settings) -> Option<InactiveMember> {
     let identity = identity::load(&member).ok()??.identity;
     let log = settings.wal_dir.clone();
     let log = log.unwrap_or_else(|| member.join(WAL));
-    let read = spawn_blocking(move || mainstay_wal::last_entry(&log)).await;
-    let log_end = match read {
+    let last_entry = spawn_blocking(move || mainstay_wal::last_entry(&log)).await;
+    let log_end = match last_entry {
         Ok(Ok(last)) => last.map(|last| (last.term, last.index)),
         Ok(Err(error)) => {
             tracing::warn!(%error, "cannot read the log of the stopped member");

@@ -94,33 +94,34 @@ impl Dirs {
         if !self.importing.exists() {
             return Ok(());
         }
-        let named = || self.importing.display().to_string();
+        let path_for_error = || self.importing.display().to_string();
         if !self.member.exists() && identity::load(&self.importing)?.is_some() {
             // The file system could not swap the names in one step, and only the old directory was renamed so far.
             self.move_etcd_log()?;
-            fs::rename(&self.importing, &self.member).with_context(named)?;
+            fs::rename(&self.importing, &self.member).with_context(path_for_error)?;
             return sync_parent(&self.member);
         }
         if identity::load(&self.member)?.is_some() {
+            // The names were swapped, so `member.importing` now holds the data of etcd.
             self.move_etcd_log()?;
-            let renamed = unused_name(&self.member);
-            fs::rename(&self.importing, &renamed).with_context(named)?;
-            sync_parent(&renamed)?;
-            tracing::info!(to = %renamed.display(), "moved the old data of etcd");
+            let new_name = unused_name(&self.member);
+            fs::rename(&self.importing, &new_name).with_context(path_for_error)?;
+            sync_parent(&new_name)?;
+            tracing::info!(to = %new_name.display(), "moved the old data of etcd");
         }
         Ok(())
     }
 
     /// Fails if the directory has data of both Mainstay and etcd, for example after a wrong copy. Only the user knows
-    /// which of them is right.
+    /// which data to keep.
     fn check_no_etcd_data(&self) -> Result<()> {
-        let etcd = self.member.join(ETCD_SNAP);
-        if etcd.join(ETCD_DB).exists() {
+        let etcd_snap = self.member.join(ETCD_SNAP);
+        if etcd_snap.join(ETCD_DB).exists() {
             bail!(
                 "{} contains both a Mainstay member and an etcd member. To continue with the data of Mainstay: `mv {} {}`. \
                  To import the data of etcd: move {} and {} away and start with --import-etcd-data",
                 self.member.display(),
-                etcd.display(),
+                etcd_snap.display(),
                 with_suffix(&self.member, "snap").display(),
                 self.member.join("identity").display(),
                 self.member.join(STORE).display()
@@ -139,15 +140,15 @@ impl Dirs {
         )
     }
 
-    /// Fails if the member's directory is a mount point, which cannot be renamed. Checked first, because the import may
-    /// take long.
+    /// Fails if the member's directory is a mount point, which cannot be renamed. This check runs before the import,
+    /// because the import may take long.
     fn check_not_mounted(&self) -> Result<()> {
-        let mount = |path: &Path| {
+        let mount_id = |path: &Path| {
             let found = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID);
             found.map(|found| found.stx_mnt_id)
         };
         let parent = parent(&self.member);
-        match (mount(&self.member), mount(parent)) {
+        match (mount_id(&self.member), mount_id(parent)) {
             (Ok(member_mount), Ok(parent_mount)) if member_mount != parent_mount => {
                 bail!(self.cannot_replace_message())
             }
@@ -161,24 +162,25 @@ impl Dirs {
             path,
             file: database,
             _lock,
-        } = self.database()?;
-        let named = || path.display().to_string();
+        } = self.open_database()?;
+        let path_for_error = || path.display().to_string();
         self.remove_incomplete_import()?;
         let etcd_log = match &self.wal {
             Some(dir) => dir.clone(),
             None => self.member.join(WAL),
         };
-        tracing::info!(database = named(), "importing the data of etcd");
-        let found = EtcdMigration::read(&database, &etcd_log).with_context(named)?;
+        tracing::info!(database = path_for_error(), "importing the data of etcd");
+        let migration = EtcdMigration::read(&database, &etcd_log).with_context(path_for_error)?;
         create_private(&self.importing).with_context(|| self.cannot_replace_message())?;
         let store = self.importing.join(STORE);
-        let imported = found.import(database.try_clone()?, &Options::new(&store));
-        let imported = imported.with_context(named)?;
-        fs::set_permissions(&store, fs::Permissions::from_mode(MODE)).with_context(named)?;
-        self.write_log(&found)?;
+        let imported = migration.import(database.try_clone()?, &Options::new(&store));
+        let imported = imported.with_context(path_for_error)?;
+        fs::set_permissions(&store, fs::Permissions::from_mode(MODE))
+            .with_context(path_for_error)?;
+        self.write_log(&migration)?;
         let id = Identity {
-            member: found.member,
-            cluster: found.cluster,
+            member: migration.member,
+            cluster: migration.cluster,
         };
         // The member already has a cluster and must not form a new one.
         identity::save(&self.importing, id, true)?;
@@ -188,20 +190,20 @@ impl Dirs {
         self.swap_directories()?;
         self.finish()?;
         tracing::info!(
-            member = format!("{:x}", found.member),
-            cluster = format!("{:x}", found.cluster),
+            member = format!("{:x}", migration.member),
+            cluster = format!("{:x}", migration.cluster),
             keys = imported.keys,
             leases = imported.leases,
             revision = imported.revision,
-            log_entries = found.entries.len(),
+            log_entries = migration.entries.len(),
             "imported the data of etcd"
         );
         Ok(())
     }
 
-    /// Opens the newest database. If etcd was killed after it received a snapshot, the snapshot is a second, newer
-    /// database.
-    fn database(&self) -> Result<Database> {
+    /// Opens the newest database of etcd. If etcd was killed after it received a snapshot, the snapshot is a second,
+    /// newer database.
+    fn open_database(&self) -> Result<Database> {
         let snap = self.member.join(ETCD_SNAP);
         let path = snap.join(ETCD_DB);
         let lock = File::open(&path).with_context(|| path.display().to_string())?;
@@ -219,10 +221,10 @@ impl Dirs {
             _lock: lock,
         };
         for path in files(&snap, |name| name.ends_with(".snap.db"))? {
-            let received = File::open(&path).with_context(|| path.display().to_string())?;
-            match origin(received.try_clone()?) {
+            let snapshot = File::open(&path).with_context(|| path.display().to_string())?;
+            match origin(snapshot.try_clone()?) {
                 Ok(origin) if origin.index > index => {
-                    (newest.file, newest.path) = (received, path);
+                    (newest.file, newest.path) = (snapshot, path);
                     index = origin.index;
                 }
                 Ok(_) => {}
@@ -257,7 +259,7 @@ impl Dirs {
         }
     }
 
-    fn write_log(&self, found: &EtcdMigration) -> Result<()> {
+    fn write_log(&self, migration: &EtcdMigration) -> Result<()> {
         let dir = match &self.wal {
             Some(dir) => dir.clone(),
             None => self.importing.join(WAL),
@@ -265,19 +267,19 @@ impl Dirs {
         create_private(&dir)?;
         let wal = Wal::open(mainstay_wal::Options::new(&dir)).context("raft log")?;
         let log = ImportedLog {
-            applied: found
+            applied: migration
                 .applied
                 .log
                 .context("the database does not contain its position in the log")?,
-            entries: &found.entries,
-            term: found.term,
-            // openraft cannot store a term without a vote. If the member has not voted in this term, store a vote
-            // for itself. It does no harm, because the next election has a later term.
-            vote: match found.vote {
-                0 => found.member,
+            entries: &migration.entries,
+            term: migration.term,
+            // openraft cannot store a term without a vote. If the member has not voted in this term, record that it
+            // voted for itself. This vote does no harm, because the next election has a later term.
+            vote: match migration.vote {
+                0 => migration.member,
                 vote => vote,
             },
-            commit: found.commit,
+            commit: migration.commit,
         };
         let written = log.write(&wal).context("raft log");
         wal.close();

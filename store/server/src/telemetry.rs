@@ -31,8 +31,8 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The exporter; `None` if tracing is disabled.
 pub struct Telemetry(Option<SdkTracerProvider>);
 
-/// Prepares the export if tracing is enabled. The first span opens the connection, so the collector may start
-/// after the members.
+/// Prepares the export if tracing is enabled. The connection is opened only when the first span is exported,
+/// so the collector may start after the members.
 pub fn start(tracing: Option<&Tracing>, resolver: &Resolver) -> Result<Telemetry> {
     let Some(tracing) = tracing else {
         return Ok(Telemetry(None));
@@ -66,8 +66,8 @@ impl Telemetry {
         let Some(provider) = self.0 else {
             return;
         };
-        let ended = move || provider.shutdown_with_timeout(SHUTDOWN_TIMEOUT);
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(ended).await {
+        let shut_down = move || provider.shutdown_with_timeout(SHUTDOWN_TIMEOUT);
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(shut_down).await {
             tracing::warn!(%error, "cannot export the last spans");
         }
     }
@@ -173,22 +173,25 @@ mod tests {
     }
 
     #[test]
-    fn the_resource_names_service_and_instance() {
+    fn the_resource_has_the_service_name_and_the_instance_id() {
         let resource_for = |id| resource(&tracing("localhost:4317", id));
-        let name = |resource: &Resource, key| resource.get(&Key::new(key)).map(|v| v.to_string());
-        let named = resource_for(Some("m1"));
-        assert_eq!(name(&named, "service.name").as_deref(), Some("store"));
-        assert_eq!(name(&named, "service.instance.id").as_deref(), Some("m1"));
-        assert_eq!(name(&resource_for(None), "service.instance.id"), None);
+        let value = |resource: &Resource, key| resource.get(&Key::new(key)).map(|v| v.to_string());
+        let with_id = resource_for(Some("m1"));
+        assert_eq!(value(&with_id, "service.name").as_deref(), Some("store"));
+        assert_eq!(
+            value(&with_id, "service.instance.id").as_deref(),
+            Some("m1")
+        );
+        assert_eq!(value(&resource_for(None), "service.instance.id"), None);
     }
 
     #[tokio::test]
-    async fn tracing_is_disabled_by_default() {
+    async fn tracing_is_disabled_by_default_and_an_invalid_address_is_refused() {
         let resolver = Resolver::system().unwrap();
         assert!(start(None, &resolver).unwrap().spans().is_none());
         let invalid = tracing("a b", None);
-        let refused = start(Some(&invalid), &resolver).err().unwrap();
-        assert!(format!("{refused:#}").contains("a b"), "{refused:#}");
+        let error = start(Some(&invalid), &resolver).err().unwrap();
+        assert!(format!("{error:#}").contains("a b"), "{error:#}");
     }
 
     #[tokio::test]
@@ -202,7 +205,7 @@ mod tests {
         drop(closed);
         let telemetry = start(Some(&tracing(&address, None)), &resolver).unwrap();
         let tracer = telemetry.0.as_ref().unwrap().tracer("test");
-        // Many more than fit into the queue.
+        // Create many more spans than the queue can hold.
         for _ in 0..10_000 {
             drop(tracer.start("span"));
         }

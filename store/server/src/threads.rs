@@ -30,9 +30,9 @@ impl Threads {
         settings: mainstay_raft::Settings,
         parts: Parts,
     ) -> Result<Node, StartError> {
-        let starting = mainstay_raft::start(settings, parts);
-        let starting = AbortOnDropHandle::new(self.consensus.runtime().spawn(starting));
-        let started = starting.await;
-        started.map_err(|panic| StartError::Task(panic.to_string()))?
+        let start = mainstay_raft::start(settings, parts);
+        let task = AbortOnDropHandle::new(self.consensus.runtime().spawn(start));
+        let result = task.await;
+        result.map_err(|panic| StartError::Task(panic.to_string()))?
     }
 }

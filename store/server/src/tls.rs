@@ -12,7 +12,7 @@ use crate::settings::{ListenUrl, Settings, TlsCertificate, TlsSettings};
 /// Directory of self-signed certificates in the data directory, as in etcd.
 const FIXTURES: &str = "fixtures";
 
-/// The TLS configurations and the resolver, which all listeners and outgoing connections use.
+/// The TLS configurations and the DNS resolver. All listeners and outgoing connections share them.
 pub struct TlsConfigs {
     pub client: Option<Tls>,
     pub peer: Option<Tls>,
@@ -29,7 +29,7 @@ impl TlsConfigs {
     }
 }
 
-/// Reads the certificate files, so that errors are found before any file is created.
+/// Reads the certificate files, so that the member finds errors in them before it writes to its data directory.
 pub fn check(settings: &Settings) -> Result<()> {
     let resolver = Resolver::system()?;
     for (side, tls) in [

@@ -26,8 +26,8 @@ impl Observer for WalObserver {
         self.0.wal_segments.inc();
     }
 
-    /// After a failed write or sync the kernel may have dropped unwritten data from its page cache, so the process
-    /// no longer knows what is on disk and must end immediately. The next start reads the log again.
+    /// After a failed write or sync the kernel may have dropped unwritten data from its page cache. The process then
+    /// no longer knows what is on disk, so it must end immediately. The next start reads the log again.
     fn failed(&self, error: &mainstay_wal::Error) {
         tracing::error!(%error, "the raft log cannot be written; this member stops");
         eprintln!("mainstay: the raft log cannot be written; this member stops: {error}");

@@ -74,7 +74,9 @@ impl Auth {
     /// Names of the users whose password etcd cannot verify, because etcd supports only bcrypt.
     pub fn users_without_bcrypt_hash(&self) -> Vec<String> {
         let not_bcrypt = |user: &&authpb::User| {
-            let bcrypt = BCRYPT.iter().any(|begin| user.password.starts_with(begin));
+            let bcrypt = BCRYPT
+                .iter()
+                .any(|prefix| user.password.starts_with(prefix));
             !user.password.is_empty() && !bcrypt
         };
         let names = self.users.iter().filter(not_bcrypt);
@@ -183,20 +185,21 @@ mod tests {
                 key_permission: Vec::new(),
             }],
         };
-        let mut back = Auth::default();
+        let mut decoded = Auth::default();
         for (bucket, rows) in [
             (schema::AUTH, auth.rows()),
             (schema::AUTH_USERS, auth.user_rows()),
             (schema::AUTH_ROLES, auth.role_rows()),
         ] {
             for (key, value) in rows {
-                back.read_row(bucket, &key, &value).unwrap();
+                decoded.read_row(bucket, &key, &value).unwrap();
             }
         }
-        assert_eq!(back, auth);
-        assert!(back.read_row(schema::AUTH_USERS, b"x", &[0xff]).is_err());
+        assert_eq!(decoded, auth);
+        assert!(decoded.read_row(schema::AUTH_USERS, b"x", &[0xff]).is_err());
         assert!(
-            back.read_row(schema::AUTH, schema::AUTH_REVISION, b"1")
+            decoded
+                .read_row(schema::AUTH, schema::AUTH_REVISION, b"1")
                 .is_err()
         );
     }

@@ -6,12 +6,12 @@
 //! machines that etcd supports. Below, the numbers in parentheses are sizes in bytes.
 //!
 //! ```text
-//! page      id (8), kind (2), elements (2), further pages (4), elements, data
+//! page      id (8), kind (2), number of elements (2), overflow pages (4), elements, data
 //! meta      magic, version, page size, flags (4 each), root bucket (16), freelist (8),
-//!           pages in the file (8), transaction (8), FNV-1a of all before (8)
-//! leaf      per row: flags, offset of its key from here, key length, value length (4 each)
+//!           pages in the file (8), transaction (8), FNV-1a of the preceding fields (8)
+//! leaf      per row: flags, offset from this element to the key, key length, value length (4 each)
 //! branch    per child: offset of its first key (4), key length (4), page (8)
-//! bucket    root page (8), sequence (8); with root page 0 a small leaf page follows
+//! bucket    root page (8), sequence (8); if the root page is 0, a small leaf page follows
 //! ```
 
 mod meta;

@@ -1,4 +1,4 @@
-//! Reads etcd's log, for the entries that a member's database does not contain yet.
+//! Reads the entries of etcd's log that the member's database does not contain yet.
 //!
 //! ```text
 //! file    <sequence>-<index of its first entry>.wal, both 16 hexadecimal digits
@@ -94,16 +94,16 @@ struct Snapshot {
     term: u64,
 }
 
-/// Reads the entries after an index from the log files of a directory. If the last file contains a
-/// record that was written only partly, the log ends before it, as in etcd: such a record was never
-/// acknowledged. Any other damage is an error, and so is a gap between `after` and the first entry
-/// of the log.
+/// Reads the log files of a directory, and returns the entries whose index is greater than `after`.
+/// The last file may contain a record that was written only partly. Such a record was never
+/// acknowledged, so the log ends before that record, as in etcd. Any other damage is an error. It is
+/// also an error if the log begins after index `after + 1`.
 pub fn read_log_tail(dir: &Path, after: u64) -> Result<LogTail, Error> {
     let mut tail = LogTail::default();
     let mut bytes = 0;
     let mut checksum = 0;
     let files = files(dir)?;
-    let last = files.len().saturating_sub(1);
+    let last_file = files.len().saturating_sub(1);
     for (at, path) in files.iter().enumerate() {
         let name = path.display();
         let mut records = Records::open(path)?;
@@ -111,12 +111,12 @@ pub fn read_log_tail(dir: &Path, after: u64) -> Result<LogTail, Error> {
             let record = match records.next() {
                 Ok(Some(record)) => record,
                 Ok(None) => break,
-                Err(TruncatedRecord) if at == last => break,
+                Err(TruncatedRecord) if at == last_file => break,
                 Err(TruncatedRecord) => return Err(Error::damaged(format!("{name} is truncated"))),
             };
             let record = match record.check(&mut checksum) {
                 Ok(record) => record,
-                Err(_) if at == last && record.has_empty_sector() => break,
+                Err(_) if at == last_file && record.has_empty_sector() => break,
                 Err(reason) => return Err(Error::damaged(format!("{name}: {reason}"))),
             };
             let damaged = |error| Error::damaged(format!("{name}: {error}"));
@@ -133,7 +133,7 @@ pub fn read_log_tail(dir: &Path, after: u64) -> Result<LogTail, Error> {
 }
 
 impl LogTail {
-    /// Processes a record. Returns the bytes of entry data that are kept.
+    /// Processes a record. Returns how many bytes of entry data were added to the tail.
     fn process(
         &mut self,
         record: Record,
@@ -147,13 +147,13 @@ impl LogTail {
                 if entry.index == after {
                     self.term_before = Some(entry.term);
                 }
-                let kept = if entry.index > after {
+                let kept_bytes = if entry.index > after {
                     entry.data.len()
                 } else {
                     0
                 };
                 add_entry(&mut self.entries, entry, after)?;
-                return Ok(kept);
+                return Ok(kept_bytes);
             }
             HARD_STATE => {
                 let state = HardState::decode(data).map_err(damaged)?;
@@ -194,7 +194,7 @@ fn add_entry(entries: &mut Vec<LogEntry>, entry: LogEntry, after: u64) -> Result
     Ok(())
 }
 
-/// The log files in order. A missing file is an error.
+/// The log files in order. A gap in their sequence numbers is an error.
 fn files(dir: &Path) -> Result<Vec<PathBuf>, Error> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -255,8 +255,8 @@ impl RawRecord {
     }
 
     /// Whether a sector of the record contains only zeros. etcd allocates its files in advance, so
-    /// a sector of zeros shows that a power failure interrupted the write. Without such a sector, a
-    /// record with a wrong checksum is damaged.
+    /// a sector of zeros shows that a power failure interrupted the write. If a record has a wrong
+    /// checksum but no such sector, the record is damaged.
     fn has_empty_sector(&self) -> bool {
         let (mut rest, mut sector_bytes) = (&self.padded[..], SECTOR_BYTES - self.sector_offset);
         while !rest.is_empty() {
@@ -324,7 +324,7 @@ impl Records {
 mod tests {
     use super::*;
 
-    fn put(out: &mut Vec<u8>, checksum: &mut u32, kind: i64, data: Vec<u8>) {
+    fn add_record(out: &mut Vec<u8>, checksum: &mut u32, kind: i64, data: Vec<u8>) {
         *checksum = crc32c::crc32c_append(*checksum, &data);
         let record = Record {
             kind,
@@ -357,19 +357,19 @@ mod tests {
 
     fn log() -> Vec<u8> {
         let (mut out, mut checksum) = (Vec::new(), 0);
-        put(&mut out, &mut checksum, CHECKSUM, Vec::new());
+        add_record(&mut out, &mut checksum, CHECKSUM, Vec::new());
         for index in 1..=6 {
-            put(&mut out, &mut checksum, ENTRY, entry(1, index));
+            add_record(&mut out, &mut checksum, ENTRY, entry(1, index));
         }
         // A new leader overwrites the last two entries.
-        put(&mut out, &mut checksum, ENTRY, entry(2, 5));
-        let commit = HardState {
+        add_record(&mut out, &mut checksum, ENTRY, entry(2, 5));
+        let state = HardState {
             term: 2,
             vote: 1,
             commit: 4,
         }
         .encode_to_vec();
-        put(&mut out, &mut checksum, HARD_STATE, commit);
+        add_record(&mut out, &mut checksum, HARD_STATE, state);
         out
     }
 
@@ -401,33 +401,33 @@ mod tests {
     #[test]
     fn a_truncated_log_is_shorter_and_a_damaged_one_is_refused() {
         let whole = log();
-        let mut seen = 0;
+        let mut entries_max = 0;
         for length in 0..whole.len() {
             let entries = read(&whole[..length], 0).unwrap().entries.len();
-            seen = seen.max(entries);
+            entries_max = entries_max.max(entries);
         }
-        assert_eq!(seen, 6);
-        let mut refused = 0;
+        assert_eq!(entries_max, 6);
+        let mut refusals = 0;
         for at in 0..whole.len() {
             let mut flipped = whole.clone();
             flipped[at] ^= 4;
-            refused += usize::from(read(&flipped, 0).is_err());
+            refusals += usize::from(read(&flipped, 0).is_err());
         }
-        assert!(refused > whole.len() / 2, "{refused}");
+        assert!(refusals > whole.len() / 2, "only {refusals} refusals");
     }
 
     #[test]
     fn a_record_with_an_unwritten_sector_ends_the_last_file() {
         let (mut whole, mut checksum) = (Vec::new(), 0);
-        put(&mut whole, &mut checksum, CHECKSUM, Vec::new());
-        put(&mut whole, &mut checksum, ENTRY, entry(1, 1));
+        add_record(&mut whole, &mut checksum, CHECKSUM, Vec::new());
+        add_record(&mut whole, &mut checksum, ENTRY, entry(1, 1));
         let large = LogEntry {
             kind: 0,
             term: 1,
             index: 2,
             data: vec![7; 3 * SECTOR_BYTES].into(),
         };
-        put(&mut whole, &mut checksum, ENTRY, large.encode_to_vec());
+        add_record(&mut whole, &mut checksum, ENTRY, large.encode_to_vec());
         let end = whole.len();
         whole.resize(end + 4096, 0);
         assert_eq!(read(&whole, 0).unwrap().entries.len(), 2);
@@ -435,7 +435,8 @@ mod tests {
             let mut torn = whole.clone();
             torn[sectors].fill(0);
             assert_eq!(read(&torn, 0).unwrap().entries.len(), 1);
-            assert!(read_files(&[&torn, &[]], 0).is_err(), "not the last file");
+            // If another file follows, the same record is an error.
+            assert!(read_files(&[&torn, &[]], 0).is_err());
         }
         // Zeros that do not fill a sector are damage.
         whole[520..1024].fill(0);
@@ -445,7 +446,7 @@ mod tests {
     #[test]
     fn a_log_that_begins_too_late_is_refused() {
         let (mut out, mut checksum) = (Vec::new(), 0);
-        put(&mut out, &mut checksum, ENTRY, entry(1, 9));
+        add_record(&mut out, &mut checksum, ENTRY, entry(1, 9));
         assert!(matches!(read(&out, 7), Err(Error::Unsupported(_))));
         assert_eq!(read(&out, 8).unwrap().entries.len(), 1);
     }

@@ -58,11 +58,11 @@ impl Members {
         for_each_row(scan, buckets, schema::MEMBERS, |key, value| {
             let member: Member = serde_json::from_slice(value)
                 .map_err(|error| Error::damaged(format!("a member: {error}")))?;
-            members.members.insert(id(key)?, member);
+            members.members.insert(parse_id(key)?, member);
             Ok(())
         })?;
         for_each_row(scan, buckets, schema::MEMBERS_REMOVED, |key, _| {
-            members.removed.insert(id(key)?);
+            members.removed.insert(parse_id(key)?);
             Ok(())
         })?;
         Ok(members)
@@ -82,7 +82,7 @@ impl Members {
             loader.put_meta(&key, &value)?;
         }
         for id in self.removed {
-            loader.put_meta(&rows::removed(id), &[])?;
+            loader.put_meta(&rows::removed_key(id), &[])?;
         }
         Ok(())
     }
@@ -138,8 +138,8 @@ impl Members {
         let change = ConfChange::decode(entry.data.clone());
         let change = change.map_err(|error| damaged(error.to_string()))?;
         let id = change.member;
-        let known = self.members.contains_key(&id);
-        if self.removed.contains(&id) || (change.kind == kind::REMOVE && !known) {
+        let is_member = self.members.contains_key(&id);
+        if self.removed.contains(&id) || (change.kind == kind::REMOVE && !is_member) {
             return Ok(false);
         }
         if change.kind == kind::REMOVE {
@@ -173,7 +173,7 @@ impl Members {
     }
 }
 
-fn id(key: &[u8]) -> Result<u64, Error> {
+fn parse_id(key: &[u8]) -> Result<u64, Error> {
     let id = std::str::from_utf8(key).ok();
     let id = id.and_then(|text| u64::from_str_radix(text, 16).ok());
     id.ok_or_else(|| Error::damaged("the id of a member is not a hexadecimal number"))

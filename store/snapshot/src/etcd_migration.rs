@@ -17,7 +17,7 @@ use crate::etcd_members::Members;
 use crate::import::{ImportSummary, load, members, origin};
 use crate::{Error, Origin};
 
-/// The quota in the converted log entries. etcd has already accepted them, so no quota applies.
+/// The quota in the converted log entries. etcd has already accepted these entries, so no quota applies.
 const NO_QUOTA: i64 = -1;
 
 /// An etcd member that is being migrated.
@@ -35,7 +35,7 @@ pub struct EtcdMigration {
     pub vote: u64,
     /// The last index that the member knew to be committed.
     pub commit: u64,
-    /// The members at `applied`.
+    /// The members at the applied position.
     members: Members,
 }
 
@@ -94,7 +94,7 @@ impl EtcdMigration {
     }
 }
 
-/// Converts an entry of etcd into an entry for our log, and applies it to `members` if it changes them.
+/// Converts an entry of etcd into an entry for our log. If the entry is a membership change, also updates `members`.
 /// For the same entry, the conversion must give exactly the same bytes on every member.
 fn convert(entry: &LogEntry, members: &mut Members) -> Result<CommittedEntry, Error> {
     let index = entry.index;

@@ -64,7 +64,7 @@ impl LogEntry {
         }
         let index = self.index;
         let damaged = |error| Error::damaged(format!("entry {index} of the log: {error}"));
-        let Some(found) = request(self.data.clone()).map_err(damaged)? else {
+        let Some(found) = read_request(self.data.clone()).map_err(damaged)? else {
             return Ok(None);
         };
         let EncodedRequest {
@@ -72,7 +72,7 @@ impl LogEntry {
             field,
             bytes,
         } = found;
-        if let Some(body) = self.auth(field, &bytes)? {
+        if let Some(body) = self.auth_command(field, &bytes)? {
             return Ok(Some((caller(header), body)));
         }
         let body = match field {
@@ -111,7 +111,7 @@ impl LogEntry {
     }
 
     /// Converts a change of users or roles; `None` for other requests.
-    fn auth(&self, field: u32, bytes: &Bytes) -> Result<Option<Body>, Error> {
+    fn auth_command(&self, field: u32, bytes: &Bytes) -> Result<Option<Body>, Error> {
         let index = self.index;
         let damaged = |error| Error::damaged(format!("entry {index} of the log: {error}"));
         let bytes = bytes.clone();
@@ -188,7 +188,7 @@ struct EncodedRequest {
 
 /// Reads the request of an entry. Servers up to 3.5 published their attributes with requests of the
 /// v2 API; such requests have field number 2 and are skipped.
-fn request(mut data: Bytes) -> Result<Option<EncodedRequest>, prost::DecodeError> {
+fn read_request(mut data: Bytes) -> Result<Option<EncodedRequest>, prost::DecodeError> {
     let mut header = Header::default();
     let mut found = None;
     let context = DecodeContext::default();
@@ -242,7 +242,9 @@ mod tests {
             entry(b"\x08\x09\x12\x03PUT\x22\x01x").command().unwrap(),
             None
         );
+        // Field 1301, member attributes.
         assert_eq!(entry(b"\x08\x09\xaa\x51\x00").command().unwrap(), None);
+        // Field 1250 is unknown.
         assert!(matches!(
             entry(b"\x92\x4e\x00").command(),
             Err(Error::Unsupported(_))

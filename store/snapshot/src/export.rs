@@ -95,7 +95,7 @@ fn alarms(store: &FrozenStore<'_>) -> Result<Vec<Row>, Error> {
         let alarm = AlarmMember { member_id, alarm };
         out.push((alarm.encode_to_vec(), Vec::new()));
     }
-    // An alarm without type and member has an empty key and no meaning.
+    // An alarm with neither a type nor a member means nothing, and its key would be empty.
     out.retain(|(key, _)| !key.is_empty());
     Ok(out)
 }
@@ -110,7 +110,7 @@ fn cluster(store: &FrozenStore<'_>) -> Result<Vec<Row>, Error> {
             target_version: rows::version_of(&target)?,
             enabled: true,
         };
-        let job = serde_json::to_vec(&job).map_err(json)?;
+        let job = serde_json::to_vec(&job).map_err(json_error)?;
         out.push((schema::DOWNGRADE.to_vec(), job));
     }
     Ok(out)
@@ -124,7 +124,7 @@ struct DowngradeRow {
     enabled: bool,
 }
 
-/// The storage version of the file. As in etcd it follows the cluster version, so that the previous
+/// The storage version of the file. It equals the cluster version, as in etcd. So the previous
 /// release can read the file after a downgrade.
 fn storage_version(store: &FrozenStore<'_>) -> Result<String, Error> {
     match store.meta(rows::CLUSTER_VERSION)? {
@@ -149,7 +149,7 @@ fn leases(store: &FrozenStore<'_>) -> Result<Vec<Row>, Error> {
 
 fn members(raft: &RaftState) -> Result<Vec<Row>, Error> {
     let rows = raft.members.iter().map(|member| member.row());
-    rows.collect::<Result<_, _>>().map_err(json)
+    rows.collect::<Result<_, _>>().map_err(json_error)
 }
 
 fn meta(store: &FrozenStore<'_>, raft: &RaftState) -> Result<Vec<Row>, Error> {
@@ -164,19 +164,19 @@ fn meta(store: &FrozenStore<'_>, raft: &RaftState) -> Result<Vec<Row>, Error> {
         out.push((schema::TERM.to_vec(), term));
     }
     if let Some(conf_state) = &raft.conf_state {
-        let json = serde_json::to_vec(conf_state).map_err(json)?;
+        let json = serde_json::to_vec(conf_state).map_err(json_error)?;
         out.push((schema::CONF_STATE.to_vec(), json));
     }
     let compact = store.compact_revision();
     if compact >= 0 {
         // The file has no compacted records, so for a reader the compaction is finished.
         for name in [schema::SCHEDULED_COMPACTION, schema::FINISHED_COMPACTION] {
-            out.push((name.to_vec(), Revision::of_main(compact)));
+            out.push((name.to_vec(), Revision::encode_main(compact)));
         }
     }
     Ok(out)
 }
 
-fn json(error: serde_json::Error) -> Error {
+fn json_error(error: serde_json::Error) -> Error {
     Error::Io(error.into())
 }

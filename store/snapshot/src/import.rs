@@ -38,8 +38,8 @@ pub struct Origin {
 
 /// Reads the raft state of the member that wrote the file. Much cheaper than an import.
 pub fn origin(file: File) -> Result<Origin, Error> {
-    let bytes = trailer::database_bytes(file.metadata()?.len());
-    let db = Db::open(file, bytes)?;
+    let database_bytes = trailer::database_bytes(file.metadata()?.len());
+    let db = Db::open(file, database_bytes)?;
     let mut scan = db.scan();
     let buckets = scan.buckets()?;
     let mut origin = Meta::read(&mut scan, find_bucket(&buckets, schema::META)?)?.origin;
@@ -52,8 +52,8 @@ pub fn origin(file: File) -> Result<Origin, Error> {
 
 /// Reads the members in a file.
 pub(crate) fn members(file: File) -> Result<Members, Error> {
-    let bytes = trailer::database_bytes(file.metadata()?.len());
-    let db = Db::open(file, bytes)?;
+    let database_bytes = trailer::database_bytes(file.metadata()?.len());
+    let db = Db::open(file, database_bytes)?;
     let mut scan = db.scan();
     let buckets = scan.buckets()?;
     Members::read(&mut scan, &buckets)
@@ -61,8 +61,8 @@ pub(crate) fn members(file: File) -> Result<Members, Error> {
 
 /// Reads the users and roles in a file.
 pub fn auth(file: File) -> Result<Auth, Error> {
-    let bytes = trailer::database_bytes(file.metadata()?.len());
-    let db = Db::open(file, bytes)?;
+    let database_bytes = trailer::database_bytes(file.metadata()?.len());
+    let db = Db::open(file, database_bytes)?;
     let mut scan = db.scan();
     let buckets = scan.buckets()?;
     read_auth(&mut scan, &buckets)
@@ -95,8 +95,8 @@ pub(crate) fn load(
     raise_by: Option<u64>,
     members: Option<Members>,
 ) -> Result<ImportSummary, Error> {
-    let bytes = trailer::database_bytes(file.metadata()?.len());
-    let db = Db::open(file, bytes)?;
+    let database_bytes = trailer::database_bytes(file.metadata()?.len());
+    let db = Db::open(file, database_bytes)?;
     let mut scan = db.scan();
     let buckets = scan.buckets()?;
     for bucket in &buckets {
@@ -186,8 +186,8 @@ impl Meta {
                 schema::STORAGE_VERSION => {
                     meta.storage_version = Some(String::from_utf8_lossy(value).into_owned());
                 }
-                schema::CONSISTENT_INDEX => meta.origin.index = number(value)?,
-                schema::TERM => meta.origin.term = number(value)?,
+                schema::CONSISTENT_INDEX => meta.origin.index = decode_number(value)?,
+                schema::TERM => meta.origin.term = decode_number(value)?,
                 schema::CONF_STATE => {
                     let conf_state: ConfState = serde_json::from_slice(value)
                         .map_err(|error| Error::damaged(format!("confState: {error}")))?;
@@ -218,27 +218,27 @@ impl Meta {
         match (parts.next().flatten(), parts.next().flatten()) {
             (Some(major), Some(minor)) if (major, minor) <= schema::VERSION_MAX => Ok(()),
             _ => Err(Error::Unsupported(format!(
-                "its storage version is {text}, but this version supports only up to {}",
+                "its storage version is {text}, but the newest supported version is {}",
                 schema::VERSION
             ))),
         }
     }
 }
 
-fn number(value: &[u8]) -> Result<u64, Error> {
+fn decode_number(value: &[u8]) -> Result<u64, Error> {
     let number = value.try_into().map(u64::from_be_bytes);
     number.map_err(|_| Error::damaged("an index or a term has the wrong length"))
 }
 
-/// Passes the rows of a bucket to `take`. Does nothing if the bucket does not exist.
+/// Passes the rows of a bucket to `handle_row`. Does nothing if the bucket does not exist.
 pub(crate) fn for_each_row(
     scan: &mut Scan<'_>,
     buckets: &[Bucket],
     name: &[u8],
-    take: impl FnMut(&[u8], &[u8]) -> Result<(), Error>,
+    handle_row: impl FnMut(&[u8], &[u8]) -> Result<(), Error>,
 ) -> Result<(), Error> {
     match buckets.iter().find(|bucket| bucket.name == name) {
-        Some(bucket) => scan.rows(bucket, take),
+        Some(bucket) => scan.rows(bucket, handle_row),
         None => Ok(()),
     }
 }
@@ -251,7 +251,7 @@ fn import_alarms(
     for_each_row(scan, buckets, schema::ALARM, |key, _| {
         let alarm = AlarmMember::decode(key)
             .map_err(|error| Error::damaged(format!("an alarm: {error}")))?;
-        let key = rows::alarm(alarm.alarm, alarm.member_id);
+        let key = rows::alarm_key(alarm.alarm, alarm.member_id);
         Ok(loader.put_meta(&key, &[])?)
     })
 }

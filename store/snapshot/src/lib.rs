@@ -2,12 +2,12 @@
 //!
 //! [`export`] writes a store into such a file, [`import`] creates a new store from one, [`status`]
 //! summarises one, and [`trailer`] handles the checksum at its end. [`EtcdMigration`] reads a
-//! stopped etcd member. Mainstay uses this format only for import and export. Every row follows
-//! what etcd 3.7.1 writes and accepts.
+//! stopped etcd member. Mainstay uses this format only for import and export. Every row has the
+//! format that etcd 3.7.1 writes and accepts.
 //!
 //! Files are untrusted: for any content, reading ends with rows or with an error, and uses limited
-//! memory. This crate must not use gRPC, and nothing here is replicated. Read `README.md` for the
-//! file format, then `bbolt/reader.rs` and `export.rs`.
+//! memory. This crate must not use gRPC, and its operations do not go through Raft. Read `README.md`
+//! for the file format, then `bbolt/reader.rs` and `export.rs`.
 
 mod auth;
 pub mod bbolt;

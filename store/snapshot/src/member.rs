@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// A member as etcd writes it: fields in the same order, and empty ones left out.
+/// A member in etcd's JSON format. The fields are in the same order as in etcd, and empty fields are left out.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Member {
@@ -27,7 +27,7 @@ fn or_null<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error>
 }
 
 impl Member {
-    /// Key and value of its row.
+    /// Key and value of this member's row.
     pub fn row(&self) -> Result<(Vec<u8>, Vec<u8>), serde_json::Error> {
         let key = format!("{:x}", self.id).into_bytes();
         Ok((key, serde_json::to_vec(self)?))

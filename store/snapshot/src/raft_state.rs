@@ -52,15 +52,15 @@ impl RaftState {
 }
 
 impl ConfState {
-    /// In a joint configuration, the last list has the new voters.
+    /// In a joint configuration, `membership.configs` has two lists. The last one has the new voters.
     fn of(membership: &peer::Membership) -> ConfState {
         let mut lists = membership.configs.iter().rev();
         let voters = lists.next().map(|list| list.ids.clone());
         let outgoing = lists.next().map(|list| list.ids.clone());
         let (voters, voters_outgoing) = (voters.unwrap_or_default(), outgoing.unwrap_or_default());
-        let votes = |id: &u64| voters.contains(id) || voters_outgoing.contains(id);
+        let is_voter = |id: &u64| voters.contains(id) || voters_outgoing.contains(id);
         let ids = membership.nodes.iter().map(|node| node.id);
-        let learners = ids.filter(|id| !votes(id)).collect();
+        let learners = ids.filter(|id| !is_voter(id)).collect();
         ConfState {
             voters,
             learners,
@@ -76,13 +76,13 @@ fn members(
     conf_state: &ConfState,
     nodes: Vec<peer::Node>,
 ) -> Result<Vec<Member>, Error> {
-    let mut published = std::collections::HashMap::new();
+    let mut attributes_by_id = std::collections::HashMap::new();
     for (key, value) in store.meta_scan(rows::MEMBERS)? {
         let member = rows::member_of(&key, value)?;
-        published.insert(member.member, member);
+        attributes_by_id.insert(member.member, member);
     }
     let member = |node: peer::Node| {
-        let attributes = published.remove(&node.id);
+        let attributes = attributes_by_id.remove(&node.id);
         let (name, client_urls) = match attributes {
             Some(attributes) => (attributes.name, attributes.client_urls),
             None => (node.name, Vec::new()),

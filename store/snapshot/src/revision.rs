@@ -1,4 +1,5 @@
-//! Keys of the bucket `key`: main revision, `_`, sub revision, and `t` for a tombstone.
+//! The row keys in etcd's bbolt bucket `key`. Each consists of the main revision, `_`, the sub revision,
+//! and `t` if the row is a tombstone.
 
 use crate::Error;
 
@@ -35,7 +36,7 @@ impl Revision {
     }
 
     /// Encodes a main revision for the bucket `meta`.
-    pub fn of_main(main: i64) -> Vec<u8> {
+    pub fn encode_main(main: i64) -> Vec<u8> {
         let mut key = main.to_be_bytes().to_vec();
         key.push(SEPARATOR);
         key.extend_from_slice(&0_i64.to_be_bytes());
@@ -49,7 +50,7 @@ mod tests {
 
     #[test]
     fn only_valid_revisions_are_decoded() {
-        let key = Revision::of_main(7);
+        let key = Revision::encode_main(7);
         let read = Revision::read(&key).unwrap();
         assert_eq!((read.main, read.sub, read.tombstone), (7, 0, false));
         let marked = [key.as_slice(), b"t"].concat();
@@ -58,7 +59,7 @@ mod tests {
             key[..16].to_vec(),
             [key.as_slice(), b"x"].concat(),
             [marked.as_slice(), b"t"].concat(),
-            Revision::of_main(-1),
+            Revision::encode_main(-1),
             key.iter().map(|byte| byte & !0x5f).collect(),
         ] {
             assert!(Revision::read(&invalid).is_err(), "{invalid:?}");

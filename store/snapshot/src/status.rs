@@ -1,4 +1,4 @@
-//! Summary of a file, with the same numbers as `etcdutl snapshot status`.
+//! Summary of a snapshot file, with the same numbers as `etcdutl snapshot status`.
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -47,7 +47,7 @@ pub fn status(file: File) -> Result<Status, Error> {
             status.hash = crc32c::crc32c_append(status.hash, key);
             status.hash = crc32c::crc32c_append(status.hash, value);
             match bucket.name.as_slice() {
-                schema::KEY => status.revision = count_key(&mut existing, key, value)?,
+                schema::KEY => status.revision = update_existing_keys(&mut existing, key, value)?,
                 schema::META if key == schema::STORAGE_VERSION => {
                     status.version = String::from_utf8_lossy(value).into_owned();
                 }
@@ -60,8 +60,12 @@ pub fn status(file: File) -> Result<Status, Error> {
     Ok(status)
 }
 
-/// Updates the set of existing keys with a row of the bucket `key`. Returns its main revision.
-fn count_key(existing: &mut HashSet<Bytes>, key: &[u8], value: &[u8]) -> Result<i64, Error> {
+/// Updates the set of existing keys with a row of the bucket `key`. Returns the main revision of the row.
+fn update_existing_keys(
+    existing: &mut HashSet<Bytes>,
+    key: &[u8],
+    value: &[u8],
+) -> Result<i64, Error> {
     let revision = Revision::read(key)?;
     let kv = KeyValue::decode(value)
         .map_err(|error| Error::damaged(format!("revision {}: {error}", revision.main)))?;

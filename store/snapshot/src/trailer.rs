@@ -46,7 +46,7 @@ pub fn database_bytes(file_bytes: u64) -> u64 {
 
 /// Reads the whole file and verifies the checksum at its end.
 ///
-/// Errors: `NoChecksum` if there is none, `Checksum` if it differs.
+/// Returns [`Error::NoChecksum`] if the file has no checksum, and [`Error::Checksum`] if the checksum is wrong.
 pub fn verify(file: &File) -> Result<(), Error> {
     let bytes = file.metadata()?.len();
     if !has_checksum(bytes) {
@@ -64,35 +64,35 @@ pub fn verify(file: &File) -> Result<(), Error> {
     Ok(())
 }
 
-/// SHA-256 of the first `bytes` of a file.
-fn sum(file: &File, bytes: u64) -> Result<[u8; BYTES as usize], Error> {
-    let mut sum = Hasher::default();
+/// SHA-256 of the first `length` bytes of a file.
+fn sum(file: &File, length: u64) -> Result<[u8; BYTES as usize], Error> {
+    let mut hasher = Hasher::default();
     let mut buffer = vec![0; READ_BYTES];
     let mut at = 0;
-    while at < bytes {
-        let want = (bytes - at).min(READ_BYTES as u64);
+    while at < length {
+        let want = (length - at).min(READ_BYTES as u64);
         let part = buffer.get_mut(..usize::try_from(want).unwrap_or(READ_BYTES));
         let part = part.unwrap_or_default();
         file.read_exact_at(part, at)?;
-        sum.add(part);
+        hasher.add(part);
         at += want;
     }
-    Ok(sum.finish())
+    Ok(hasher.finish())
 }
 
 /// Copies a database and appends the checksum.
 pub fn append(from: &mut impl Read, to: &mut impl Write) -> io::Result<()> {
-    let mut sum = Hasher::default();
+    let mut hasher = Hasher::default();
     let mut buffer = vec![0; READ_BYTES];
     loop {
         let read = from.read(&mut buffer)?;
         let Some(part) = buffer.get(..read).filter(|part| !part.is_empty()) else {
             break;
         };
-        sum.add(part);
+        hasher.add(part);
         to.write_all(part)?;
     }
-    to.write_all(&sum.finish())
+    to.write_all(&hasher.finish())
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -23,7 +23,8 @@ pub struct ClientThreads {
 /// Gives connections to the client threads. Cheap to clone.
 #[derive(Clone)]
 pub struct ConnectionSpawner {
-    /// Each connection has a clone of the `Arc` of its thread, so the `Arc` counts the connections.
+    /// One handle for each thread. Each connection keeps a clone of its thread's `Arc<Handle>`, so the
+    /// reference count shows how many connections the thread has.
     runtimes: Arc<[Arc<Handle>]>,
     waiting: Arc<Semaphore>,
 }
@@ -72,18 +73,18 @@ impl ConnectionSpawner {
     /// Runs a connection on the thread that has the fewest connections. Waits first if too many
     /// earlier connections have not started yet.
     pub async fn spawn(&self, connection: impl Future<Output = ()> + Send + 'static) {
-        // The semaphore is never closed.
-        let waiting = self.waiting.clone().acquire_owned().await;
+        // `acquire_owned` cannot fail, because the semaphore is never closed.
+        let waiting_permit = self.waiting.clone().acquire_owned().await;
         let runtimes = self.runtimes.iter();
         let Some(runtime) = runtimes.min_by_key(|runtime| Arc::strong_count(runtime)) else {
             return;
         };
-        let counted = runtime.clone();
+        let counted_handle = runtime.clone();
         // Without the box, the task would contain the future twice.
         let mut connection = Box::pin(connection);
         runtime.spawn(async move {
-            let _counted = counted;
-            drop(waiting);
+            let _counted_handle = counted_handle;
+            drop(waiting_permit);
             client_task(connection.as_mut()).await;
         });
     }

@@ -16,7 +16,7 @@ use crate::{ConnectionSpawner, Queue, client_task, wake_together};
 
 /// Number of orders that each of the two schedulers tests.
 const ORDERS: usize = 2_000;
-/// Maximum number of preemptions with the second scheduler.
+/// Maximum number of preemptions with `PctScheduler`.
 const PREEMPTIONS: usize = 3;
 
 fn explore(scenario: fn()) {
@@ -112,17 +112,17 @@ fn items_that_return_to_the_queue_wake_the_receiver() {
         let proposals = Arc::new(Queue::default());
         let queue = proposals.clone();
         let client = spawn_client(async move { queue.push(1) });
-        let refused = block_on(proposals.receive_all());
+        let refused_batch = block_on(proposals.receive_all());
         let queue = proposals.clone();
-        let retry = thread::spawn(move || queue.change(|items| items.extend(refused)));
+        let retry = thread::spawn(move || queue.change(|items| items.extend(refused_batch)));
         assert_eq!(block_on(proposals.receive_all()), [1]);
         join_all([client, retry]);
     });
 }
 
 /// Two listeners accept four connections, but only one connection at a time may wait for a thread. No
-/// connection ends before all have started. So a connection must free its waiting place when it starts,
-/// not when it ends.
+/// connection ends before all have started. So a connection must stop counting as waiting when it
+/// starts, not when it ends.
 #[test]
 fn every_accepted_connection_starts_while_the_others_are_open() {
     explore(|| {

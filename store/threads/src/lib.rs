@@ -1,8 +1,8 @@
 //! The threads of a member, and the hand-overs between them. ARCHITECTURE.md says what runs on which
 //! thread.
 //!
-//! Waking another thread costs a system call, and often a context switch. So work changes threads in
-//! batches, with one wake-up for each batch:
+//! Waking another thread costs a system call, and often a context switch. So work moves between
+//! threads in batches, with one wake-up for each batch:
 //!
 //! - [`Queue`] carries work from the client threads to the consensus thread, and from there to the
 //!   apply thread.
@@ -46,8 +46,8 @@ pub mod names {
     pub const BLOCKING: &str = "blocking";
 }
 
-/// The stack size of threads that decode requests. It is that of the main thread on Linux: nested
-/// txns need more than Rust's default of 2 MiB in a development build.
+/// The stack size of threads that decode requests. In a development build, nested txns need more than
+/// Rust's default of 2 MiB. The main thread on Linux has the same stack size as these threads.
 pub const STACK_BYTES: usize = 8 << 20;
 
 /// The number of cores that this process may use. It respects `taskset` and the CPU limit of a

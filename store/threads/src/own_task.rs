@@ -10,8 +10,8 @@ use crate::client_task;
 /// Runs `work` in a task of its own on the calling thread. Dropping the future cancels the work.
 ///
 /// Use this for work that waits for a shared lock or permit inside a response stream. The server stops
-/// polling a stream whose client does not read. If the stream then got the lock, it would keep it for
-/// as long as the client wants.
+/// polling a stream whose client does not read. If the stream then got the lock, the lock would stay
+/// taken for as long as the client wants.
 ///
 /// # Errors
 /// If the work panics, or the thread ends.

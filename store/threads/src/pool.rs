@@ -1,5 +1,5 @@
-//! Threads for one kind of blocking work. Each kind has its own pool, so it never waits for another
-//! kind: for example, the raft log can be read even while all threads for passwords are busy.
+//! Threads for one kind of blocking work. Each kind has its own pool, so one kind never waits for
+//! another. For example, the raft log can be read even while all threads for passwords are busy.
 
 use std::io;
 

@@ -4,7 +4,7 @@
 //! the consensus thread asks for a higher priority. Linux grants it if the process runs as root or has
 //! `CAP_SYS_NICE`, or if `RLIMIT_NICE` allows it. Without this permission, the thread keeps the normal priority.
 //!
-//! On Linux each thread has its own nice value, which starts as that of the thread that created it.
+//! On Linux each thread has its own nice value, and a new thread inherits the value of its creator.
 
 use rustix::io::Result;
 use rustix::process::{getpid, getpriority_process, setpriority_process};
@@ -20,8 +20,8 @@ pub(crate) fn raise_priority() {
     }
 }
 
-/// Gives the calling thread the priority of the main thread. Every thread that the consensus thread may
-/// start must call this first: otherwise it would inherit the higher priority.
+/// Gives the calling thread the priority of the main thread. A thread that is started by the consensus
+/// thread inherits the higher priority. So every thread that can be started in this way must call this first.
 pub fn use_normal_priority() {
     // Lowering the priority needs no permission. If the thread is already below the normal priority, the call
     // may fail, and that is fine.

@@ -7,8 +7,8 @@ use std::task::{Poll, Waker};
 use crate::sync::Mutex;
 use crate::wake::wake_after_ready_tasks;
 
-/// The queue has no limit of its own: senders must limit it, either with a semaphore permit for each
-/// item, or by checking the length in [`Queue::change`].
+/// The queue has no limit of its own: senders must limit its length, either with a semaphore permit for
+/// each item, or by checking the length in [`Queue::change`].
 pub struct Queue<T>(Mutex<State<T>>);
 
 struct State<T> {

@@ -19,7 +19,7 @@ pub const BLOCKING_THREADS_MAX: usize = 16;
 pub struct TaskThread {
     runtime: Handle,
     /// The thread ends when this is dropped.
-    running: Option<oneshot::Sender<()>>,
+    stop_sender: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -40,18 +40,18 @@ impl TaskThread {
             .on_thread_start(use_normal_priority)
             .build()?;
         let handle = runtime.handle().clone();
-        let (running, stopped) = oneshot::channel();
+        let (stop_sender, stop_receiver) = oneshot::channel();
         let thread = thread::Builder::new().name(name.to_owned());
         let thread = thread.stack_size(STACK_BYTES).spawn(move || {
             role.assign_to_this_thread();
             if role == Role::Consensus {
                 raise_priority();
             }
-            drop(runtime.block_on(stopped));
+            drop(runtime.block_on(stop_receiver));
         })?;
         Ok(TaskThread {
             runtime: handle,
-            running: Some(running),
+            stop_sender: Some(stop_sender),
             thread: Some(thread),
         })
     }
@@ -65,7 +65,7 @@ impl TaskThread {
 
 impl Drop for TaskThread {
     fn drop(&mut self) {
-        self.running = None;
+        self.stop_sender = None;
         if let Some(thread) = self.thread.take() {
             // Ignore the result: if the thread has panicked, the panic hook has already reported that.
             drop(thread.join());

@@ -1,8 +1,8 @@
 //! Wakes the tasks of other threads in batches.
 //!
-//! tokio makes a system call for each task that another thread wakes. A commit can answer a thousand
-//! requests, and a client thread can send a thousand proposals in a row. With this module, each of
-//! these batches needs only one system call.
+//! tokio makes a system call each time a thread wakes a task of another thread. A commit can answer
+//! a thousand requests, and a client thread can send a thousand proposals in a row. With this module,
+//! each of these batches needs only one system call.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -55,7 +55,7 @@ pub fn wake_together<T>(notify: impl FnOnce() -> T) -> T {
     notify()
 }
 
-/// Sends the collected batches when it is dropped, so also after a panic.
+/// Sends the collected batches when it is dropped. So they are sent even if `notify` panics.
 struct SendBatches {
     /// The batches of an enclosing call of [`wake_together`].
     outer: Option<Vec<Batch>>,
@@ -92,8 +92,8 @@ impl ClientWaker {
     fn add_to_batch(self: &Arc<Self>) -> bool {
         let add = |batches: &mut Vec<Batch>| {
             let is_same_thread = |other: &Arc<Self>| other.thread.id() == self.thread.id();
-            let mut all = batches.iter_mut();
-            match all.find(|batch| batch.first().is_some_and(is_same_thread)) {
+            let mut existing = batches.iter_mut();
+            match existing.find(|batch| batch.first().is_some_and(is_same_thread)) {
                 Some(batch) => batch.push(self.clone()),
                 None => batches.push(vec![self.clone()]),
             }
@@ -123,9 +123,9 @@ thread_local! {
     static POSTPONED: Postponed = Postponed::default();
 }
 
-/// Wakes a task of another thread. If the caller is a client thread, it first runs its own ready tasks,
-/// because they probably have more work for the task to be woken. Any other caller wakes the task
-/// immediately.
+/// Wakes a receiver, which is a task of another thread. A client thread postpones the wake-up until its
+/// own ready tasks have run, because they will probably send more work to the same receiver. Any other
+/// thread wakes the receiver immediately.
 pub(crate) fn wake_after_ready_tasks(waker: Waker) {
     if Role::current() != Role::Client {
         return waker.wake();
@@ -134,7 +134,7 @@ pub(crate) fn wake_after_ready_tasks(waker: Waker) {
         let mut wakers = postponed.lock();
         if wakers.is_empty() {
             let postponed = postponed.clone();
-            // A new task runs after those that are ready.
+            // tokio runs a new task after the tasks that are already ready.
             Handle::current().spawn(async move {
                 let wakers = std::mem::take(&mut *postponed.lock());
                 wakers.into_iter().for_each(Waker::wake);

@@ -20,7 +20,7 @@ fn client_threads(count: usize) -> ClientThreads {
     ClientThreads::start(NonZeroUsize::new(count).unwrap()).unwrap()
 }
 
-/// Runs a connection and returns its result.
+/// Runs `connection` on one of the client threads and returns its result.
 async fn run_on<T: Send + 'static>(
     threads: &ClientThreads,
     connection: impl Future<Output = T> + Send + 'static,
@@ -78,11 +78,11 @@ async fn a_thousand_requests_need_one_wake_up_of_their_thread() {
     let served = Arc::new(AtomicUsize::new(0));
     run_on(&threads, start_requests(1000, receiver, served.clone())).await;
     // While the thread is blocked, tokio keeps each wake-up from another thread in its global queue.
-    let (resume, blocked) = mpsc::channel::<()>();
+    let (resume, until_resumed) = mpsc::channel::<()>();
     let (sender, runtime) = oneshot::channel();
     let block = async move {
         sender.send(Handle::current()).unwrap();
-        blocked.recv().unwrap_err();
+        until_resumed.recv().unwrap_err();
     };
     threads.spawner().spawn(block).await;
     let runtime = runtime.await.unwrap();
@@ -98,23 +98,26 @@ async fn a_thousand_requests_need_one_wake_up_of_their_thread() {
 #[tokio::test]
 async fn other_tasks_run_between_thousands_of_woken_ones() {
     const STREAMS: usize = 5_000;
-    let longest = run_on(&client_threads(1), async {
+    let longest_run = run_on(&client_threads(1), async {
         let (event, receiver) = watch::channel(());
         let served = Arc::new(AtomicUsize::new(0));
         start_requests(STREAMS, receiver, served.clone()).await;
         let apply = thread::spawn(move || wake_together(|| event.send(())));
         apply.join().unwrap().unwrap();
-        let (mut before, mut longest) = (0, 0);
-        while before < STREAMS {
+        let (mut served_before, mut longest_run) = (0, 0);
+        while served_before < STREAMS {
             yield_now().await;
-            let now = served.load(Relaxed);
-            longest = longest.max(now - before);
-            before = now;
+            let served_now = served.load(Relaxed);
+            longest_run = longest_run.max(served_now - served_before);
+            served_before = served_now;
         }
-        longest
+        longest_run
     })
     .await;
-    assert!(longest <= 1_000, "{longest} streams in a row");
+    assert!(
+        longest_run <= 1_000,
+        "{longest_run} streams ran before another task got its turn"
+    );
 }
 
 #[tokio::test]
@@ -145,8 +148,8 @@ async fn requests_that_are_ready_together_arrive_in_one_batch() {
 async fn a_client_thread_can_block_until_the_receiver_has_an_item() {
     let queue = Arc::new(Queue::default());
     let consensus = TaskThread::consensus().unwrap();
-    let (receiver, (received, until_received)) = (queue.clone(), mpsc::channel());
-    let receive = async move { received.send(receiver.receive_all().await) };
+    let (receiver, (sender, until_received)) = (queue.clone(), mpsc::channel());
+    let receive = async move { sender.send(receiver.receive_all().await) };
     consensus.runtime().spawn(receive);
     // Tasks run in order: when the empty task below has run, the receiver is waiting.
     consensus.runtime().spawn(async {}).await.unwrap();
@@ -161,8 +164,8 @@ async fn a_client_thread_can_block_until_the_receiver_has_an_item() {
 #[tokio::test]
 async fn a_pool_does_not_wait_for_another_one() {
     let [scans, readers] = ["scan", "reader"].map(|name| Pool::new(name, 1).unwrap());
-    let (resume, blocked) = mpsc::channel::<()>();
-    let scan = scans.run(move || blocked.recv());
+    let (resume, until_resumed) = mpsc::channel::<()>();
+    let scan = scans.run(move || until_resumed.recv());
     let name = readers.run(|| thread::current().name().map(str::to_owned));
     assert_eq!(name.await.unwrap().as_deref(), Some("reader"));
     resume.send(()).unwrap();
@@ -172,14 +175,15 @@ async fn a_pool_does_not_wait_for_another_one() {
 #[tokio::test]
 async fn a_stream_that_is_no_longer_polled_does_not_keep_a_lock() {
     let lock = Arc::new(Mutex::new(()));
-    let held = lock.lock().await;
-    let shared = lock.clone();
-    let stream = pin!(run_in_own_task(async move { drop(shared.lock().await) }));
+    let guard = lock.lock().await;
+    let same_lock = lock.clone();
+    let stream = pin!(run_in_own_task(async move { drop(same_lock.lock().await) }));
     let polled = stream.poll(&mut Context::from_waker(Waker::noop()));
     assert!(polled.is_pending());
-    // Tasks run in order: first the stream starts to wait for the lock, then it gets it.
+    // Tasks run in order: when the first empty task below has run, the stream's work is waiting for the lock.
+    // When the second one has run, the work has got the lock and has released it.
     tokio::spawn(async {}).await.unwrap();
-    drop(held);
+    drop(guard);
     tokio::spawn(async {}).await.unwrap();
     assert!(lock.try_lock().is_ok());
 }
@@ -193,16 +197,19 @@ async fn only_the_consensus_thread_has_a_higher_priority() {
     let may_raise = std::thread::spawn(move || setpriority_process(None, normal - 10).is_ok());
     let may_raise = may_raise.join().unwrap();
     let consensus = TaskThread::consensus().unwrap();
-    let found = consensus.runtime().spawn(async move {
+    let nice_values = consensus.runtime().spawn(async move {
         let pool = Pool::new("pool", 1).unwrap();
         let in_pool = pool.run(niceness).await.unwrap();
         let blocking = tokio::task::spawn_blocking(niceness).await.unwrap();
         (niceness(), in_pool, blocking)
     });
-    let raised = if may_raise {
+    let consensus_niceness = if may_raise {
         (normal - 10).max(-20)
     } else {
         normal
     };
-    assert_eq!(found.await.unwrap(), (raised, normal, normal));
+    assert_eq!(
+        nice_values.await.unwrap(),
+        (consensus_niceness, normal, normal)
+    );
 }

@@ -29,10 +29,10 @@ const DISCARDED_BYTES_MAX: u64 = 64 << 10;
 /// Read size during a handshake. A `ClientHello` has about 1,500 bytes.
 const READ_BYTES: usize = 4 << 10;
 
-/// Closes a connection after a failed handshake. Before that, it gives the client time to receive
-/// the alert with the reason. Closing a socket that has unread bytes resets the connection, and the
-/// alert is lost. That matters with TLS 1.3, where a client sends its first request before the
-/// server checks its certificate.
+/// Closes a connection after a failed handshake, but first gives the client time to receive the alert
+/// with the reason. If the server closed a socket that has unread bytes, the connection would be reset
+/// and the alert would be lost. With TLS 1.3 there are often unread bytes: a client sends its first
+/// request before the server checks the client's certificate.
 async fn close_after_alert(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     let send_alert = async {
         stream.shutdown().await?;
@@ -54,7 +54,7 @@ pub struct AcceptedConnection<S = TcpStream> {
 }
 
 impl Tls {
-    /// Runs the handshake with a client that has connected from `from`. Counts errors by reason;
+    /// Runs the handshake with a client. `from` is the client's address. Counts errors by reason;
     /// the caller logs them.
     pub async fn accept<S>(
         &self,
@@ -64,7 +64,7 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        // Subscribe before the handshake, so that a reload during it is noticed.
+        // Subscribe to reloads of the TLS files now, so that a reload during the handshake is noticed.
         let changes = self.watch();
         let handshake = async {
             let mut slot = self.0.handshakes.acquire().await;
@@ -109,7 +109,7 @@ impl Tls {
             };
             let polled;
             (handshake, polled) = self.0.workers.run(work).await?;
-            slot.wait_for_client();
+            slot.mark_waiting_for_client();
             let to_send = std::mem::take(&mut buffers.lock().to_send);
             let sent = tokio::select! {
                 sent = send(&mut socket, &to_send) => sent,
@@ -143,20 +143,20 @@ impl Tls {
         let certificate = chain.first().and_then(Certificate::read);
         if self.0.policy.verify_source
             && let (Some(certificate), Some(from)) = (&certificate, from.ip())
-            && !self.is_named_in(certificate, from).await
+            && !self.allows_source(certificate, from).await
         {
             return Err(HandshakeError::WrongName);
         }
-        let certificates = CertificateMonitor::new(self.clone(), chain, None, changes);
+        let monitor = CertificateMonitor::new(self.clone(), chain, None, changes);
         Ok(AcceptedConnection {
-            stream: VerifiedStream::new(stream, certificates),
+            stream: VerifiedStream::new(stream, monitor),
             certificate,
         })
     }
 
     /// etcd's rule for peers: if a certificate names hosts or addresses, the client must connect
     /// from one of them.
-    async fn is_named_in(&self, certificate: &Certificate, from: IpAddr) -> bool {
+    async fn allows_source(&self, certificate: &Certificate, from: IpAddr) -> bool {
         let from = from.to_canonical();
         if certificate.addresses.is_empty() && certificate.dns_names.is_empty() {
             return true;
@@ -171,8 +171,8 @@ impl Tls {
                     .lookup(name)
                     .await
                     .is_ok_and(|found| found.contains(&from)),
-                // A wildcard cannot be resolved, so compare it with the names of the client's
-                // address.
+                // A wildcard cannot be resolved, so compare it with the host names that reverse DNS
+                // returns for the client's address.
                 Some(domain) => resolver.names_of(from).await.iter().any(|found| {
                     found
                         .split_once('.')

@@ -87,8 +87,8 @@ pub fn unix_path(url: &str) -> Option<&Path> {
     (!path.is_empty() && !path.ends_with('/')).then(|| Path::new(path))
 }
 
-/// The host name that the certificate of a unix socket must contain: the file name up to a colon,
-/// as in etcd's clients.
+/// The host name that the server's certificate must contain if the server listens on a unix socket.
+/// It is the file name up to the first colon, as in etcd's clients.
 pub fn unix_host(path: &Path) -> String {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let host = name.split(':').next().unwrap_or_default();

@@ -13,8 +13,8 @@ use crate::handshake_limiter::HANDSHAKE_TIMEOUT;
 use crate::tls::Tls;
 
 /// Verifies the other side's certificates again when one of them expires and when the trusted CAs
-/// or revocation lists change. An open connection ends when its certificate has expired or is
-/// revoked, or when its CA is no longer trusted.
+/// or revocation lists change. An open connection ends when the other side's certificate has expired
+/// or is revoked, or when the CA of that certificate is no longer trusted.
 pub struct CertificateMonitor {
     tls: Tls,
     chain: Vec<CertificateDer<'static>>,
@@ -65,8 +65,8 @@ impl CertificateMonitor {
             chain,
             server,
             changes,
-            // A handshake lasts at most `HANDSHAKE_TIMEOUT`, so the chain was verified later than
-            // the time that is computed here.
+            // The handshake has verified the chain, but the exact time is unknown. Use the earliest
+            // possible time: a handshake lasts at most `HANDSHAKE_TIMEOUT`.
             verified_at: SystemTime::now() - HANDSHAKE_TIMEOUT,
         }
     }

@@ -45,15 +45,15 @@ impl ClientTls {
         ClientTls::new(trusted, pair, alpn)
     }
 
-    /// Like `open`, with PEM contents of a Kubernetes Secret: a CA bundle, and a certificate with
-    /// its key. Error messages use the names `ca.crt`, `tls.crt` and `tls.key` for these three.
+    /// Like `open`, with PEM contents of a Kubernetes Secret: a CA bundle, a certificate and its key.
+    /// Error messages call them `ca.crt`, `tls.crt` and `tls.key`.
     pub fn from_pem(bundle: &[u8], pair: (&[u8], &[u8]), alpn: &[&[u8]]) -> Result<Self, Error> {
         let trusted = tls_files::parse_certificates(Path::new("ca.crt"), bundle)?;
         let pair = CertAndKey::parse(pair.0, pair.1)?;
         ClientTls::new(Some(trusted), Some(pair), alpn)
     }
 
-    /// With `trusted` = `None` the server's certificate is not verified.
+    /// If `trusted` is `None`, the server's certificate is not verified.
     fn new(
         trusted: Option<Vec<CertificateDer<'static>>>,
         pair: Option<CertAndKey>,

@@ -44,7 +44,7 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, TlsError> {
         let webpki = self.webpki.as_ref();
-        let verified = webpki.map(|webpki| {
+        let webpki_verdict = webpki.map(|webpki| {
             let verified = webpki.verify_client_cert(end_entity, intermediates, now);
             verified.map(drop)
         });
@@ -52,7 +52,7 @@ impl ClientCertVerifier for ClientVerifier {
             let trust = &self.trust;
             trust.verify(end_entity, intermediates, Purpose::Client, now)
         };
-        webpki_or_go(verified, go_verdict)?;
+        webpki_or_go(webpki_verdict, go_verdict)?;
         match self.has_allowed_names(end_entity) {
             true => Ok(ClientCertVerified::assertion()),
             false => Err(CertificateError::ApplicationVerificationFailure.into()),
@@ -134,8 +134,8 @@ impl ClientVerifier {
     }
 }
 
-/// Builds the verifier of client certificates; `None` if clients need no certificate. As in etcd,
-/// clients need one if a trusted CA is given, even without `--client-cert-auth`.
+/// Builds the verifier of client certificates; `None` if clients need no certificate. Clients need
+/// a certificate if a trusted CA is given, even without `--client-cert-auth`. etcd has the same rule.
 pub(crate) fn build(
     contents: &FileContents,
     trust: Option<&Arc<TrustStore>>,
@@ -180,13 +180,13 @@ pub(crate) fn build(
     })))
 }
 
-/// The trusted CAs for webpki; `None` if it can use none of them now.
+/// The trusted CAs for webpki; `None` if webpki can use none of them now.
 pub(crate) fn roots(
     trust: &TrustStore,
     purpose: Purpose,
 ) -> Result<Option<Arc<RootCertStore>>, Error> {
     let mut store = RootCertStore::empty();
-    for certificate in trust.authorities(purpose, UnixTime::now()) {
+    for certificate in trust.roots_for_webpki(purpose, UnixTime::now()) {
         store
             .add(certificate.clone())
             .map_err(|error| Error::Verifier(format!("trusted CA: {error}")))?;

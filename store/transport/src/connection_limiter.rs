@@ -31,7 +31,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// host at least a /64, so a host can use a new address for each connection.
 const IPV6_PREFIX_BITS: u32 = 64;
 
-/// A maximum of connections, and the counter of connections closed because of it.
+/// The maximum number of connections, and a counter of the connections that were closed to stay within it.
 #[derive(Clone, Debug)]
 pub struct ConnectionLimit {
     pub max: usize,
@@ -68,7 +68,7 @@ struct Connections {
     by_network: HashMap<Network, BTreeMap<u64, oneshot::Sender<()>>>,
 }
 
-/// Counts one connection against the limits until it is dropped.
+/// Counts one connection against the limits until this value is dropped.
 pub struct Slot {
     limiter: ConnectionLimiter,
     network: Network,
@@ -105,7 +105,7 @@ impl ConnectionLimiter {
             && let Some(oldest) = state.pending.take_oldest(largest)
         {
             let _ = oldest.send(());
-            self.report(&mut state, &self.0.pending, "pending", largest);
+            self.report_eviction(&mut state, &self.0.pending, "pending", largest);
         }
         state.pending.insert(network, number, evict);
         let slot = Slot {
@@ -117,11 +117,11 @@ impl ConnectionLimiter {
         (slot, evicted)
     }
 
-    fn report(
+    fn report_eviction(
         &self,
         state: &mut LimiterState,
         limit: &ConnectionLimit,
-        which: &str,
+        category: &str,
         from: Network,
     ) {
         limit.refused.fetch_add(1, Relaxed);
@@ -141,7 +141,7 @@ impl ConnectionLimiter {
             listener,
             from,
             max,
-            "too many {which} connections; closing connections from the network that has the most of them"
+            "too many {category} connections; closing connections from the network that has the most of them"
         );
     }
 
@@ -156,8 +156,8 @@ impl ConnectionLimiter {
         }
         let own_count = state.active.count_of(network);
         let largest = state.active.largest();
-        // Choose another network only if it has at least two connections more than this one. With a
-        // difference of one, the two networks would only swap their counts.
+        // Close a connection of another network only if that network has at least two connections more
+        // than `network`. With a difference of one, the two networks would only swap their counts.
         let larger = largest.filter(|(_, count)| *count > own_count + 1);
         let chosen = larger.map_or(network, |(larger, _)| larger);
         let newest = match chosen == network {
@@ -172,7 +172,7 @@ impl ConnectionLimiter {
             }
         };
         let _ = newest.send(());
-        self.report(&mut state, &self.0.active, "active", chosen);
+        self.report_eviction(&mut state, &self.0.active, "active", chosen);
     }
 
     fn release(&self, network: Network, number: u64) {
@@ -280,7 +280,7 @@ mod tests {
 
     use super::*;
 
-    fn limited(pending: usize, active: usize) -> ConnectionLimiter {
+    fn limiter_with_max(pending: usize, active: usize) -> ConnectionLimiter {
         let limit = |max| ConnectionLimit {
             max,
             refused: Arc::default(),
@@ -298,18 +298,19 @@ mod tests {
 
     #[test]
     fn idle_connections_of_one_host_replace_each_other() {
-        let limiter = limited(3, 10);
+        let limiter = limiter_with_max(3, 10);
         let mut client = limiter.admit(from("10.0.0.1"));
         let mut idle: Vec<_> = (0..5).map(|_| limiter.admit(from("10.0.0.2"))).collect();
-        let ended: Vec<bool> = idle.iter_mut().map(is_evicted).collect();
-        assert_eq!(ended, [true, true, true, false, false]);
+        let evicted: Vec<bool> = idle.iter_mut().map(is_evicted).collect();
+        assert_eq!(evicted, [true, true, true, false, false]);
         assert!(client.1.try_recv().is_err());
         assert_eq!(limiter.0.pending.refused.load(Relaxed), 3);
-        // The limiter never closes an active connection to make room for a pending one.
+        // The limiter never closes an active connection to make room for a pending one. `client` no longer
+        // counts as pending, so a third pending connection fits and the oldest one stays open.
         client.0.activate();
-        let third = limiter.admit(from("10.0.0.2"));
+        let third_pending = limiter.admit(from("10.0.0.2"));
         assert!(!self::is_evicted(&mut idle[3]));
-        drop((client, idle, third));
+        drop((client, idle, third_pending));
         let state = limiter.0.state.lock();
         assert_eq!((state.pending.count, state.active.count), (0, 0));
         assert!(state.pending.by_network.is_empty() && state.active.by_network.is_empty());
@@ -317,21 +318,21 @@ mod tests {
 
     #[test]
     fn one_network_cannot_use_all_active_connections() {
-        let limiter = limited(10, 4);
-        let active = |address| {
+        let limiter = limiter_with_max(10, 4);
+        let open_active = |address| {
             let connection = limiter.admit(from(address));
             connection.0.activate();
             connection
         };
         // All in one /64.
         let hosts = ["fd00::1", "fd00::2", "fd00::3", "fd00::4"];
-        let mut same_network: Vec<_> = hosts.into_iter().map(active).collect();
-        let mut fifth = active("fd00::5");
+        let mut same_network: Vec<_> = hosts.into_iter().map(open_active).collect();
+        let mut fifth = open_active("fd00::5");
         assert!(
             is_evicted(&mut fifth),
-            "its network has the most connections"
+            "the fifth connection must be closed, because its network has the most connections"
         );
-        let mut other = active("fd00:0:0:1::1");
+        let mut other = open_active("fd00:0:0:1::1");
         assert!(!is_evicted(&mut other));
         let evicted: Vec<bool> = same_network.iter_mut().map(is_evicted).collect();
         assert_eq!(evicted, [false, false, false, true]);

@@ -31,16 +31,16 @@ where
     F: Future<Output = Result<Vec<IpAddr>, ResolveError>>,
 {
     let mut addresses = lookup().await.map_err(io::Error::other)?;
-    let mut tried = 0;
+    let mut next_index = 0;
     let mut last_error = io::Error::other("the host has no address");
     // Dropping the set ends the attempts that are still running.
     let mut attempts = JoinSet::new();
     loop {
-        if let Some(address) = addresses.get(tried) {
+        if let Some(address) = addresses.get(next_index) {
             attempts.spawn(TcpStream::connect((*address, port)));
-            tried += 1;
+            next_index += 1;
         }
-        let has_tried_all = tried == addresses.len();
+        let has_tried_all = next_index == addresses.len();
         let more_addresses = async {
             sleep(NEXT_ADDRESS_DELAY).await;
             match has_tried_all {
@@ -78,9 +78,9 @@ mod tests {
         let new = listener.local_addr().unwrap();
         let old = std::net::SocketAddr::from(([127, 0, 0, 2], new.port()));
         // Linux does not answer while the backlog of a listener is full.
-        let silent = TcpSocket::new_v4().unwrap();
-        silent.bind(old).unwrap();
-        let _silent = silent.listen(0).unwrap();
+        let silent_socket = TcpSocket::new_v4().unwrap();
+        silent_socket.bind(old).unwrap();
+        let _silent_listener = silent_socket.listen(0).unwrap();
         let _in_backlog = TcpStream::connect(old).await.unwrap();
         let next_answer = Cell::new(old.ip());
         let lookup = || std::future::ready(Ok(vec![next_answer.replace(new.ip())]));
@@ -99,7 +99,7 @@ mod tests {
             format!("[::1]:{port}")
         );
         drop(listener);
-        let refused = resolver.connect("localhost", port).await.unwrap_err();
-        assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+        let error = resolver.connect("localhost", port).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
     }
 }

@@ -1,5 +1,5 @@
-//! Limits the handshakes in progress. If there are too many, the oldest one that waits for its
-//! client is ended.
+//! Limits the handshakes in progress. If there are too many, the limiter ends the oldest handshake
+//! that waits for its client.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use crate::error::HandshakeError;
 
 /// Maximum number of handshakes in progress on one [`Side`](crate::Side). A real client answers
 /// within milliseconds. So when this many are open, most clients are idle or hostile, and the
-/// oldest handshake most likely belongs to such a client. Refusing the newest instead would let
-/// idle connections keep everybody else out.
+/// oldest handshake most likely belongs to such a client. If the limiter refused the newest
+/// handshake instead, idle connections could keep all other clients out.
 pub(crate) const HANDSHAKES_MAX: usize = 1000;
 
 /// Timeout of one handshake.
@@ -95,15 +95,15 @@ impl HandshakeSlot {
     /// Call when the client's data has arrived: the handshake can no longer be evicted.
     pub fn start_work(&mut self) -> Result<(), HandshakeError> {
         let mut state = self.handshakes.0.state.lock();
-        let kept = state.waiting.remove(&self.number);
-        kept.ok_or(HandshakeError::TooManyHandshakes)?;
+        let waiting_entry = state.waiting.remove(&self.number);
+        waiting_entry.ok_or(HandshakeError::TooManyHandshakes)?;
         state.working += 1;
         self.working = true;
         Ok(())
     }
 
     /// Call when the handshake waits for the client again: it can be evicted.
-    pub fn wait_for_client(&mut self) {
+    pub fn mark_waiting_for_client(&mut self) {
         let mut state = self.handshakes.0.state.lock();
         if std::mem::take(&mut self.working) {
             state.working -= 1;
@@ -141,11 +141,11 @@ mod tests {
     #[test]
     fn the_oldest_handshake_that_waits_for_its_client_is_evicted() {
         let handshakes = HandshakeLimiter::default();
-        let enter = || handshakes.try_acquire();
-        let mut open: Vec<_> = (0..HANDSHAKES_MAX).filter_map(|_| enter()).collect();
+        let acquire = || handshakes.try_acquire();
+        let mut open: Vec<_> = (0..HANDSHAKES_MAX).filter_map(|_| acquire()).collect();
         assert_eq!(open.len(), HANDSHAKES_MAX);
         open[0].start_work().unwrap();
-        let newest = enter().unwrap();
+        let newest = acquire().unwrap();
         assert!(!is_ready_now(open[0].evicted()) && !is_ready_now(open[2].evicted()));
         assert!(is_ready_now(open[1].evicted()));
         assert_eq!(open[1].start_work(), Err(HandshakeError::TooManyHandshakes));
@@ -157,8 +157,8 @@ mod tests {
     #[test]
     fn a_new_handshake_waits_while_all_others_are_working() {
         let handshakes = HandshakeLimiter::default();
-        let enter = |_| handshakes.try_acquire().unwrap();
-        let mut open: Vec<_> = (0..HANDSHAKES_MAX).map(enter).collect();
+        let acquire = |_| handshakes.try_acquire().unwrap();
+        let mut open: Vec<_> = (0..HANDSHAKES_MAX).map(acquire).collect();
         open.iter_mut().for_each(|slot| slot.start_work().unwrap());
         let mut newcomer = pin!(handshakes.acquire());
         let mut context = Context::from_waker(Waker::noop());

@@ -11,7 +11,7 @@ pub struct HostUrl {
     pub tls: bool,
     /// In lower case. An IP address is in its shortest form and without brackets.
     pub host: String,
-    /// `None` if the URL has none. There is no default port.
+    /// `None` if the URL has no port. There is no default port.
     pub port: Option<u16>,
 }
 
@@ -61,7 +61,7 @@ impl HostUrl {
     }
 }
 
-/// Splits into the host, without brackets, and the port.
+/// Splits `host:port` into the host, without brackets, and the port.
 fn split(authority: &str) -> Option<(&str, Option<u16>)> {
     let (host, port) = match authority.strip_prefix('[') {
         Some(rest) => {

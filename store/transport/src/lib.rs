@@ -2,8 +2,8 @@
 //!
 //! A [`Tls`] holds the TLS flags of one [`Side`]: the client API or the traffic between members. It
 //! reads the certificate, key, CA bundle and revocation list, reloads them when they change, and
-//! gives each handshake its configuration. Start with `accept` for accepted connections, `connect`
-//! for outgoing ones, and `reload` for changed files.
+//! gives each handshake its configuration. The main methods are `Tls::accept` for incoming
+//! connections, `Tls::connect` for outgoing ones, and `Tls::reload` for changed files.
 //!
 //! This crate does not know the protocols inside a connection.
 

@@ -1,4 +1,4 @@
-//! Listening sockets, with the same options as those that Go creates for etcd.
+//! Listening sockets. They have the same options that Go sets on the sockets of etcd.
 
 use std::fs;
 use std::io;
@@ -34,7 +34,8 @@ impl ListenSocket {
         }
     }
 
-    /// The address it listens on. A requested port 0 is replaced by the port that the system chose.
+    /// The address that the socket listens on. If port 0 was requested, the result has the port that the
+    /// system chose.
     pub fn address(&self) -> io::Result<ListenAddress> {
         match self {
             ListenSocket::Tcp(listener) => listener.local_addr().map(ListenAddress::from),
@@ -103,7 +104,8 @@ fn new_socket(domain: Domain) -> io::Result<socket2::Socket> {
 #[derive(Debug)]
 pub struct SocketFile {
     path: PathBuf,
-    /// Device and inode. If another process has replaced the file, they differ, and `drop` keeps that file.
+    /// Device and inode. Another process may replace the file. The new file then has another identity, so
+    /// `drop` does not delete it.
     identity: (u64, u64),
 }
 
@@ -148,9 +150,9 @@ mod tests {
 
     use super::*;
 
-    fn tcp(listener: &ListenSocket) -> SocketAddr {
+    fn tcp_address(listener: &ListenSocket) -> SocketAddr {
         let Ok(ListenAddress::Tcp(address)) = listener.address() else {
-            panic!("{listener:?}");
+            panic!("expected a TCP listener, found {listener:?}");
         };
         address
     }
@@ -160,7 +162,7 @@ mod tests {
         for wildcard in ["0.0.0.0:0", "[::]:0"] {
             let wildcard: SocketAddr = wildcard.parse().unwrap();
             let listener = ListenSocket::bind(&wildcard.into()).unwrap();
-            let port = tcp(&listener).port();
+            let port = tcp_address(&listener).port();
             for host in ["127.0.0.1", "::1"] {
                 let client = TcpStream::connect((host, port)).await.unwrap();
                 let (socket, from) = listener.accept().await.unwrap();
@@ -171,14 +173,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_specific_address_accepts_no_others() {
+    async fn a_socket_with_a_specific_address_does_not_listen_on_other_addresses() {
         let loopback: SocketAddr = "127.0.0.1:0".parse().unwrap();
         let listener = ListenSocket::bind(&loopback.into()).unwrap();
-        let port = tcp(&listener).port();
+        let port = tcp_address(&listener).port();
         assert!(TcpStream::connect(("::1", port)).await.is_err());
         let wildcard: SocketAddr = ([0, 0, 0, 0], port).into();
-        let taken = ListenSocket::bind(&wildcard.into()).unwrap_err();
-        assert_eq!(taken.kind(), io::ErrorKind::AddrInUse);
+        let error = ListenSocket::bind(&wildcard.into()).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
     }
 
     #[tokio::test]
@@ -195,9 +197,9 @@ mod tests {
         let (mut socket, from) = second.accept().await.unwrap();
         assert_eq!(from, RemoteAddress::Unix);
         client.write_all(b"abc").await.unwrap();
-        let mut seen = [0; 8];
-        assert_eq!(socket.peek(&mut seen).await.unwrap(), 3);
-        assert_eq!(socket.read(&mut seen).await.unwrap(), 3);
+        let mut buffer = [0; 8];
+        assert_eq!(socket.peek(&mut buffer).await.unwrap(), 3);
+        assert_eq!(socket.read(&mut buffer).await.unwrap(), 3);
         drop(second);
         assert!(!path.exists());
         fs::write(&path, "data").unwrap();

@@ -14,7 +14,7 @@ pub enum TlsVersion {
     Tls13,
 }
 
-/// The names that `--cipher-suites` accepts. As in etcd, these are all names that Go's `crypto/tls` knows.
+/// The names that `--cipher-suites` accepts. As in etcd, these are all the names that Go's `crypto/tls` knows.
 const CIPHER_SUITES: &[(&str, rustls::CipherSuite)] = {
     use rustls::CipherSuite as S;
     macro_rules! named {
@@ -132,14 +132,14 @@ impl TlsPolicy {
         if self.cipher_suites.is_empty() {
             return Ok(Arc::new(provider));
         }
-        let mut named = Vec::new();
+        let mut allowed = Vec::new();
         for name in &self.cipher_suites {
             let known = CIPHER_SUITES.iter().find(|(known, _)| known == name);
-            named.push(known.ok_or_else(|| Error::UnknownSuite(name.clone()))?.1);
+            allowed.push(known.ok_or_else(|| Error::UnknownSuite(name.clone()))?.1);
         }
         provider
             .cipher_suites
-            .retain(|suite| suite.tls13().is_some() || named.contains(&suite.suite()));
+            .retain(|suite| suite.tls13().is_some() || allowed.contains(&suite.suite()));
         let versions = self.versions()?;
         let usable = |suite: &rustls::SupportedCipherSuite| {
             versions
@@ -164,11 +164,11 @@ mod tests {
 
     #[test]
     fn cipher_suites_are_selected_by_their_go_names() {
-        let named = TlsPolicy {
+        let policy = TlsPolicy {
             cipher_suites: vec!["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256".into()],
             ..TlsPolicy::default()
         };
-        let allowed = suites(&named);
+        let allowed = suites(&policy);
         assert!(allowed.contains(&rustls::CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256));
         assert!(!allowed.contains(&rustls::CipherSuite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384));
         assert!(allowed.contains(&rustls::CipherSuite::TLS13_AES_128_GCM_SHA256));

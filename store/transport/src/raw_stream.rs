@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Bytes that a handshake has received and wants to send.
+/// The bytes that a handshake has received, and the bytes that it wants to send.
 #[derive(Default)]
 pub(crate) struct HandshakeBuffers {
     pub received: Vec<u8>,
@@ -88,7 +88,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for RawStream<S> {
             State::Handshake(buffers) => {
                 let mut buffers = buffers.lock();
                 if buffers.received.is_empty() && !buffers.ended {
-                    // No waker is needed: the handshake polls again when more has been received.
+                    // No waker is needed: `Tls::perform_handshake` polls again when it has received more bytes.
                     return Poll::Pending;
                 }
                 take_front(&mut buffers.received, buffer);

@@ -8,13 +8,13 @@ use crate::error::Error;
 use crate::tls::{LoadedConfig, Tls};
 use crate::tls_files::FileContents;
 
-/// How often the files are read. They are compared by content: Kubernetes updates a mounted Secret
-/// by changing a symbolic link, and some rotation tools preserve modification times.
+/// How often the files are read. Changes are detected by content, not by modification time: Kubernetes
+/// updates a mounted Secret by changing a symbolic link, and some rotation tools preserve modification times.
 pub const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Tls {
-    /// Checks the files until the future is dropped. If the new files are invalid, it logs the
-    /// error once and keeps the old configuration. The files can be invalid for a moment: a check
+    /// Checks the files until the future is dropped. If the new files are invalid, the error is
+    /// logged once and the old configuration stays. The files can be invalid for a moment: a check
     /// may run after the certificate was replaced and before its key is replaced.
     pub async fn watch_files(self) {
         let mut ticks = tokio::time::interval(RELOAD_INTERVAL);
@@ -23,7 +23,7 @@ impl Tls {
         loop {
             ticks.tick().await;
             let tls = self.clone();
-            // Not on the thread of the runtime: a disk may hang.
+            // A disk may hang, so do not read the files on a thread of the runtime.
             let reloaded = tokio::task::spawn_blocking(move || tls.reload()).await;
             match reloaded {
                 Ok(Ok(reloaded)) => {
@@ -50,8 +50,8 @@ impl Tls {
         }
     }
 
-    /// Reads the files and uses them if they have changed. Returns true if it has built a new
-    /// configuration. It also builds one from unchanged files when a CA has expired or become valid.
+    /// Reads the files. Builds and uses a new configuration if they have changed, or if a CA has
+    /// expired or become valid. Returns true if the configuration was replaced.
     pub fn reload(&self) -> Result<bool, Error> {
         let contents = FileContents::read(&self.0.files)?;
         let current = self.current();

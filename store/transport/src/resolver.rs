@@ -18,10 +18,13 @@ use hickory_resolver::proto::rr::{Name, RData};
 /// Timeout for one name server.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Longest time that a DNS record or the answer "not found" is cached, whatever its time to live. The time
-/// is short because a new pod already runs before its name resolves to its new address, and its member
-/// cannot become ready until the other members find it. For records, the hickory resolver rounds this time
-/// down to whole seconds, which gives zero. So it caches only "not found".
+/// Longest time that a DNS record or the answer "not found" is cached, whatever its time to live.
+///
+/// A new pod already runs before its name resolves to its new address. The member in that pod cannot become
+/// ready until the other members find this address, so they must not keep an old answer for long.
+///
+/// For records, the hickory resolver rounds this limit down to whole seconds, which gives zero. So in
+/// practice only "not found" is cached.
 const CACHE_TTL_MAX: Duration = Duration::from_millis(200);
 
 /// Asks the system's name servers. Clones share the cache.
@@ -40,7 +43,7 @@ impl Resolver {
     /// Reads the system's settings. If they are unusable, only IP addresses and the names in the
     /// hosts file resolve.
     pub fn system() -> Result<Resolver, ResolveError> {
-        let settings = |error: &dyn fmt::Display| ResolveError::Settings(error.to_string());
+        let settings_error = |error: &dyn fmt::Display| ResolveError::Settings(error.to_string());
         let mut builder = match TokioResolver::builder_tokio() {
             Ok(builder) => builder,
             Err(error) => {
@@ -54,7 +57,7 @@ impl Resolver {
         options.ip_strategy = LookupIpStrategy::Ipv4AndIpv6;
         options.positive_max_ttl = Some(CACHE_TTL_MAX);
         options.negative_max_ttl = Some(CACHE_TTL_MAX);
-        let resolver = builder.build().map_err(|error| settings(&error))?;
+        let resolver = builder.build().map_err(|error| settings_error(&error))?;
         Ok(Resolver(Arc::new(resolver)))
     }
 
@@ -67,18 +70,18 @@ impl Resolver {
         if name.eq_ignore_ascii_case("localhost") {
             return Ok(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
         }
-        let failed = |reason: String| ResolveError::Lookup {
+        let lookup_error = |reason: String| ResolveError::Lookup {
             name: name.to_owned(),
             reason,
         };
-        let asked = dns_name(name).map_err(|error| failed(error.to_string()))?;
-        let found = self.0.lookup_ip(asked).await;
+        let query = dns_name(name).map_err(|error| lookup_error(error.to_string()))?;
+        let found = self.0.lookup_ip(query).await;
         let found: Vec<IpAddr> = found
-            .map_err(|error| failed(error.to_string()))?
+            .map_err(|error| lookup_error(error.to_string()))?
             .iter()
             .collect();
         match found.is_empty() {
-            true => Err(failed("it has no address".to_owned())),
+            true => Err(lookup_error("it has no address".to_owned())),
             false => Ok(found),
         }
     }

@@ -17,8 +17,8 @@ use crate::tls_files::MemberTlsFiles;
 const CERT_FILE: &str = "cert.pem";
 const KEY_FILE: &str = "key.pem";
 
-/// Returns the files of a self-signed certificate in `dir`. If they do not exist, creates them for
-/// `hosts`, valid for `years`. Only the owner can read the key.
+/// Returns the files of a self-signed certificate in `dir`. If they do not exist, creates a certificate
+/// for `hosts`. The certificate is valid for the given number of years. Only the owner can read the key.
 pub fn self_signed(dir: &Path, hosts: &[String], years: u32) -> Result<MemberTlsFiles, Error> {
     let files = MemberTlsFiles {
         cert: dir.join(CERT_FILE),
@@ -28,9 +28,9 @@ pub fn self_signed(dir: &Path, hosts: &[String], years: u32) -> Result<MemberTls
     if files.cert.exists() && files.key.exists() {
         return Ok(files);
     }
-    let failed = |error: rcgen::Error| Error::SelfSigned(error.to_string());
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed)?;
-    let mut params = CertificateParams::new(hosts.to_vec()).map_err(failed)?;
+    let to_error = |error: rcgen::Error| Error::SelfSigned(error.to_string());
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(to_error)?;
+    let mut params = CertificateParams::new(hosts.to_vec()).map_err(to_error)?;
     let mut name = DistinguishedName::new();
     name.push(DnType::OrganizationName, "mainstay");
     params.distinguished_name = name;
@@ -44,7 +44,7 @@ pub fn self_signed(dir: &Path, hosts: &[String], years: u32) -> Result<MemberTls
         ExtendedKeyUsagePurpose::ServerAuth,
         ExtendedKeyUsagePurpose::ClientAuth,
     ];
-    let certificate = params.self_signed(&key).map_err(failed)?;
+    let certificate = params.self_signed(&key).map_err(to_error)?;
     fs::create_dir_all(dir).map_err(|source| Error::Write {
         path: dir.to_owned(),
         source,

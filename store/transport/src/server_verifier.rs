@@ -1,5 +1,5 @@
-//! Verifies the certificates of servers that this member connects to: a trusted CA must have signed
-//! them, and they must contain the host name.
+//! Verifies the certificate of a server that this member connects to. The certificate must be signed
+//! by a trusted CA and must contain the host name.
 
 use std::sync::Arc;
 
@@ -24,9 +24,10 @@ pub(crate) struct ServerVerifier {
 
 #[derive(Debug)]
 enum Rule {
-    /// Accepts any certificate: with `--peer-auto-tls`, where all are self-signed, and for clients
-    /// that skip verification. As in etcd, the server only needs to prove that it has the private key.
-    /// This protects against eavesdropping, but not against a server that pretends to be another.
+    /// Accepts any certificate. Members use this rule with `--peer-auto-tls`, where all certificates are
+    /// self-signed. Clients use it if they skip verification. The server only needs to prove that it has
+    /// the private key, as in etcd. This protects against eavesdropping, but not against a server that
+    /// pretends to be another.
     Any,
     /// Verifies with webpki. If webpki refuses the certificate, tries Go's rules (`trust_store.rs`).
     Trusted {

@@ -10,21 +10,21 @@ use x509_parser::prelude::{SubjectPublicKeyInfo, X509Certificate};
 
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
-/// True if the key `issuer` has signed the certificate.
+/// True if the certificate's signature is valid for the issuer's public key.
 pub(crate) fn is_signed_by(
-    issuer: &SubjectPublicKeyInfo<'_>,
+    issuer_key: &SubjectPublicKeyInfo<'_>,
     certificate: &X509Certificate<'_>,
     algorithms: &WebPkiSupportedAlgorithms,
 ) -> bool {
     let Some(id) = signature_algorithm(certificate.as_raw()) else {
         return false;
     };
-    let known = algorithms.all.iter().copied();
+    let supported = algorithms.all.iter().copied();
     let message = certificate.tbs_certificate.as_ref();
     certificate.signature_algorithm == certificate.tbs_certificate.signature
         && is_valid_signature(
-            issuer,
-            known.filter(|known| *known.signature_alg_id() == *id),
+            issuer_key,
+            supported.filter(|algorithm| *algorithm.signature_alg_id() == *id),
             message,
             &certificate.signature_value.data,
         )
@@ -40,12 +40,12 @@ pub(crate) fn verify_tls12(
 ) -> Result<HandshakeSignatureValid, TlsError> {
     let (_, certificate) =
         X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
-    let mut offered = algorithms.mapping.iter();
-    let (_, offered) = offered
+    let mut schemes = algorithms.mapping.iter();
+    let (_, candidates) = schemes
         .find(|(scheme, _)| *scheme == signed.scheme)
         .ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;
     let key = certificate.public_key();
-    match is_valid_signature(key, offered.iter().copied(), message, signed.signature()) {
+    match is_valid_signature(key, candidates.iter().copied(), message, signed.signature()) {
         true => Ok(HandshakeSignatureValid::assertion()),
         false => Err(CertificateError::BadSignature.into()),
     }
@@ -70,13 +70,13 @@ fn is_valid_signature(
     message: &[u8],
     signature: &[u8],
 ) -> bool {
-    let key_id = der_contents(key.raw).and_then(|(contents, _)| der_contents(contents));
-    let Some((key_id, _)) = key_id else {
+    let key_algorithm = der_contents(key.raw).and_then(|(contents, _)| der_contents(contents));
+    let Some((key_algorithm, _)) = key_algorithm else {
         return false;
     };
     let key = &key.subject_public_key.data;
     algorithms.any(|algorithm| {
-        *algorithm.public_key_alg_id() == *key_id
+        *algorithm.public_key_alg_id() == *key_algorithm
             && algorithm.verify_signature(key, message, signature).is_ok()
     })
 }

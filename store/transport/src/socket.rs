@@ -14,8 +14,8 @@ use tokio::net::{TcpStream, UnixStream};
 
 use crate::address::canonical;
 
-/// Idle time before the kernel sends TCP keepalive probes, which notice a vanished client or
-/// member. etcd uses the same time.
+/// Idle time before the kernel sends TCP keepalive probes. The probes detect that a client or a
+/// member has disappeared. etcd uses the same time.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 
 /// The read half of a connection, with or without TLS.

@@ -41,7 +41,7 @@ impl Side {
     }
 }
 
-/// TLS of one [`Side`]. Clones share the configuration, which changes when its files do.
+/// TLS of one [`Side`]. Clones share the configuration. It changes when the TLS files change.
 #[derive(Clone)]
 pub struct Tls(pub(crate) Arc<Inner>);
 
@@ -216,8 +216,8 @@ pub(crate) fn certified_key(
     };
     let key = provider.key_provider.load_private_key(pair.key.clone_key());
     let key = key.map_err(|error| mismatch(&error))?;
-    let in_certificate = pair.chain.first().and_then(|der| public_key_of(der));
-    if key.public_key().map(|public| public.to_vec()) != in_certificate {
+    let expected_key = pair.chain.first().and_then(|der| public_key_of(der));
+    if key.public_key().map(|public| public.to_vec()) != expected_key {
         return Err(mismatch(&InconsistentKeys::KeyMismatch.into()));
     }
     let certified = CertifiedKey::new(pair.chain.clone(), key);
@@ -229,22 +229,22 @@ fn list_certificates(contents: &FileContents) -> Vec<LoadedCertificate> {
         let certificate = Certificate::read(pair.chain.first()?)?;
         Some(LoadedCertificate { role, certificate })
     };
-    let mut all: Vec<LoadedCertificate> = leaf(CertificateRole::Listening, &contents.listening)
+    let mut list: Vec<LoadedCertificate> = leaf(CertificateRole::Listening, &contents.listening)
         .into_iter()
         .collect();
-    all.extend(
+    list.extend(
         contents
             .dialling
             .iter()
             .filter_map(|pair| leaf(CertificateRole::Dialling, pair)),
     );
     let trusted = contents.trusted.iter().flatten();
-    all.extend(trusted.filter_map(|der| {
+    list.extend(trusted.filter_map(|der| {
         let certificate = Certificate::read(der)?;
         Some(LoadedCertificate {
             role: CertificateRole::Trusted,
             certificate,
         })
     }));
-    all
+    list
 }

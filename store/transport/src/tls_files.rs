@@ -102,18 +102,18 @@ impl FileContents {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    let failed = |source| Error::Io {
+    let io_error = |source| Error::Io {
         path: path.to_owned(),
         source,
     };
-    let length = fs::metadata(path).map_err(failed)?.len();
+    let length = fs::metadata(path).map_err(io_error)?.len();
     if length > FILE_BYTES_MAX {
         return Err(malformed(
             path,
             format!("the file is too large ({length} bytes)"),
         ));
     }
-    fs::read(path).map_err(failed)
+    fs::read(path).map_err(io_error)
 }
 
 /// Reads the certificates of a PEM bundle.
@@ -159,7 +159,7 @@ pub(crate) fn parse_certificates(
     path: &Path,
     pem: &[u8],
 ) -> Result<Vec<CertificateDer<'static>>, Error> {
-    // As in Go, invalid sections are skipped.
+    // Invalid sections are skipped. Go skips them too.
     let found = CertificateDer::pem_slice_iter(pem).filter_map(Result::ok);
     let found: Vec<_> = found.collect();
     match found.is_empty() {

@@ -31,8 +31,8 @@ const SUPPORTED_EXTENSIONS: &[Oid<'static>] = &[
     oid::OID_X509_EXT_SUBJECT_ALT_NAME,
     oid::OID_X509_EXT_CERTIFICATE_POLICIES,
     oid::OID_X509_EXT_CRL_DISTRIBUTION_POINTS,
-    // Listed so that `authorities` passes CAs with name constraints to webpki, which supports them.
-    // This module does not support them: `verify_issuer` refuses such CAs.
+    // An exception: only webpki supports name constraints, and `verify_issuer` refuses CAs that have them.
+    // The extension is in this list so that `roots_for_webpki` does not leave out these CAs.
     oid::OID_X509_EXT_NAME_CONSTRAINTS,
 ];
 
@@ -100,11 +100,11 @@ impl TrustStore {
             .collect()
     }
 
-    /// The roots that webpki gets: those that may sign other certificates at the time `now`. Roots that
-    /// limit the length of chains are left out, because webpki ignores this limit and only `verify` checks
-    /// it. A leaf certificate in the CA file is left out too, because webpki would accept new
-    /// certificates that its owner signs. `verify` accepts only that leaf certificate itself.
-    pub fn authorities(
+    /// The roots that may sign other certificates at the time `now`. Two kinds of roots are left out:
+    /// - A root that limits the length of chains. webpki ignores this limit; only `verify` checks it.
+    /// - A leaf certificate in the CA file. webpki would accept new certificates that the owner of the
+    ///   leaf signs. `verify` accepts only the leaf certificate itself.
+    pub fn roots_for_webpki(
         &self,
         purpose: Purpose,
         now: UnixTime,
@@ -184,11 +184,11 @@ impl TrustStore {
         }
         let usage = certificate.extended_key_usage();
         let usage = usage.map_err(|_| CertificateError::BadEncoding)?;
-        let fits = usage.is_none_or(|usage| match purpose {
+        let allows_purpose = usage.is_none_or(|usage| match purpose {
             Purpose::Client => usage.value.any || usage.value.client_auth,
             Purpose::Server => usage.value.any || usage.value.server_auth,
         });
-        match fits {
+        match allows_purpose {
             true => Ok(()),
             false => Err(CertificateError::InvalidPurpose),
         }
@@ -229,8 +229,9 @@ impl Search<'_> {
             .iter()
             .filter(|next| next.subject().as_raw() == issuer)
         {
-            let seen = |one: &&X509Certificate<'_>| one.public_key().raw == next.public_key().raw;
-            if chain.iter().any(seen) {
+            let same_key =
+                |one: &&X509Certificate<'_>| one.public_key().raw == next.public_key().raw;
+            if chain.iter().any(same_key) {
                 continue;
             }
             let found = self.verify_issuer(next, chain, false).and_then(|()| {
@@ -257,8 +258,8 @@ impl Search<'_> {
             return Err(CertificateError::UnknownIssuer);
         };
         // Only webpki supports name constraints.
-        let constrained = !matches!(issuer.name_constraints(), Ok(None));
-        if constrained || !may_sign(issuer, chain.len() - 1, is_root) {
+        let has_constraints = !matches!(issuer.name_constraints(), Ok(None));
+        if has_constraints || !may_sign(issuer, chain.len() - 1, is_root) {
             return Err(CertificateError::UnknownIssuer);
         }
         self.trust.check(issuer, self.purpose, self.now)?;
@@ -270,8 +271,8 @@ impl Search<'_> {
     }
 }
 
-/// True if `issuer` may sign in a chain that has `intermediates` certificates between it and the leaf. A
-/// certificate of X.509 version 1 does not say whether it is a CA, and may sign only if it is a root.
+/// True if `issuer` may sign in a chain. `intermediates` is the number of certificates between the issuer and the
+/// leaf. A certificate of X.509 version 1 does not say whether it is a CA, so it may sign only if it is a root.
 fn may_sign(issuer: &X509Certificate<'_>, intermediates: usize, is_root: bool) -> bool {
     let (Ok(constraints), Ok(usage)) = (issuer.basic_constraints(), issuer.key_usage()) else {
         return false;

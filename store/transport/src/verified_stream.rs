@@ -19,7 +19,7 @@ pub struct VerifiedStream<S> {
     stream: S,
     /// Checks the certificate in the background, so that reads and writes only look at the result.
     monitor: AbortHandle,
-    ended: oneshot::Receiver<HandshakeError>,
+    monitor_result: oneshot::Receiver<HandshakeError>,
     error: Option<HandshakeError>,
 }
 
@@ -31,15 +31,15 @@ impl<S> Drop for VerifiedStream<S> {
 
 impl<S> VerifiedStream<S> {
     pub(crate) fn new(stream: S, certificates: CertificateMonitor) -> VerifiedStream<S> {
-        let (end, ended) = oneshot::channel();
+        let (sender, monitor_result) = oneshot::channel();
         let monitor = tokio::spawn(async move {
             // `send` fails if the connection has been closed already.
-            let _ = end.send(certificates.wait_until_invalid().await);
+            let _ = sender.send(certificates.wait_until_invalid().await);
         });
         VerifiedStream {
             stream,
             monitor: monitor.abort_handle(),
-            ended,
+            monitor_result,
             error: None,
         }
     }
@@ -53,11 +53,11 @@ impl<S> VerifiedStream<S> {
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let error = match &self.error {
             Some(error) => error.clone(),
-            None => match Pin::new(&mut self.ended).poll(context) {
+            None => match Pin::new(&mut self.monitor_result).poll(context) {
                 Poll::Pending => return Ok(()),
-                Poll::Ready(ended) => {
+                Poll::Ready(result) => {
                     // The monitor ends early only if the runtime is shutting down.
-                    let error = ended.unwrap_or(HandshakeError::Closed);
+                    let error = result.unwrap_or(HandshakeError::Closed);
                     if error != HandshakeError::Closed {
                         tracing::warn!(reason = %error, "closing an open connection");
                     }

@@ -4,7 +4,7 @@ use crate::bytes_at::{u32_at, u64_at};
 use crate::record::{self, Mismatch, Record};
 
 /// The offset and the size of a batch are multiples of this number of bytes. So a batch never shares a page
-/// with durable bytes, and the kernel need not read a page of a recycled segment before it overwrites it.
+/// with durable bytes, and the kernel can overwrite a page of a recycled segment without reading it first.
 pub(crate) const PAGE: usize = 4096;
 
 /// Bytes in a batch before the first record.
@@ -65,10 +65,12 @@ pub(crate) fn header(bytes: &[u8], generation: u64, offset: u64) -> Result<Batch
     correct[8..16].copy_from_slice(&generation.to_le_bytes());
     correct[16..24].copy_from_slice(&offset.to_le_bytes());
     let actual = crc32c::crc32c(&correct[4..]);
-    let same = correct[4..] == disk[4..];
+    let same_as_disk = correct[4..] == disk[4..];
     let fields = (u64_at(disk, 24), u32_at(disk, 32), u32_at(disk, 36));
     match fields {
-        (Some(durable_offset), Some(body_len), Some(count)) if same && actual == expected => {
+        (Some(durable_offset), Some(body_len), Some(count))
+            if same_as_disk && actual == expected =>
+        {
             Ok(BatchHeader {
                 durable_offset,
                 body_len: body_len as usize,
@@ -163,7 +165,7 @@ mod tests {
             assert_ne!(mismatch.expected, mismatch.actual, "bit {bit}");
         }
         for cut in 0..BATCH_HEADER {
-            assert!(header(&buf[..cut], 7, 8192).is_err(), "cut {cut}");
+            assert!(header(&buf[..cut], 7, 8192).is_err(), "only {cut} bytes");
         }
     }
 }

@@ -18,7 +18,7 @@ pub struct EntryId {
 /// One raft entry. The log does not interpret `kind` or `payload`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Stored in the record's header.
+    /// Stored in the header of the entry's record on disk.
     pub id: EntryId,
     /// Set by the raft crate: blank, normal or membership.
     pub kind: u8,
@@ -36,8 +36,8 @@ pub struct State {
     pub last: Option<EntryId>,
     /// The newest saved vote.
     pub vote: Option<Bytes>,
-    /// The newest saved committed hint: the last entry that was known to be committed. It never refers to
-    /// an entry that the log does not have.
+    /// The committed hint that was saved last. This hint names the last entry that was known to be committed.
+    /// It never refers to an entry that the log does not have.
     pub committed: Option<Bytes>,
     /// What was found and repaired when the log was opened.
     pub recovered: Recovery,
@@ -50,8 +50,8 @@ pub struct Recovery {
     pub segments: usize,
     /// Number of entries that are neither purged nor truncated.
     pub entries: u64,
-    /// The torn tail that was removed, if there was one: a batch that was being written when the power
-    /// failed and was never acknowledged.
+    /// The torn tail that was removed, if there was one. A torn tail is a batch that was being written
+    /// when the power failed. Such a batch was never acknowledged.
     pub torn_tail: Option<TornTail>,
 }
 

@@ -53,7 +53,7 @@ pub enum Error {
         /// What is wrong.
         what: &'static str,
     },
-    /// Another version of this program wrote the segment, in a format that this one does not know.
+    /// Another version of this program wrote the segment, in a format that this version does not know.
     #[error(
         "{} has raft log format version {found}, this program reads version {supported}",
         file.display()
@@ -90,7 +90,8 @@ pub enum Error {
         /// Index of the newest purged entry.
         purged: u64,
     },
-    /// A payload, vote or hint exceeds [`crate::RECORD_BYTES_MAX`].
+    /// An entry's payload, a vote or a committed hint (the last index known to be committed) exceeds
+    /// [`crate::RECORD_BYTES_MAX`].
     #[error("record of {bytes} bytes exceeds the limit of {max}")]
     TooLarge {
         /// Size of the record.

@@ -13,7 +13,7 @@ use crate::segment::Segment;
 pub(crate) struct Index {
     first: u64,
     locations: VecDeque<Location>,
-    /// The first entry of each segment, ascending.
+    /// One run for each segment, in the order of the entries.
     runs: VecDeque<Run>,
 }
 
@@ -23,6 +23,7 @@ struct Location {
     payload_len: u32,
 }
 
+/// The consecutive entries that are in one segment.
 struct Run {
     first: u64,
     segment: Arc<Segment>,
@@ -38,7 +39,7 @@ pub(crate) struct Position<'a> {
 }
 
 impl Index {
-    /// Adds an entry. False if it does not follow the last one.
+    /// Adds an entry. Returns false if the entry does not follow the last one, or if its offset or length exceeds `u32`.
     pub fn put(
         &mut self,
         index: u64,
@@ -57,8 +58,8 @@ impl Index {
         if index != self.first + self.locations.len() as u64 {
             return false;
         }
-        let same = |run: &Run| Arc::ptr_eq(&run.segment, segment);
-        if !self.runs.back().is_some_and(same) {
+        let in_segment = |run: &Run| Arc::ptr_eq(&run.segment, segment);
+        if !self.runs.back().is_some_and(in_segment) {
             self.runs.push_back(Run {
                 first: index,
                 segment: Arc::clone(segment),
@@ -117,11 +118,11 @@ impl Index {
 
     /// See [`crate::Wal::purge_point_for_size`].
     pub fn purge_point_for_size(&self, bytes: u64) -> Option<u64> {
-        let mut taken = 0_u64;
+        let mut total_bytes = 0_u64;
         for (at, run) in self.runs.iter().enumerate().rev() {
-            taken = taken.saturating_add(run.segment.header.capacity);
+            total_bytes = total_bytes.saturating_add(run.segment.header.capacity);
             // The newest segment is in use, so it stays even if it is too large.
-            if taken > bytes
+            if total_bytes > bytes
                 && let Some(kept) = self.runs.get(at + 1)
             {
                 return kept.first.checked_sub(1);

@@ -13,7 +13,7 @@ use crate::record::Record;
 use crate::segment::{FIRST_BATCH, FileName, SegmentHeader};
 use crate::{EntryId, Error, SEGMENT_BYTES_MAX};
 
-/// A part of the log. [`inspect`] reports them in the order in which they are on disk.
+/// A part of the log. [`inspect`] reports the parts in the order in which they are on disk.
 #[derive(Debug)]
 pub enum LogItem {
     Segment {
@@ -50,14 +50,14 @@ pub enum LogRecord {
 
 /// Reports everything in the log directory `dir` to `report`. Fails only if the directory cannot be listed.
 pub fn inspect(dir: &Path, mut report: impl FnMut(LogItem)) -> Result<(), Error> {
-    let failed = |op, source: std::io::Error| Error::Io {
+    let io_error = |op, source: std::io::Error| Error::Io {
         op,
         file: dir.to_owned(),
         source: Arc::new(source),
     };
     let mut sequences = Vec::new();
-    for entry in fs::read_dir(dir).map_err(|error| failed("list", error))? {
-        let name = entry.map_err(|error| failed("list", error))?.file_name();
+    for entry in fs::read_dir(dir).map_err(|error| io_error("list", error))? {
+        let name = entry.map_err(|error| io_error("list", error))?.file_name();
         if let Some(FileName::Segment(sequence)) = name.to_str().and_then(FileName::parse) {
             sequences.push(sequence);
         }
@@ -89,8 +89,8 @@ fn read(file: &Path) -> Result<Bytes, Error> {
 /// The last entry of a log according to its valid batches; `None` if the log is empty.
 pub fn last_entry(dir: &Path) -> Result<Option<EntryId>, Error> {
     let mut end = LogEnd::default();
-    inspect(dir, |found| {
-        if let LogItem::Record { record, .. } = found {
+    inspect(dir, |item| {
+        if let LogItem::Record { record, .. } = item {
             end.apply(&record);
         }
     })?;
@@ -150,11 +150,11 @@ fn report_segment(file: &Path, sequence: u64, bytes: &Bytes, report: &mut impl F
     let generation = match header {
         Ok(header) => header.generation,
         Err(error) => {
-            // The segment header is damaged. We need only its generation, and every batch header has a copy.
-            let found = first_generation(bytes);
-            let next = found.map(|_| FIRST_BATCH);
+            // The segment header is damaged. We need only the generation, which is also in every batch header.
+            let generation = first_generation(bytes);
+            let next = generation.map(|_| FIRST_BATCH);
             report(LogItem::Damage { error, next });
-            match found {
+            match generation {
                 Some(generation) => generation,
                 None => return,
             }
@@ -193,14 +193,15 @@ impl Walk<'_> {
         let mismatch = match batch::header(rest, self.generation, self.offset) {
             Ok(header) => {
                 let length = BATCH_HEADER.saturating_add(header.body_len);
-                let whole = rest.get(..length).unwrap_or(rest);
-                let checked = batch::check_body(whole, header, self.generation, self.offset);
-                if checked.is_ok() && whole.len() == length {
-                    self.report_records(whole, report);
+                let batch_bytes = rest.get(..length).unwrap_or(rest);
+                let body_check =
+                    batch::check_body(batch_bytes, header, self.generation, self.offset);
+                if body_check.is_ok() && batch_bytes.len() == length {
+                    self.report_records(batch_bytes, report);
                     self.offset += batch::padded(header.body_len) as u64;
                     return true;
                 }
-                match checked {
+                match body_check {
                     Err(batch::BodyError::Record(_, mismatch)) => Some(mismatch),
                     _ => None,
                 }
@@ -250,8 +251,8 @@ impl Walk<'_> {
             if rest.is_empty() {
                 return None;
             }
-            let likely = batch::may_be_header(rest, self.generation);
-            if likely && batch::header(rest, self.generation, offset).is_ok() {
+            let may_be_header = batch::may_be_header(rest, self.generation);
+            if may_be_header && batch::header(rest, self.generation, offset).is_ok() {
                 return Some(offset);
             }
             offset = offset.checked_add(PAGE as u64)?;
@@ -307,7 +308,7 @@ mod tests {
 
     fn list_items(dir: &Path) -> (Vec<u64>, Vec<Option<u64>>) {
         let (mut indexes, mut damage) = (Vec::new(), Vec::new());
-        inspect(dir, |found| match found {
+        inspect(dir, |item| match item {
             LogItem::Record {
                 record: LogRecord::Entry { id, .. },
                 ..
@@ -343,28 +344,28 @@ mod tests {
             kind: 7,
             payload: Bytes::new(),
         };
-        let after = |records: &[LogRecord]| {
+        let last_of = |records: &[LogRecord]| {
             let mut end = LogEnd::default();
             records.iter().for_each(|record| end.apply(record));
             end.last().map(|id| (id.term, id.index))
         };
         let two_terms = || vec![entry(1, 1), entry(1, 2), entry(2, 3), entry(2, 4)];
-        let with = |more: Vec<LogRecord>| after(&[two_terms(), more].concat());
-        assert_eq!(after(&[]), None);
-        assert_eq!(with(vec![]), Some((2, 4)));
-        assert_eq!(with(vec![LogRecord::Truncate(Some(2))]), Some((1, 2)));
+        let last_with = |more: Vec<LogRecord>| last_of(&[two_terms(), more].concat());
+        assert_eq!(last_of(&[]), None);
+        assert_eq!(last_with(vec![]), Some((2, 4)));
+        assert_eq!(last_with(vec![LogRecord::Truncate(Some(2))]), Some((1, 2)));
         assert_eq!(
-            with(vec![LogRecord::Truncate(Some(3)), entry(5, 4)]),
+            last_with(vec![LogRecord::Truncate(Some(3)), entry(5, 4)]),
             Some((5, 4))
         );
-        assert_eq!(with(vec![LogRecord::Truncate(None)]), None);
+        assert_eq!(last_with(vec![LogRecord::Truncate(None)]), None);
         let purge = |term, index| LogRecord::Purge(EntryId { term, index });
-        assert_eq!(with(vec![purge(2, 3)]), Some((2, 4)));
-        assert_eq!(with(vec![purge(7, 30)]), Some((7, 30)));
+        assert_eq!(last_with(vec![purge(2, 3)]), Some((2, 4)));
+        assert_eq!(last_with(vec![purge(7, 30)]), Some((7, 30)));
         let back_to_snapshot = vec![purge(7, 30), entry(7, 31), LogRecord::Truncate(Some(30))];
-        assert_eq!(with(back_to_snapshot), Some((7, 30)));
+        assert_eq!(last_with(back_to_snapshot), Some((7, 30)));
         assert_eq!(
-            with(vec![purge(1, 2), LogRecord::Truncate(Some(2))]),
+            last_with(vec![purge(1, 2), LogRecord::Truncate(Some(2))]),
             Some((1, 2))
         );
     }
@@ -378,15 +379,15 @@ mod tests {
         // Damage the payload of the second batch.
         file.write_all_at(b"x", FIRST_BATCH + PAGE as u64 + 90)
             .unwrap();
-        let after = FIRST_BATCH + 2 * PAGE as u64;
+        let third_batch = FIRST_BATCH + 2 * PAGE as u64;
         assert_eq!(
             list_items(dir.path()),
-            (vec![1, 3, 4, 5], vec![Some(after)])
+            (vec![1, 3, 4, 5], vec![Some(third_batch)])
         );
         // The entries are found even if the segment header is damaged too.
         file.write_all_at(&[0; 64], 0).unwrap();
         let (indexes, damage) = list_items(dir.path());
         assert_eq!(indexes, [1, 3, 4, 5]);
-        assert_eq!(damage, [Some(FIRST_BATCH), Some(after)]);
+        assert_eq!(damage, [Some(FIRST_BATCH), Some(third_batch)]);
     }
 }

@@ -1,5 +1,5 @@
-//! Runs callers and the writer thread in many orders of their steps. If a wake-up is lost, the test fails
-//! with a deadlock, because no later change wakes the thread.
+//! Runs the steps of the callers and of the writer thread in many different orders. If a wake-up is lost, the
+//! test fails with a deadlock, because no later change wakes the writer thread.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -78,18 +78,18 @@ fn closing_the_log_still_calls_back_for_every_accepted_change() {
         let dir = tempfile::tempdir().unwrap();
         let wal = Wal::open(options(dir.path())).unwrap();
         let changes = Changes::default();
-        let (appender, counted) = (wal.clone(), changes.clone());
+        let (appender, counter) = (wal.clone(), changes.clone());
         let appends = thread::spawn(move || {
             for index in 0..3 {
-                if !counted.submit(|done| appender.append(vec![entry(index)], done)) {
+                if !counter.submit(|done| appender.append(vec![entry(index)], done)) {
                     break;
                 }
             }
         });
-        let (voter, counted) = (wal.clone(), changes.clone());
+        let (vote_writer, counter) = (wal.clone(), changes.clone());
         let votes = thread::spawn(move || {
-            counted.submit(|done| voter.save_vote(Bytes::from_static(b"vote"), done));
-            counted.submit(|done| voter.purge(EntryId { term: 1, index: 0 }, done));
+            counter.submit(|done| vote_writer.save_vote(Bytes::from_static(b"vote"), done));
+            counter.submit(|done| vote_writer.purge(EntryId { term: 1, index: 0 }, done));
         });
         wal.clone().close();
         appends.join().unwrap();
@@ -127,10 +127,10 @@ fn a_read_never_returns_replaced_entries_together_with_new_ones() {
             ..options(dir.path())
         };
         let wal = Wal::open(options).unwrap();
-        let (send, durable) = shuttle::sync::mpsc::channel();
+        let (send, results) = shuttle::sync::mpsc::channel();
         let done = Box::new(move |result| drop(send.send(result)));
         wal.append((0..2).map(entry).collect(), done).unwrap();
-        durable.recv().unwrap().unwrap();
+        results.recv().unwrap().unwrap();
         let reader = wal.clone();
         let read = thread::spawn(move || reader.read(0, 3, usize::MAX).unwrap());
         let new_entry = |index| Entry {
@@ -144,7 +144,7 @@ fn a_read_never_returns_replaced_entries_together_with_new_ones() {
         let terms: Vec<u64> = read.iter().map(|entry| entry.id.term).collect();
         assert!(
             terms == [1, 1] || [1, 2, 2].starts_with(&terms),
-            "{terms:?}"
+            "the read mixed old and new entries; their terms: {terms:?}"
         );
     });
 }

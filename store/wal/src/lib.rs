@@ -1,8 +1,9 @@
 //! The raft log on disk: append-only segments, one writer thread, one fdatasync per batch.
 //!
-//! It stores the entries, the vote, the purge point and the committed hint. It does not know raft's
-//! rules, the content of payloads, or tonic, and it does not lock its directory. It never returns bytes
-//! that failed their checksum, and after a failed write or sync it stops permanently.
+//! The log stores the entries, the vote, the purge point (the newest removed entry) and the committed hint
+//! (the last index known to be committed). It does not know raft's rules or the content of payloads, and it
+//! does not use tonic. It does not lock its directory. It never returns bytes that failed their checksum.
+//! After a failed write or sync it stops permanently.
 //!
 //! Read next: `README.md` for the format, then `wal.rs`, `writer.rs`, `recovery.rs`.
 

@@ -21,7 +21,8 @@ pub const BATCH_BYTES_MAX: usize = 4 << 20;
 /// Largest configurable size of a segment in bytes. The index stores offsets in 32 bits.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 
-/// Largest payload, vote or hint in bytes. This is far above etcd's request limit of 1.5 MiB.
+/// Largest size in bytes of an entry's payload, a vote or a committed hint (the last index known to be committed).
+/// This is far above etcd's request limit of 1.5 MiB.
 pub const RECORD_BYTES_MAX: usize = 64 << 20;
 
 /// How to open a log. Start from [`Options::new`].
@@ -77,7 +78,7 @@ impl Options {
     }
 }
 
-/// Receives events of the writer thread. It is called on that thread, so it must be fast.
+/// Receives events of the writer thread. The methods run on that thread, so they must be fast.
 pub trait Observer: Send + Sync {
     /// One fdatasync of a segment took this long.
     fn synced(&self, _took: Duration) {}
@@ -85,7 +86,7 @@ pub trait Observer: Send + Sync {
     fn written(&self, _records: usize, _bytes: usize, _took: Duration) {}
     /// A new segment was started.
     fn rolled(&self) {}
-    /// The log has stopped permanently, and the process must end. Called before any callback gets the error.
+    /// The log has stopped permanently, and the process must end. Called before any [`crate::Callback`] gets the error.
     fn failed(&self, _error: &Error) {}
 }
 

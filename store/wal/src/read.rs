@@ -89,8 +89,8 @@ pub(crate) fn read_cached(
     Ok(Some(out))
 }
 
-/// Adds entries from memory to `out`, and stops before the entry with which `bytes` would exceed `bytes_max`.
-/// If `out` is empty, the first entry is added whatever its size.
+/// Adds entries from memory to `out`, and counts the size of their payloads in `bytes`. Stops at the first entry
+/// that does not fit into `bytes_max`. If `out` is empty, the first entry is added even if it is too large.
 fn take_cached(
     state: &LogState,
     range: Range<u64>,
@@ -98,7 +98,7 @@ fn take_cached(
     bytes_max: usize,
     out: &mut Vec<Entry>,
 ) {
-    let entries = state.visible.tail.from(range.start);
+    let entries = state.visible.tail.entries_from(range.start);
     for entry in entries.take_while(|entry| entry.id.index < range.end) {
         *bytes += entry.payload.len();
         if *bytes > bytes_max && !out.is_empty() {
@@ -108,8 +108,8 @@ fn take_cached(
     }
 }
 
-/// Chooses the entries to read next from disk; `None` if the next entry would exceed `bytes_max`. One entry is
-/// read even if it is larger, unless the result already has entries (`has_entries`).
+/// Chooses the entries to read next from disk; `None` if the next entry does not fit into `bytes_max`. If the
+/// caller has no entries yet (`has_entries` is false), the first entry is chosen even if it is too large.
 fn plan(
     state: &LogState,
     from: u64,

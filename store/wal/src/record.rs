@@ -55,7 +55,7 @@ pub(crate) fn verify(bytes: &[u8], generation: u64, offset: u64) -> Result<usize
                 Err(Mismatch { expected, actual })
             }
         }
-        // According to its length, the record ends after the batch. So report the checksum of the bytes that exist.
+        // According to its length, the record is longer than `bytes`. So report the checksum of the bytes that exist.
         None => Err(Mismatch {
             expected,
             actual: checksum(generation, offset, bytes.get(4..).unwrap_or_default()),
@@ -112,6 +112,7 @@ impl Encoder<'_> {
         self.put(VOTE, 0, ZERO, vote);
     }
 
+    /// `hint` is the last index known to be committed, as raft has encoded it.
     pub fn put_committed(&mut self, hint: &Bytes) {
         self.put(COMMITTED, 0, ZERO, hint);
     }
@@ -202,7 +203,7 @@ mod tests {
             assert!(verify(&bad, 11, 4096).is_err(), "bit {bit}");
         }
         for cut in 0..buf.len() {
-            assert!(verify(&buf[..cut], 11, 4096).is_err(), "cut {cut}");
+            assert!(verify(&buf[..cut], 11, 4096).is_err(), "only {cut} bytes");
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Opens a log: reads every segment, removes a torn tail, and fails if the log is corrupt.
 //!
 //! A power cut can damage only the last batch, because every earlier one was synced. So a wrong checksum
-//! is corruption if it is not in the last segment, or if a later batch of the same generation says that
-//! the bytes were durable.
+//! means corruption in two cases: the damaged bytes are not in the last segment, or a later batch of the
+//! same generation says that these bytes were durable.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -129,12 +129,12 @@ fn open_all(options: &Options, sequences: &[u64]) -> Result<Vec<Arc<Segment>>, E
         if header.sequence != sequence {
             return Err(malformed("the header belongs to another segment"));
         }
-        if let Some(before) = segments.last() {
-            if before.header.sequence + 1 != sequence {
-                let file = FileName::Segment(before.header.sequence + 1).path(&options.dir);
+        if let Some(previous) = segments.last() {
+            if previous.header.sequence + 1 != sequence {
+                let file = FileName::Segment(previous.header.sequence + 1).path(&options.dir);
                 return Err(Error::MissingSegment { file });
             }
-            if before.header.generation != header.previous_generation {
+            if previous.header.generation != header.previous_generation {
                 return Err(malformed("this segment does not follow the previous one"));
             }
         }
@@ -156,7 +156,7 @@ fn repair_tail(
     let mut zero_to = valid.end + BATCH_BYTES_MAX as u64;
     if let Some(error) = error {
         let later = later_batches(segment, window, valid.end)?;
-        if later.durable_beyond {
+        if later.proves_corruption {
             return Err(error);
         }
         zero_to = zero_to.max(later.end);
@@ -192,7 +192,7 @@ fn repair_tail(
 /// The batches that `later_batches` found after the valid part of a segment.
 struct LaterBatches {
     /// Whether one of these batches says that bytes after the valid part were durable.
-    durable_beyond: bool,
+    proves_corruption: bool,
     /// Offset where the last of them ends.
     end: u64,
 }
@@ -207,7 +207,7 @@ fn later_batches(
 ) -> Result<LaterBatches, Error> {
     let generation = segment.header.generation;
     let mut later = LaterBatches {
-        durable_beyond: false,
+        proves_corruption: false,
         end: offset,
     };
     let mut at = offset;
@@ -216,7 +216,7 @@ fn later_batches(
         if batch::may_be_header(bytes, generation)
             && let Ok(header) = batch::header(bytes, generation, at)
         {
-            later.durable_beyond |= header.durable_offset > offset;
+            later.proves_corruption |= header.durable_offset > offset;
             later.end = at + batch::padded(header.body_len) as u64;
         }
         at += PAGE as u64;
@@ -224,8 +224,8 @@ fn later_batches(
     Ok(later)
 }
 
-/// Overwrites bytes in `from..to` that are not zero. Returns the distance from `from` to the end of the last
-/// byte that was not zero.
+/// Fills `from..to` with zeros, and skips parts that are already zero. Returns the number of bytes from the
+/// start of the range up to and including the last byte that was not zero.
 fn zero(segment: &Segment, window: &mut Window<'_>, from: u64, to: u64) -> std::io::Result<u64> {
     static ZEROS: [u8; 16 * PAGE] = [0; 16 * PAGE];
     let (mut at, mut dirty_bytes) = (from, 0);
@@ -234,8 +234,8 @@ fn zero(segment: &Segment, window: &mut Window<'_>, from: u64, to: u64) -> std::
             .unwrap_or(ZEROS.len())
             .min(ZEROS.len());
         let bytes = window.get(at, len).map_err(std::io::Error::other)?;
-        let used = bytes.iter().rposition(|byte| *byte != 0);
-        if let (Some(last), Some(zeros)) = (used, ZEROS.get(..bytes.len())) {
+        let last_nonzero = bytes.iter().rposition(|byte| *byte != 0);
+        if let (Some(last), Some(zeros)) = (last_nonzero, ZEROS.get(..bytes.len())) {
             dirty_bytes = at - from + last as u64 + 1;
             segment.file.write_at(zeros, at)?;
         }

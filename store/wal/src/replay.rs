@@ -27,15 +27,15 @@ pub(crate) struct ValidPart {
     pub end: u64,
     /// The durable offset in the newest valid batch; equal to `end` if the log was closed.
     pub recorded_durable_offset: u64,
-    /// Why the next batch is invalid; `None` if the replay reached the end of the segment or its `limit`.
+    /// Why the next batch is invalid; `None` if the replay reached the end of the segment or the offset `limit`.
     pub error: Option<Error>,
     /// Size of the next batch if its header is valid, otherwise 0.
     pub torn_bytes: u64,
 }
 
 impl Replay {
-    /// Applies the batches of a segment up to the first invalid one, or up to `limit`. That is the offset
-    /// where the batches of this segment end, according to the header of the next segment.
+    /// Applies the batches of a segment up to the first invalid one, or up to the offset `limit`. The limit
+    /// comes from the header of the next segment, which says where the batches of this segment end.
     pub fn apply_segment(
         &mut self,
         segment: &Arc<Segment>,
@@ -58,7 +58,7 @@ impl Replay {
             {
                 Ok(header) => header,
                 Err(mismatch) => {
-                    valid.error = Some(checksum(segment, offset, mismatch));
+                    valid.error = Some(checksum_error(segment, offset, mismatch));
                     return Ok(valid);
                 }
             };
@@ -103,7 +103,7 @@ impl Replay {
                     self.max_index = self.max_index.max(Some(id.index));
                 }
                 Record::Vote(vote) => self.meta.vote = Some(Bytes::copy_from_slice(vote)),
-                Record::Committed(hint) => self.meta.committed = Some(Bytes::copy_from_slice(hint)),
+                Record::Committed(data) => self.meta.committed = Some(Bytes::copy_from_slice(data)),
                 Record::Truncate(index) => {
                     self.index.truncate_after(index);
                     let truncated = self.visible.truncate_after(index);
@@ -153,7 +153,7 @@ impl Replay {
 fn check(segment: &Segment, bytes: &[u8], header: BatchHeader, offset: u64) -> Result<(), Error> {
     match batch::check_body(bytes, header, segment.header.generation, offset) {
         Err(BodyError::Record(at, mismatch)) => {
-            Err(checksum(segment, offset + at as u64, mismatch))
+            Err(checksum_error(segment, offset + at as u64, mismatch))
         }
         Err(BodyError::Count) => Err(malformed(segment, offset, "a batch lacks records")),
         Ok(()) if bytes.len() < BATCH_HEADER + header.body_len => {
@@ -163,7 +163,11 @@ fn check(segment: &Segment, bytes: &[u8], header: BatchHeader, offset: u64) -> R
     }
 }
 
-fn checksum(segment: &Segment, offset: u64, Mismatch { expected, actual }: Mismatch) -> Error {
+fn checksum_error(
+    segment: &Segment,
+    offset: u64,
+    Mismatch { expected, actual }: Mismatch,
+) -> Error {
     Error::Checksum {
         file: segment.path.clone(),
         offset,

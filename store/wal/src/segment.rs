@@ -16,16 +16,17 @@ pub(crate) const VERSION: u8 = 1;
 
 const MAGIC: [u8; 8] = *b"MSTNDWAL";
 const RECYCLED: u8 = 1;
-const HEADER: usize = 60;
-const SUM_AT: usize = 56;
+const HEADER_BYTES: usize = 60;
+const CHECKSUM_AT: usize = 56;
 
 /// The fields of a segment's header page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentHeader {
     /// Number of the segment in the log, also in the file name.
     pub sequence: u64,
-    /// A new random number each time the file becomes a segment. So old bytes in a recycled file are never
-    /// valid. Clients do not know the number, so they cannot store a value that looks like a batch.
+    /// A new random number each time the file becomes a segment. The checksum of each batch depends on it,
+    /// so old bytes in a recycled file are never valid. Clients do not know the number, so they cannot store
+    /// a value that looks like a batch.
     pub generation: u64,
     /// Size of the file in bytes.
     pub capacity: u64,
@@ -48,8 +49,8 @@ impl SegmentHeader {
         page[32..40].copy_from_slice(&self.capacity.to_le_bytes());
         page[40..48].copy_from_slice(&self.previous_generation.to_le_bytes());
         page[48..56].copy_from_slice(&self.previous_end.to_le_bytes());
-        let sum = crc32c::crc32c(&page[..SUM_AT]);
-        page[SUM_AT..HEADER].copy_from_slice(&sum.to_le_bytes());
+        let sum = crc32c::crc32c(&page[..CHECKSUM_AT]);
+        page[CHECKSUM_AT..HEADER_BYTES].copy_from_slice(&sum.to_le_bytes());
         page
     }
 
@@ -74,8 +75,8 @@ impl SegmentHeader {
             });
         }
         let field = |at| u64_at(page, at).ok_or_else(|| malformed("the header is cut short"));
-        let expected = u32_at(page, SUM_AT).unwrap_or(0);
-        let actual = crc32c::crc32c(page.get(..SUM_AT).unwrap_or_default());
+        let expected = u32_at(page, CHECKSUM_AT).unwrap_or(0);
+        let actual = crc32c::crc32c(page.get(..CHECKSUM_AT).unwrap_or_default());
         if expected != actual {
             let file = file.to_path_buf();
             return Err(Error::Checksum {
@@ -138,7 +139,7 @@ impl FileName {
 mod tests {
     use super::*;
 
-    const HEAD: SegmentHeader = SegmentHeader {
+    const EXAMPLE: SegmentHeader = SegmentHeader {
         sequence: 7,
         generation: 99,
         capacity: 1 << 20,
@@ -149,9 +150,12 @@ mod tests {
 
     #[test]
     fn a_header_can_be_decoded_unless_a_bit_is_flipped() {
-        let page = HEAD.encode();
-        assert_eq!(SegmentHeader::decode(&page, Path::new("x")).unwrap(), HEAD);
-        for bit in 0..HEADER * 8 {
+        let page = EXAMPLE.encode();
+        assert_eq!(
+            SegmentHeader::decode(&page, Path::new("x")).unwrap(),
+            EXAMPLE
+        );
+        for bit in 0..HEADER_BYTES * 8 {
             let mut bad = page;
             bad[bit / 8] ^= 1 << (bit % 8);
             assert!(
@@ -163,7 +167,7 @@ mod tests {
 
     #[test]
     fn the_error_names_an_unknown_version() {
-        let mut page = HEAD.encode();
+        let mut page = EXAMPLE.encode();
         page[8] = 2;
         let error = SegmentHeader::decode(&page, Path::new("x")).unwrap_err();
         let text = "x has raft log format version 2, this program reads version 1";

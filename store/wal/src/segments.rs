@@ -13,7 +13,7 @@ use crate::{Error, Options};
 
 /// Size in bytes of the very first segment. It is not zeroed, which makes its syncs slower (see `spare.rs`). So the
 /// log moves on to a zeroed file as soon as one is ready.
-const STARTER_BYTES: u64 = 1 << 20;
+const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
 
 /// All segments in order. New batches go to the last one, the active segment.
 pub(crate) struct Segments {
@@ -56,11 +56,11 @@ impl Segments {
                 recorded_durable_offset,
             });
         }
-        let capacity = options.segment_bytes.min(STARTER_BYTES);
+        let capacity = options.segment_bytes.min(FIRST_SEGMENT_BYTES);
         let spare = create_file(&options, &spares, capacity)?;
         let first = SegmentHeader {
             sequence: 1,
-            generation: generation(),
+            generation: new_generation(),
             capacity,
             recycled: false,
             previous_generation: 0,
@@ -111,18 +111,17 @@ impl Segments {
         self.recorded_durable_offset < self.end && !self.at_start()
     }
 
-    /// Starts a new segment if a batch of `bytes` does not fit, or if a spare file can replace the small first
-    /// segment. The first batch of a segment is larger, because it also contains the vote, the purge point and the
-    /// committed hint: its size is `bytes_at_start`.
+    /// Starts a new segment if the next batch does not fit, or if a spare file can replace the small first segment.
+    /// `bytes` is the size of the next batch. `bytes_at_start` is its size if it becomes the first batch of a segment:
+    /// then it also contains the vote, the purge point and the committed hint (the last index known to be committed).
     pub fn make_room(&mut self, bytes: usize, bytes_at_start: usize) -> Result<(), Error> {
         let bytes = if self.at_start() {
             bytes_at_start
         } else {
             bytes
         };
-        let is_starter = self.active.segment.header.capacity < self.options.segment_bytes;
-        if bytes <= self.free_bytes()
-            && !(is_starter && !self.at_start() && self.spares.has_spare())
+        let is_small = self.active.segment.header.capacity < self.options.segment_bytes;
+        if bytes <= self.free_bytes() && !(is_small && !self.at_start() && self.spares.has_spare())
         {
             return Ok(());
         }
@@ -149,13 +148,13 @@ impl Segments {
             Some(spare) => spare,
             None => create_file(&self.options, &self.spares, capacity)?,
         };
-        let before = self.active.segment.header;
+        let previous = self.active.segment.header;
         let header = SegmentHeader {
-            sequence: before.sequence + 1,
-            generation: generation(),
+            sequence: previous.sequence + 1,
+            generation: new_generation(),
             capacity,
             recycled: spare.recycled,
-            previous_generation: before.generation,
+            previous_generation: previous.generation,
             previous_end: self.end,
         };
         let next = TrackedSegment {
@@ -234,7 +233,7 @@ fn create_file(options: &Options, spares: &Spares, capacity: u64) -> Result<Spar
 }
 
 /// Turns a spare file into a segment: writes the header, then renames the file. The header is durable
-/// before the rename, so every segment has a valid one.
+/// before the rename, so every segment has a valid header.
 fn create_segment(
     options: &Options,
     spare: Spare,
@@ -261,7 +260,7 @@ fn create_segment(
 }
 
 /// A random generation number. The randomness comes from `RandomState`, which seeds the standard library's hash maps.
-fn generation() -> u64 {
+fn new_generation() -> u64 {
     loop {
         let number = RandomState::new().build_hasher().finish();
         if number != 0 {

@@ -41,8 +41,8 @@ pub(crate) struct QueuedChange {
     /// Length of its records in bytes.
     pub body_len: usize,
     /// Number of truncations that were queued up to and including this change. A later truncation may have
-    /// replaced the entries of this change with new ones that are not on disk yet. So if one was queued, the
-    /// writer must not mark the indices of this change as durable.
+    /// replaced the entries of this change with new ones that are not on disk yet. So if a later truncation
+    /// was queued, the writer must not mark the indices of this change as durable.
     pub truncations: u64,
 }
 

@@ -88,21 +88,21 @@ impl Spares {
     }
 
     /// Turns a segment that is no longer needed into a spare file, or removes it if there are enough spare
-    /// files or if it has another size. The directory is synced before the file can be overwritten. Without
-    /// that sync, the file could have its old name again after a power cut, but the new content.
+    /// files or if its size is not `segment_bytes`. The directory is synced before the file can be overwritten.
+    /// Without that sync, a power cut could leave a file that has the old name and the new content.
     pub fn recycle(&self, path: &Path, file: &Arc<dyn File>, capacity: u64) -> Result<(), Error> {
         let keep = capacity == self.segment_bytes && self.pool.lock().ready.len() < SPARES_MAX;
-        let spare = self.new_path();
-        let changed = if keep {
+        let spare_path = self.new_path();
+        let result = if keep {
             self.storage
-                .rename(path, &spare)
+                .rename(path, &spare_path)
                 .map_err(|e| Error::io("rename", path, e))
         } else {
             self.storage
                 .remove(path)
                 .map_err(|e| Error::io("remove", path, e))
         };
-        changed?;
+        result?;
         if self.sync {
             self.storage
                 .sync_dir(&self.dir)
@@ -111,7 +111,7 @@ impl Spares {
         if keep {
             let file = Arc::clone(file);
             self.pool.lock().ready.push(Spare {
-                path: spare,
+                path: spare_path,
                 file,
                 recycled: true,
             });
@@ -158,7 +158,7 @@ impl Spares {
             Ok(None) => {}
             Err(error) => {
                 tracing::warn!(file = %path.display(), %error, "cannot prepare a log segment");
-                let _left = self.storage.remove(&path);
+                let _ignored = self.storage.remove(&path);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The locks, condition variables and threads of the log.
 //!
-//! In unit tests these are shuttle's types, so that `interleavings.rs` can run the code in many orders of
-//! its steps. Unit tests that open a log must run inside `shuttle`.
+//! In unit tests these are shuttle's types, so that `interleavings.rs` can test many interleavings of
+//! the threads. Unit tests that open a log must run inside `shuttle`.
 
 #[cfg(not(test))]
 pub(crate) use {parking_lot::*, std::thread};

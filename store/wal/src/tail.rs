@@ -24,8 +24,8 @@ impl Tail {
         self.entries.front().map(|entry| entry.id.index)
     }
 
-    /// The entries from `index` on.
-    pub fn from(&self, index: u64) -> impl Iterator<Item = &Entry> {
+    /// The entries at `index` and after it.
+    pub fn entries_from(&self, index: u64) -> impl Iterator<Item = &Entry> {
         let skip = self.first().map_or(0, |first| index.saturating_sub(first));
         self.entries.range(
             usize::try_from(skip)
@@ -34,7 +34,7 @@ impl Tail {
         )
     }
 
-    /// Removes the entries from `next` on.
+    /// Removes the entries at index `next` and after it.
     pub fn truncate(&mut self, next: u64) {
         while self
             .entries
@@ -47,7 +47,7 @@ impl Tail {
         self.durable_end = self.durable_end.min(next);
     }
 
-    /// Removes the entries below `first`.
+    /// Removes the entries below index `first`.
     pub fn purge(&mut self, first: u64) {
         while self
             .entries
@@ -58,7 +58,7 @@ impl Tail {
         }
     }
 
-    /// Records that the entries below `durable_end` are on disk, then removes the oldest of them from memory
+    /// Marks the entries below `durable_end` as durable. Then removes the oldest durable entries from memory
     /// until at most `bytes_max` bytes of payloads are left. Entries that are not durable stay: they cannot be
     /// read from disk.
     pub fn evict(&mut self, durable_end: u64, bytes_max: usize) {

@@ -8,6 +8,7 @@ use crate::{Entry, EntryId, Error};
 /// The range of entries, their terms, and the newest entries in memory.
 #[derive(Default)]
 pub(crate) struct VisibleLog {
+    /// The purge point: the last entry that was purged.
     purged: Option<EntryId>,
     /// The log has the entries `first..next`.
     first: u64,
@@ -75,14 +76,14 @@ impl VisibleLog {
     pub fn replay(&mut self, id: EntryId) -> Result<(), Error> {
         if self.first == self.next && self.expected().is_some_and(|next| id.index > next) {
             let purged = self.purged.take();
-            let put = self.put(id);
+            let result = self.put(id);
             self.purged = purged;
-            return put;
+            return result;
         }
         self.put(id)
     }
 
-    /// Adds entries that [`VisibleLog::check`] has accepted and keeps them in memory.
+    /// Adds entries and keeps them in memory. [`VisibleLog::check`] must have accepted them.
     pub fn append(&mut self, entries: &[Entry]) -> Result<(), Error> {
         for entry in entries {
             self.put(entry.id)?;
@@ -93,14 +94,14 @@ impl VisibleLog {
 
     /// Checks whether `entries` can be appended.
     pub fn check(&self, entries: &[Entry]) -> Result<(), Error> {
-        let mut expected = self.expected();
+        let mut next_index = self.expected();
         for entry in entries {
             let index = entry.id.index;
-            let expect = expected.unwrap_or(index);
-            expected = index.checked_add(1).filter(|_| index == expect);
-            if expected.is_none() {
+            let expected = next_index.unwrap_or(index);
+            next_index = index.checked_add(1).filter(|_| index == expected);
+            if next_index.is_none() {
                 return Err(Error::Gap {
-                    expected: expect,
+                    expected,
                     got: index,
                 });
             }

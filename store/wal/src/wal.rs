@@ -105,7 +105,7 @@ impl Wal {
         for entry in &entries {
             check_size(entry.payload.len())?;
         }
-        let mut state = self.open_state()?;
+        let mut state = self.lock_for_change()?;
         state.visible.check(&entries)?;
         state.visible.append(&entries)?;
         while let Some(rest) = split(&mut entries) {
@@ -127,7 +127,7 @@ impl Wal {
     /// [`Error::TooLarge`] or the error that stopped the log. After an error `done` is not called.
     pub fn save_vote(&self, vote: Bytes, done: Callback) -> Result<(), Error> {
         check_size(vote.len())?;
-        let mut state = self.open_state()?;
+        let mut state = self.lock_for_change()?;
         state.vote = Some(vote.clone());
         state.push(Op::Vote(vote), Some(done));
         self.wake(state);
@@ -135,14 +135,14 @@ impl Wal {
     }
 
     /// Saves the committed hint: the last index known to be committed. It is not written immediately.
-    /// The newest hint is written with the next batch, after the entries appended before it, or by
-    /// [`Wal::close`]. So after a crash the hint may be old, but it never refers to a missing entry.
+    /// The next batch or [`Wal::close`] writes the newest hint. A hint is written after all entries that
+    /// were appended before it. So after a crash the hint may be old, but it never refers to a missing entry.
     ///
     /// # Errors
     /// [`Error::TooLarge`] or the error that stopped the log.
     pub fn save_committed(&self, hint: Bytes) -> Result<(), Error> {
         check_size(hint.len())?;
-        let mut state = self.open_state()?;
+        let mut state = self.lock_for_change()?;
         state.committed = Some(hint);
         state.hint_pending = true;
         Ok(())
@@ -154,7 +154,7 @@ impl Wal {
     /// [`Error::Purged`] if `index` is below the purge point, or the error that stopped the log.
     /// After an error `done` is not called.
     pub fn truncate_after(&self, index: Option<u64>, done: Callback) -> Result<(), Error> {
-        let mut state = self.open_state()?;
+        let mut state = self.lock_for_change()?;
         let op = if state.visible.truncate_after(index)? {
             state.truncations += 1;
             Op::Truncate(index)
@@ -174,7 +174,7 @@ impl Wal {
     /// # Errors
     /// The error that stopped the log. After an error `done` is not called.
     pub fn purge(&self, upto: EntryId, done: Callback) -> Result<(), Error> {
-        let mut state = self.open_state()?;
+        let mut state = self.lock_for_change()?;
         let op = if state.visible.purge(upto) {
             Op::Purge(upto)
         } else {
@@ -186,9 +186,9 @@ impl Wal {
     }
 
     /// Reads entries of `from..to_exclusive`, starting with `from`. The result is empty if `from` is
-    /// purged or after the last entry. Otherwise it has at least one entry, and more only while their
-    /// payloads together have at most `bytes_max` bytes. Entries that are no longer in memory are read
-    /// from disk and checked; several of them may share one buffer.
+    /// purged or after the last entry. Otherwise it has at least one entry. More entries are added while
+    /// the total size of the payloads is at most `bytes_max`. Entries that are no longer in memory are
+    /// read from disk and checked; several of them may share one buffer.
     ///
     /// # Errors
     /// [`Error::Checksum`] or [`Error::Malformed`] if the bytes on disk are damaged, [`Error::Io`], or
@@ -225,8 +225,8 @@ impl Wal {
         Ok(state.visible.id_of(index))
     }
 
-    /// The index up to which the log must be purged so that its segments take at most `bytes` on disk;
-    /// `None` if they already do. The newest segment counts with its full size and is always kept.
+    /// The index up to which the log must be purged so that the size of its segments on disk is at most `bytes`;
+    /// `None` if they are small enough. The newest segment counts with its full size and is always kept.
     pub fn purge_point_for_size(&self, bytes: u64) -> Option<u64> {
         self.0.shared.state.lock().index.purge_point_for_size(bytes)
     }
@@ -242,8 +242,8 @@ impl Wal {
         self.0.close();
     }
 
-    /// Locks the state; an error if the log has failed or is closed.
-    fn open_state(&self) -> Result<MutexGuard<'_, LogState>, Error> {
+    /// Locks the state. Returns an error if the log has failed or is closed.
+    fn lock_for_change(&self) -> Result<MutexGuard<'_, LogState>, Error> {
         let state = self.0.shared.state.lock();
         state.check_healthy()?;
         if state.closing {
@@ -293,12 +293,12 @@ fn check_size(bytes: usize) -> Result<(), Error> {
 /// entries that were cut off, if there are any.
 fn split(entries: &mut Vec<Entry>) -> Option<Vec<Entry>> {
     let mut bytes = 0;
-    let over = entries.iter().position(|entry| {
+    let first_over_limit = entries.iter().position(|entry| {
         bytes += crate::record::RECORD_HEADER + entry.payload.len();
         bytes > BATCH_BYTES_MAX / 2
     })?;
     // Keep at least one entry, even if it is larger than a batch.
-    let keep = over.max(1);
+    let keep = first_over_limit.max(1);
     (keep < entries.len()).then(|| entries.split_off(keep))
 }
 

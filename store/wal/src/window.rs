@@ -30,7 +30,7 @@ impl<'a> Window<'a> {
         })
     }
 
-    /// `len` bytes at `offset`, or fewer if the segment ends before.
+    /// Returns `len` bytes at `offset`, or fewer if the segment ends earlier.
     pub fn get(&mut self, offset: u64, len: usize) -> Result<&[u8], Error> {
         let stop = offset.saturating_add(len as u64).min(self.end);
         let buffered = self.start..self.start + self.buf.len() as u64;

@@ -1,6 +1,6 @@
 //! The writer thread. It takes everything in the queue, writes it as one batch, syncs it with one
-//! fdatasync, and calls the callbacks. It never waits for a batch to fill: changes collect in the queue
-//! while a sync runs.
+//! fdatasync, and calls the callbacks. It never waits for a batch to fill: new changes accumulate in the
+//! queue while a sync runs.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use crate::shared::{Op, QueuedChange, Shared};
 use crate::sync::thread::JoinHandle;
 use crate::{BATCH_BYTES_MAX, Entry, EntryId, Error, Options};
 
-/// Batches between two syncs with the planted fault `ack_before_sync`. It is large, so that a test can
-/// kill the process between the acknowledgement and the sync.
+/// With the planted fault `ack_before_sync`, the writer syncs only once in this many batches. The number is
+/// large, so that a test can kill the process between the acknowledgement and the sync.
 #[cfg(feature = "planted-faults")]
 const LATE_SYNC_BATCHES: u64 = 64;
 
@@ -39,6 +39,7 @@ pub(crate) struct Writer {
 #[derive(Clone, Default)]
 pub(crate) struct Meta {
     pub vote: Option<Bytes>,
+    /// The committed hint: the last index known to be committed.
     pub committed: Option<Bytes>,
     pub purged: Option<EntryId>,
 }
@@ -76,7 +77,7 @@ impl Meta {
 struct EncodedBatch {
     /// Number of queued changes in it.
     changes: usize,
-    /// Offset in the segment of the first record of the queued changes. Only the records of [`Meta`] can come before it.
+    /// The offset in the segment at which the queued changes begin. Only the records of [`Meta`] can come before it.
     first_record: u64,
     records: u32,
 }
@@ -120,34 +121,34 @@ impl Writer {
         let bytes_at_start = batch::padded(self.meta.body_len() + first_len);
         self.segments
             .make_room(batch::padded(first_len), bytes_at_start)?;
-        let first_batch = self.segments.at_start();
-        let built = self.build(work);
-        if built.records > 0 {
+        let is_first_batch = self.segments.at_start();
+        let encoded = self.encode_batch(work);
+        if encoded.records > 0 {
             let start = Instant::now();
             self.segments.write(&self.buf)?;
             let took = start.elapsed();
             self.options
                 .observer
-                .written(built.records as usize, self.buf.len(), took);
+                .written(encoded.records as usize, self.buf.len(), took);
             self.sync()?;
         }
-        let has_purge = self.complete(work, &built)?;
-        for queued in work.drain(..built.changes) {
+        let has_purge = self.complete(work, &encoded)?;
+        for queued in work.drain(..encoded.changes) {
             if let Some(done) = queued.done {
                 done(Ok(()));
             }
         }
-        self.shrink();
+        self.shrink_buffer();
         // Older segments can become free after a purge, and after the first batch of a segment: that batch repeats
         // the vote, the purge point and the committed hint.
         match self.meta.purged {
-            Some(upto) if has_purge || first_batch => self.segments.reclaim(upto.index),
+            Some(upto) if has_purge || is_first_batch => self.segments.reclaim(upto.index),
             _ => Ok(()),
         }
     }
 
     /// Encodes as many changes as fit into one batch.
-    fn build(&mut self, work: &VecDeque<QueuedChange>) -> EncodedBatch {
+    fn encode_batch(&mut self, work: &VecDeque<QueuedChange>) -> EncodedBatch {
         let (at_start, base) = (self.segments.at_start(), self.segments.end());
         let generation = self.segments.active().header.generation;
         let limit = self.segments.free_bytes().min(BATCH_BYTES_MAX);
@@ -191,8 +192,8 @@ impl Writer {
         #[cfg(feature = "planted-faults")]
         {
             self.batches += 1;
-            let late = !self.batches.is_multiple_of(LATE_SYNC_BATCHES);
-            if self.options.faults.ack_before_sync && late {
+            let skips_sync = !self.batches.is_multiple_of(LATE_SYNC_BATCHES);
+            if self.options.faults.ack_before_sync && skips_sync {
                 return Ok(());
             }
         }
@@ -203,13 +204,13 @@ impl Writer {
     fn complete(
         &mut self,
         work: &VecDeque<QueuedChange>,
-        built: &EncodedBatch,
+        encoded: &EncodedBatch,
     ) -> Result<bool, Error> {
         let segment = Arc::clone(self.segments.active());
-        let (mut offset, mut has_purge, mut durable_end) = (built.first_record, false, 0);
+        let (mut offset, mut has_purge, mut durable_end) = (encoded.first_record, false, 0);
         let mut guard = self.shared.state.lock();
         let state = &mut *guard;
-        for queued in work.iter().take(built.changes) {
+        for queued in work.iter().take(encoded.changes) {
             let no_later_truncation = queued.truncations == state.truncations;
             match &queued.op {
                 Op::Append(entries) => {
@@ -258,7 +259,7 @@ impl Writer {
     }
 
     /// Frees the buffer if a very large record made it grow.
-    fn shrink(&mut self) {
+    fn shrink_buffer(&mut self) {
         if self.buf.capacity() > 2 * BATCH_BYTES_MAX {
             self.buf = Vec::new();
         }
@@ -270,7 +271,7 @@ impl Writer {
         if !self.segments.needs_closing_batch() || self.segments.free_bytes() < batch::padded(0) {
             return Ok(());
         }
-        self.build(&VecDeque::new());
+        self.encode_batch(&VecDeque::new());
         self.segments.write(&self.buf)?;
         self.segments.sync()
     }

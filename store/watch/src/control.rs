@@ -5,8 +5,8 @@ use std::fmt;
 use mainstay_proto::etcdserverpb::WatchCreateRequest;
 use tokio::sync::mpsc;
 
-/// Maximum number of requests in the queue. If it is full, the sender waits. This slows down clients
-/// that send requests but do not read the responses (as in etcd).
+/// Maximum number of requests in the queue. If the queue is full, the sender waits. This slows down
+/// clients that send requests but do not read the responses (as in etcd).
 pub(crate) const REQUESTS_MAX: usize = 64;
 
 /// The stream has ended: the client disconnected, or the hub was closed.
@@ -71,7 +71,7 @@ impl StreamControl {
         (StreamControl(sender), receiver)
     }
 
-    /// Creates a watch. The response is `created`; responses come in the order of requests.
+    /// Creates a watch. The response has the flag `created`. Responses come in the order of requests.
     pub async fn create(&self, request: WatchCreateRequest) -> Result<(), StreamEnded> {
         self.create_with(request, Box::new(())).await
     }
@@ -86,7 +86,7 @@ impl StreamControl {
         self.send(Request::Create(request, guard)).await
     }
 
-    /// Cancels a watch. The response is `canceled`; there is none if the watch does not exist.
+    /// Cancels a watch. The response has the flag `canceled`. There is no response if the watch does not exist.
     pub async fn cancel(&self, watch_id: i64) -> Result<(), StreamEnded> {
         self.send(Request::Cancel(watch_id)).await
     }
@@ -98,14 +98,14 @@ impl StreamControl {
         self.send(Request::Progress).await
     }
 
-    /// Refuses a create request: the response has watch id -1 and this reason, and is both
+    /// Refuses a create request: the response has watch id -1, this reason, and the flags
     /// `created` and `canceled`.
     pub async fn refuse(&self, reason: String) -> Result<(), StreamEnded> {
         self.send(Request::Refuse(reason)).await
     }
 
     /// Ends every watch of the stream for which `is_allowed` returns false, each with a `canceled`
-    /// response and this reason. `is_allowed` gets the key and range end of a watch, in the form of a
+    /// response and this reason. `is_allowed` gets the key and range end of a watch, encoded as in a
     /// create request.
     pub async fn recheck_permissions(
         &self,

@@ -8,7 +8,8 @@ use prost::{
     encoding::{encode_varint, encoded_len_varint},
 };
 
-/// Estimated memory of an event in addition to its encoded bytes. It counts towards the size limit of the ring.
+/// Estimated memory of an event in addition to its encoded bytes. It counts towards the size limit of the hub's
+/// ring of encoded events.
 const EVENT_OVERHEAD: usize = 160;
 
 /// Protobuf tag of `WatchResponse.events`: field 11, length-delimited.
@@ -51,9 +52,10 @@ enum WithPrev {
     Unknown,
 }
 
-/// Groups changes by revision and encodes them. `prev_known` means that the previous records were
-/// read: if `prev` is `None`, the key had no previous record. Without `prev_known`, `None` means
-/// that the previous record is unknown, unless the change created the key.
+/// Groups changes by revision and encodes them. `prev_known` says whether the previous records were read.
+/// It decides what `None` in [`Change::prev`] means:
+/// - If they were read, the key had no previous record.
+/// - If they were not read, the previous record is unknown, unless the change created the key.
 pub(crate) fn encode(mut changes: Vec<Change>, prev_known: bool) -> Vec<Revision> {
     use_prev_before_revision(&mut changes);
     let mut revisions: Vec<Revision> = Vec::new();
@@ -95,7 +97,7 @@ fn use_prev_before_revision(changes: &mut [Change]) {
 }
 
 impl Revision {
-    /// Whether the previous record of some event is unknown here.
+    /// Whether the previous record of at least one event is [`WithPrev::Unknown`].
     pub(crate) fn lacks_prev(&self) -> bool {
         self.events
             .iter()
@@ -120,8 +122,8 @@ impl Event {
         }
     }
 
-    /// The encoded event for a watch. `None` if the watch needs the previous record and it is
-    /// unknown here.
+    /// The encoded event for a watch. `None` if the watch needs the previous record and that record
+    /// is [`WithPrev::Unknown`].
     pub(crate) fn encoded(&self, want_prev: bool) -> Option<&Bytes> {
         match &self.with_prev {
             _ if !want_prev => Some(&self.without_prev),
@@ -189,13 +191,13 @@ mod tests {
 
     use super::*;
 
-    fn kv(key: &'static [u8], value: usize, version: i64) -> KeyValue {
+    fn kv(key: &'static [u8], value_len: usize, version: i64) -> KeyValue {
         KeyValue {
             key: Bytes::from_static(key),
             create_revision: 3,
             mod_revision: 9,
             version,
-            value: vec![7; value].into(),
+            value: vec![7; value_len].into(),
             lease: 0,
         }
     }
@@ -207,15 +209,15 @@ mod tests {
 
     #[test]
     fn an_encoded_event_can_be_decoded_by_prost() {
-        for (value, key) in [(0, &b"k"[..]), (200, b"key"), (20_000, &[b'x'; 300])] {
-            let prev = kv(b"k", value, 1);
+        for (value_len, key) in [(0, &b"k"[..]), (200, b"key"), (20_000, &[b'x'; 300])] {
+            let prev = kv(b"k", value_len, 1);
             let change = Change {
                 revision: 9,
                 sub: 0,
                 delete: false,
                 kv: KeyValue {
                     key: Bytes::copy_from_slice(key),
-                    ..kv(b"", value, 2)
+                    ..kv(b"", value_len, 2)
                 },
                 prev: Some(prev.clone()),
             };
@@ -247,8 +249,8 @@ mod tests {
         ];
         let revisions = encode(changes, true);
         for event in &revisions[0].events {
-            let shown = decoded(event.encoded(true).expect("known")).prev_kv;
-            assert_eq!(shown, Some(old.clone()));
+            let prev_kv = decoded(event.encoded(true).expect("known")).prev_kv;
+            assert_eq!(prev_kv, Some(old.clone()));
         }
     }
 

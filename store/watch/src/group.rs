@@ -13,8 +13,7 @@ use crate::{
 };
 
 /// Maximum number of references to events (32 bytes each) collected at a time, for all watches of a
-/// stream. The last revision of a batch may take the batch over this limit, because a revision is
-/// always collected completely.
+/// stream. A batch may exceed this limit, because its last revision is always collected completely.
 const BATCH_EVENTS_MAX: usize = 16 << 10;
 
 /// Watches that get their events together, from one walk over the revisions.
@@ -73,18 +72,20 @@ impl Group {
 
     /// Collects the events of the revisions for each watch. `header_revision` is the revision in the
     /// header of the responses. It is `None` for live watches: as in etcd, their header has the
-    /// revision of the last event in the response. The previous record of a change at or below
-    /// `compacted` is left out even if it is still known. etcd does the same: it reads the previous
-    /// record only when it sends the event, and by then the record is compacted.
+    /// revision of the last event in the response.
+    ///
+    /// An event at or below `compact_revision` is sent without its previous record, even if that record
+    /// is still known. etcd does the same: it reads the previous record only when it sends the event,
+    /// and by then the record is compacted.
     pub(crate) fn collect(
         &self,
         watchers: &mut HashMap<i64, Watcher>,
         revisions: &[Arc<Revision>],
         header_revision: Option<i64>,
-        compacted: i64,
+        compact_revision: i64,
         out: &mut VecDeque<Outgoing>,
     ) -> CollectSummary {
-        let mut touched = Vec::new();
+        let mut watches_with_events = Vec::new();
         let mut collected = CollectSummary {
             last: None,
             processed_all: true,
@@ -96,10 +97,16 @@ impl Group {
                 collected.processed_all = false;
                 break;
             }
-            self.match_revision(watchers, revision, compacted, &mut touched, &mut collected);
+            self.match_revision(
+                watchers,
+                revision,
+                compact_revision,
+                &mut watches_with_events,
+                &mut collected,
+            );
             collected.last = Some(revision.main);
         }
-        for watch_id in touched {
+        for watch_id in watches_with_events {
             let Some(watcher) = watchers.get_mut(&watch_id) else {
                 continue;
             };
@@ -119,8 +126,8 @@ impl Group {
         &self,
         watchers: &mut HashMap<i64, Watcher>,
         revision: &Revision,
-        compacted: i64,
-        touched: &mut Vec<i64>,
+        compact_revision: i64,
+        watches_with_events: &mut Vec<i64>,
         collected: &mut CollectSummary,
     ) {
         for event in &revision.events {
@@ -132,13 +139,13 @@ impl Group {
                     if !watcher.wants(revision.main, event.delete) {
                         continue;
                     }
-                    let want_prev = watcher.prev_kv && revision.main > compacted;
+                    let want_prev = watcher.prev_kv && revision.main > compact_revision;
                     // This is never `None`: the caller chose revisions whose previous records are known.
                     let Some(encoded) = event.encoded(want_prev) else {
                         continue;
                     };
                     if watcher.events.is_empty() {
-                        touched.push(*watch_id);
+                        watches_with_events.push(*watch_id);
                     }
                     watcher.events.push(encoded.clone());
                     watcher.events_revision = revision.main;

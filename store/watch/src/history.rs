@@ -1,5 +1,5 @@
-//! Reads revisions from the store when the ring no longer has them. Each read returns a window of
-//! consecutive revisions, which all streams share.
+//! Reads revisions from the store when they are no longer in the hub's ring of recent revisions. Each read
+//! returns a window of consecutive revisions, which all streams share.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -14,9 +14,9 @@ use crate::{
 /// revisions can share the window.
 pub(crate) const WINDOW_REVISIONS: i64 = 1000;
 
-/// A window ends with the revision that takes its keys and values over this number of bytes; a revision
-/// is never split. This limit keeps responses, previous records included, well below 4 MiB, the limit of
-/// many gRPC clients.
+/// A window ends when its keys and values exceed this number of bytes. Its last revision is still complete.
+/// Many gRPC clients accept at most 4 MiB. This limit keeps responses well below that size, even if
+/// the events include `prev_kv`.
 pub(crate) const WINDOW_BYTES_MAX: usize = 1 << 20;
 
 /// Maximum size of all cached windows in bytes.
@@ -45,8 +45,8 @@ pub(crate) enum Error {
     Aborted(#[from] tokio::task::JoinError),
 }
 
-/// Reads one window at a time on the blocking pool, and caches the latest ones: after many clients
-/// restart, their watches begin at nearly the same revision.
+/// Reads one window at a time on the blocking pool, and caches the latest ones. The cache helps when many
+/// clients restart, because their watches begin at nearly the same revision.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     cache: Mutex<VecDeque<Arc<Window>>>,
@@ -69,7 +69,7 @@ impl History {
         let history = self.clone();
         let read = run_in_own_task(async move {
             let _guard = history.read_lock.lock().await;
-            // Another stream may have read this window while this one waited for the lock.
+            // Another stream may have read this window while our stream waited for the lock.
             if let Some(window) = history.cached(from, want_prev) {
                 return Ok(window);
             }

@@ -1,4 +1,4 @@
-//! Connects apply with all watch streams.
+//! Connects the applier with all watch streams.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -27,7 +27,7 @@ const SHARES: usize = 64;
 /// clients do not affect clients that keep up.
 const COLLECT_BYTES_MIN: usize = 16 << 10;
 
-/// Receives committed changes from apply and informs the streams. Cheap to clone.
+/// Receives committed changes from the applier and informs the streams. Cheap to clone.
 #[derive(Clone)]
 pub struct Hub(Arc<Inner>);
 
@@ -39,8 +39,8 @@ pub(crate) struct Inner {
     pub want_prev_count: Gauge,
     store: RwLock<Store>,
     ring: RwLock<Ring>,
-    /// Locked while matching revisions are added to the mailboxes. If both locks are needed, this one
-    /// is taken before the lock of the ring.
+    /// Locked while the hub adds matches to the mailboxes. A match is the number of a revision that has an
+    /// event for the stream. If both locks are needed, take the registry's lock before the ring's lock.
     registry: Mutex<Registry>,
     /// All matches up to this revision are in the mailboxes. Changed only while the registry is
     /// locked.
@@ -49,8 +49,8 @@ pub(crate) struct Inner {
     closed: AtomicBool,
 }
 
-/// The watched keys and ranges, each with the streams that watch it. A stream is listed once for a key,
-/// so a thousand watches of that key on one stream need only one match.
+/// The watched keys and ranges, each with the streams that watch it. A stream is listed only once for each
+/// key. So an event needs only one match, even if the stream has a thousand watches of that key.
 #[derive(Default)]
 struct Registry {
     streams: HashMap<u64, Arc<Mailbox>>,
@@ -97,22 +97,22 @@ impl Hub {
                 ring.push(revision.clone());
             }
         }
-        let mut wake = Vec::new();
+        let mut to_wake = Vec::new();
         {
             let registry = self.0.registry.lock();
             let published = self.0.published.load(Ordering::Relaxed);
             for revision in &revisions {
                 for event in &revision.events {
-                    registry.add_match(&event.key, revision.main, published, &mut wake);
+                    registry.add_match(&event.key, revision.main, published, &mut to_wake);
                 }
             }
             self.0.published.store(revision, Ordering::Release);
         }
-        wake_all(&wake);
+        wake_all(&to_wake);
     }
 
-    /// Without a stream, events are neither encoded nor kept. A later watch that starts in the past
-    /// reads them from the store's history. Returns false if there is a stream.
+    /// If there is no stream, marks the revision as published and returns true. Its events are then neither
+    /// encoded nor kept. A later watch that starts in the past reads them from the store's history.
     fn skip_if_no_stream(&self, revision: i64) -> bool {
         let registry = self.0.registry.lock();
         if registry.streams.is_empty() {
@@ -133,7 +133,7 @@ impl Hub {
         let Some(deleted_range) = Scope::new(key, range_end) else {
             return;
         };
-        let mut wake = Vec::new();
+        let mut to_wake = Vec::new();
         {
             let registry = self.0.registry.lock();
             let published = self.0.published.load(Ordering::Relaxed);
@@ -141,15 +141,15 @@ impl Hub {
             registry
                 .interests
                 .visit_overlapping(&deleted_range, |streams| {
-                    add_match(streams, revision, published, &mut wake);
+                    add_match(streams, revision, published, &mut to_wake);
                 });
             self.0.published.store(revision, Ordering::Release);
         }
-        wake_all(&wake);
+        wake_all(&to_wake);
     }
 
     /// Whether any watch needs previous records. If so, the published changes should include these
-    /// records. Otherwise the watch has to read them from the history of the store.
+    /// records. If a change lacks its record, the watch has to read it from the history of the store.
     pub fn wants_prev(&self) -> bool {
         self.0.want_prev_count.load(Ordering::Relaxed) > 0
     }
@@ -158,20 +158,20 @@ impl Hub {
     /// or are cancelled if the missed revisions are compacted.
     pub fn reset(&self, store: Store) {
         let revision = store.revision();
-        let mut wake = Vec::new();
+        let mut to_wake = Vec::new();
         {
             let registry = self.0.registry.lock();
-            let before = self.0.published.load(Ordering::Acquire);
+            let published_before = self.0.published.load(Ordering::Acquire);
             self.0.ring.write().restart(revision + 1);
             self.0.history.clear();
             *self.0.store.write() = store;
             for mailbox in registry.streams.values() {
-                mailbox.add_all_from(before + 1);
-                wake.push(mailbox.clone());
+                mailbox.add_all_from(published_before + 1);
+                to_wake.push(mailbox.clone());
             }
             self.0.published.store(revision, Ordering::Release);
         }
-        wake_all(&wake);
+        wake_all(&to_wake);
     }
 
     /// Ends all streams, including those that are opened later.
@@ -247,7 +247,8 @@ impl Inner {
         if let Some(matches) = mailbox.take_listed() {
             return (matches, published);
         }
-        let _no_publication = self.registry.lock();
+        // Without the lock, revisions that the hub is adding to the mailbox at this moment would be lost.
+        let _registry = self.registry.lock();
         (mailbox.take(), self.published())
     }
 
@@ -286,19 +287,26 @@ fn add_match(
     streams: &HashMap<u64, Interest>,
     revision: i64,
     published: i64,
-    wake: &mut Vec<Arc<Mailbox>>,
+    to_wake: &mut Vec<Arc<Mailbox>>,
 ) {
     for interest in streams.values() {
         if interest.mailbox.add_match(revision, published) {
-            wake.push(interest.mailbox.clone());
+            to_wake.push(interest.mailbox.clone());
         }
     }
 }
 
 impl Registry {
-    fn add_match(&self, key: &[u8], revision: i64, published: i64, wake: &mut Vec<Arc<Mailbox>>) {
-        self.interests
-            .visit(key, |streams| add_match(streams, revision, published, wake));
+    fn add_match(
+        &self,
+        key: &[u8],
+        revision: i64,
+        published: i64,
+        to_wake: &mut Vec<Arc<Mailbox>>,
+    ) {
+        self.interests.visit(key, |streams| {
+            add_match(streams, revision, published, to_wake);
+        });
     }
 
     fn unregister(&mut self, stream: u64, scope: &Scope) {

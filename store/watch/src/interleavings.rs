@@ -39,9 +39,9 @@ struct Stores {
     _dir: tempfile::TempDir,
 }
 
-/// Runs the scenario `orders` times with random orders, and `orders` times with preemptions at
-/// critical points.
-fn explore(orders: usize, scenario: impl Fn(&Stores) + Send + Sync + 'static) {
+/// Runs the scenario with two schedulers. The first chooses each step at random. The second preempts a thread only
+/// at a few random points. `runs` is the number of runs for each scheduler.
+fn explore(runs: usize, scenario: impl Fn(&Stores) + Send + Sync + 'static) {
     let dir = tempfile::tempdir().expect("a directory");
     let stores = Arc::new(Stores {
         empty: store(dir.path().join("empty"), FIRST - 1),
@@ -58,9 +58,9 @@ fn explore(orders: usize, scenario: impl Fn(&Stores) + Send + Sync + 'static) {
     config.stack_size = STACK_BYTES;
     let scenario = Arc::new(scenario);
     let (first_scenario, first_stores) = (scenario.clone(), stores.clone());
-    Runner::new(RandomScheduler::new(orders), config.clone())
+    Runner::new(RandomScheduler::new(runs), config.clone())
         .run(move || first_scenario(&first_stores));
-    Runner::new(PctScheduler::new(PREEMPTIONS, orders), config).run(move || scenario(&stores));
+    Runner::new(PctScheduler::new(PREEMPTIONS, runs), config).run(move || scenario(&stores));
 }
 
 fn store(dir: PathBuf, last: i64) -> Store {
@@ -168,10 +168,10 @@ fn a_live_watch_gets_the_last_event() {
 fn the_first_stream_gets_every_event_after_its_creation() {
     explore(ORDERS, |stores| {
         let hub = hub(stores);
-        let publishing = hub.clone();
+        let publishing_hub = hub.clone();
         let publisher = thread::spawn(move || {
             for revision in FIRST..FIRST + 3 {
-                publish(&publishing, revision..=revision);
+                publish(&publishing_hub, revision..=revision);
             }
         });
         let (_control, mut stream) = watch(&hub, 0);
@@ -184,8 +184,8 @@ fn the_first_stream_gets_every_event_after_its_creation() {
 fn a_watch_that_begins_in_the_past_gets_the_last_event() {
     explore(ORDERS, |stores| {
         let hub = hub(stores);
-        // The store is empty, so the past event must come from the ring. The hub keeps events there only
-        // while it has a stream, so open one.
+        // The store is empty, so the past event must come from the hub's ring buffer. The hub keeps
+        // events there only while it has a stream, so open one.
         let _other = hub.open_stream();
         publish(&hub, FIRST..=FIRST);
         let (_control, mut stream) = watch(&hub, FIRST);

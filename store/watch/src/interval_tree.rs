@@ -73,14 +73,14 @@ impl<V: Default> Intervals<V> {
         remove(&mut self.root, start, end);
     }
 
-    /// Calls `found` with the value of every interval that contains `key`.
-    pub(crate) fn visit(&self, key: &[u8], found: &mut impl FnMut(&V)) {
-        visit(&self.root, key, found);
+    /// Calls `on_match` with the value of every interval that contains `key`.
+    pub(crate) fn visit(&self, key: &[u8], on_match: &mut impl FnMut(&V)) {
+        visit(&self.root, key, on_match);
     }
 
-    /// Calls `found` with the value of every interval that overlaps the one from `start` to `end`.
-    pub(crate) fn visit_overlapping(&self, start: &[u8], end: &End, found: &mut impl FnMut(&V)) {
-        visit_overlapping(&self.root, start, end, found);
+    /// Calls `on_match` with the value of every interval that overlaps the one from `start` to `end`.
+    pub(crate) fn visit_overlapping(&self, start: &[u8], end: &End, on_match: &mut impl FnMut(&V)) {
+        visit_overlapping(&self.root, start, end, on_match);
     }
 }
 
@@ -199,31 +199,31 @@ fn join<V>(first: Link<V>, second: Link<V>) -> Link<V> {
     }
 }
 
-fn visit<V>(link: &Link<V>, key: &[u8], found: &mut impl FnMut(&V)) {
+fn visit<V>(link: &Link<V>, key: &[u8], on_match: &mut impl FnMut(&V)) {
     let Some(node) = link else { return };
     if !node.max_end.is_after(key) {
         return;
     }
-    visit(&node.left, key, found);
+    visit(&node.left, key, on_match);
     if node.start.as_ref() <= key {
         if node.end.is_after(key) {
-            found(&node.value);
+            on_match(&node.value);
         }
-        visit(&node.right, key, found);
+        visit(&node.right, key, on_match);
     }
 }
 
-fn visit_overlapping<V>(link: &Link<V>, start: &[u8], end: &End, found: &mut impl FnMut(&V)) {
+fn visit_overlapping<V>(link: &Link<V>, start: &[u8], end: &End, on_match: &mut impl FnMut(&V)) {
     let Some(node) = link else { return };
     if !node.max_end.is_after(start) {
         return;
     }
-    visit_overlapping(&node.left, start, end, found);
+    visit_overlapping(&node.left, start, end, on_match);
     if end.is_after(&node.start) {
         if node.end.is_after(start) {
-            found(&node.value);
+            on_match(&node.value);
         }
-        visit_overlapping(&node.right, start, end, found);
+        visit_overlapping(&node.right, start, end, on_match);
     }
 }
 

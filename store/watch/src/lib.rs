@@ -1,10 +1,10 @@
 //! Sends changes to watches. Each event is encoded once, and a watch is a cursor, not a queue.
 //!
-//! Apply publishes changes to the [`Hub`]. The hub encodes them once, adds them to a ring of limited
-//! size, and informs each stream that has a matching watch. The rest happens on the stream's own
-//! task, which pulls responses with [`Stream::next`]: a slow client costs only its cursor and a
-//! limited batch of events, and never delays apply. If the ring no longer has the revision that a
-//! cursor needs, the stream reads the history of the store.
+//! The applier publishes changes to the [`Hub`]. The hub encodes them once, adds them to a ring of
+//! limited size, and informs each stream that has a matching watch. The rest happens on the stream's
+//! own task, which pulls responses with [`Stream::next`]. So a slow client costs only its cursor and a
+//! limited batch of events, and never delays the applier. If the ring no longer has the revision that
+//! a cursor needs, the stream reads the history of the store.
 //!
 //! This crate must not know gRPC or etcd's error texts (they are passed in as [`CancelReasons`]),
 //! and must not block the caller of [`Hub::publish`]. Read `hub.rs` next, then `stream.rs`.

@@ -47,9 +47,9 @@ impl Mailbox {
     }
 
     /// Adds a revision that is being published. Revisions must be added in ascending order. Returns
-    /// true for the first one after `published`: the caller must then wake the stream after the
-    /// publication. The wake-up of an earlier publication is not enough, because the stream may have
-    /// checked its mailbox before this revision was published.
+    /// true for the first added revision that is greater than `published`. The caller must then wake the
+    /// stream after the publication. The wake-up of an earlier publication is not enough, because the
+    /// stream may have checked its mailbox before this revision was published.
     pub(crate) fn add_match(&self, revision: i64, published: i64) -> bool {
         let latest = self.latest_added.load(Ordering::Relaxed);
         if latest == revision {
@@ -67,8 +67,8 @@ impl Mailbox {
         latest <= published
     }
 
-    /// From `revision` on the stream must check every revision itself, because the ring was
-    /// restarted.
+    /// Tells the stream that it must check `revision` and all later revisions itself, because the hub has
+    /// restarted its ring of revisions.
     pub(crate) fn add_all_from(&self, revision: i64) {
         self.matches.lock().all_from.get_or_insert(revision);
     }
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn matches_are_limited_and_each_publication_wakes_once() {
-        // One order is enough, because there is only one thread.
+        // One thread schedule is enough, because there is only one thread.
         shuttle::check_random(limited_matches, 1);
     }
 
@@ -125,7 +125,7 @@ mod tests {
         }
         assert!(
             mailbox.add_match(last, last - 1),
-            "the stream must be woken again although it has not fetched yet"
+            "the stream must be woken again although it has not fetched its matches yet"
         );
         assert!(mailbox.take_listed().is_none());
         let matches = mailbox.take();

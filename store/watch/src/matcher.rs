@@ -79,25 +79,25 @@ impl<V: Default> Matcher<V> {
         }
     }
 
-    /// Calls `found` with the value of every scope that contains `key`.
-    pub(crate) fn visit(&self, key: &[u8], mut found: impl FnMut(&V)) {
+    /// Calls `on_match` with the value of every scope that contains `key`.
+    pub(crate) fn visit(&self, key: &[u8], mut on_match: impl FnMut(&V)) {
         if let Some(value) = self.keys.get(key) {
-            found(value);
+            on_match(value);
         }
-        self.ranges.visit(key, &mut found);
+        self.ranges.visit(key, &mut on_match);
     }
 
-    /// Calls `found` with the value of every scope that overlaps `scope`. For a range, this function
-    /// checks every single key in the map, so call it only rarely.
-    pub(crate) fn visit_overlapping(&self, scope: &Scope, mut found: impl FnMut(&V)) {
+    /// Calls `on_match` with the value of every scope that overlaps `scope`. For a range, this function
+    /// checks all entries of the hash map, so call it only rarely.
+    pub(crate) fn visit_overlapping(&self, scope: &Scope, mut on_match: impl FnMut(&V)) {
         let (start, end) = match scope {
-            Scope::Key(key) => return self.visit(key, found),
+            Scope::Key(key) => return self.visit(key, on_match),
             Scope::Range(start, end) => (start, end),
         };
         let inside = |key: &Bytes| key >= start && end.is_after(key);
         let keys = self.keys.iter().filter(|(key, _)| inside(key));
-        keys.for_each(|(_, value)| found(value));
-        self.ranges.visit_overlapping(start, end, &mut found);
+        keys.for_each(|(_, value)| on_match(value));
+        self.ranges.visit_overlapping(start, end, &mut on_match);
     }
 }
 

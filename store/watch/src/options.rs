@@ -53,8 +53,8 @@ pub struct Options {
     /// ring or the history when their client continues. A stream may always collect one revision,
     /// however large it is.
     pub pending_bytes_max: usize,
-    /// Interval between progress notifications. Zero means the default, and less than
-    /// [`PROGRESS_INTERVAL_MIN`] is raised to it. Up to a tenth is added as jitter.
+    /// Interval between progress notifications. Zero means the default. Other values are raised to at
+    /// least [`PROGRESS_INTERVAL_MIN`]. Up to a tenth of the interval is added as jitter.
     pub progress_interval: Duration,
     /// Maximum response size for watches that accept fragments, in bytes.
     pub fragment_bytes_max: usize,

@@ -14,7 +14,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct PendingRevisions {
     matched: VecDeque<i64>,
-    /// From this revision up to `fetched_to` every revision may match. It is after all revisions in
+    /// Every revision in `all_from..=fetched_to` may match. This range comes after all revisions in
     /// `matched`.
     all_from: Option<i64>,
     /// All matches up to this revision, inclusive, were fetched.
@@ -38,9 +38,9 @@ impl PendingRevisions {
     /// mailbox, so no match up to that revision is missing.
     pub(crate) fn add(&mut self, matches: Matches, fetched_to: i64) {
         self.matched.extend(matches.revisions);
-        // After a snapshot without new revisions, `all_from` is after `fetched_to`, and there is nothing to
-        // check yet. `all_from` is not needed later either: nothing was being published when the matches
-        // were taken, so the mailbox will get the matches of all later revisions.
+        // If an installed snapshot has no new revisions, `all_from` is greater than `fetched_to`, and there is
+        // nothing to check yet. `all_from` is not needed later either: nothing was being published when the
+        // matches were taken, so the mailbox will get the matches of all later revisions.
         self.all_from = matches.all_from.filter(|from| *from <= fetched_to);
         self.fetched_to = fetched_to;
     }
@@ -133,7 +133,7 @@ mod tests {
         pending_revisions.add(matches(&many, None), 20);
         assert!(
             pending_revisions.wants_matches(),
-            "otherwise the stream would never see that they are published"
+            "a full queue must still fetch, to learn when its revisions are published"
         );
         pending_revisions.add(matches(&[], None), 21);
         assert!(!pending_revisions.wants_matches());

@@ -1,4 +1,4 @@
-//! Encodes the responses of a stream.
+//! Encodes the responses of a watch stream.
 
 use bytes::{Bytes, BytesMut};
 use mainstay_proto::etcdserverpb::{ResponseHeader, WatchResponse};
@@ -72,8 +72,8 @@ impl Encoder {
         self.build_frame(&response, &[])
     }
 
-    /// Returns the next frame and its number of events: all remaining ones, or as many as fit into
-    /// a fragment, but at least one.
+    /// Returns the next frame and its number of events. If the watch accepts fragments, the frame has as
+    /// many events as fit into a fragment, but at least one. Otherwise it has all remaining events.
     pub(crate) fn encode_events(
         &mut self,
         ids: HeaderIds,

@@ -59,8 +59,8 @@ impl Ring {
         }
     }
 
-    /// Whether the ring has revision `from` and all later ones, and their previous records if `want_prev`
-    /// is set.
+    /// Whether the ring has revision `from` and all later ones. If `want_prev` is set, the ring must also
+    /// have the previous records of their events.
     pub(crate) fn serves(&self, from: i64, want_prev: bool) -> bool {
         from >= self.start && !(want_prev && from <= self.last_without_prev)
     }
@@ -70,7 +70,7 @@ impl Ring {
         self.revisions.get(at)
     }
 
-    /// Revisions from `from` to `to` in order, until they exceed `bytes_max`.
+    /// The revisions `from..=to`, in order. Stops early when their total size exceeds `bytes_max`.
     pub(crate) fn slice(&self, from: i64, to: i64, bytes_max: usize) -> Vec<Arc<Revision>> {
         let mut bytes = 0;
         let mut slice = Vec::new();

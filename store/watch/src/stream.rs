@@ -30,8 +30,8 @@ const WATCHES_MAX: usize = 1 << 20;
 /// The watches of one watch stream. All work happens in [`Stream::next`], on the task that
 /// calls it. Dropping the stream ends its watches.
 ///
-/// Memory is limited for every client: one batch of references to shared events, one response at a
-/// time, and the revisions in the mailbox.
+/// The memory of a stream is limited. It holds only one batch of references to shared events, one
+/// response at a time, and the revisions in the mailbox.
 pub struct Stream {
     hub: Arc<Inner>,
     mailbox: Arc<Mailbox>,
@@ -49,7 +49,7 @@ pub struct Stream {
     pending_revisions: PendingRevisions,
     /// Watches that are behind, grouped by the next revision that they need.
     slow_groups: BTreeMap<i64, Group>,
-    next_group: u64,
+    next_group_id: u64,
     /// Collected responses, in the order in which they must be sent.
     out: VecDeque<Outgoing>,
     /// The bytes of `out`, counted as pending.
@@ -57,7 +57,7 @@ pub struct Stream {
     encoder: Encoder,
     /// Set while a progress request waits. The request gets its response when all events up to this
     /// revision are sent.
-    progress: Option<i64>,
+    progress_revision: Option<i64>,
     /// Number of watches with progress notifications.
     progress_watches: usize,
     next_tick: Instant,
@@ -70,12 +70,12 @@ impl Stream {
         hub: Arc<Inner>,
         mailbox: Arc<Mailbox>,
         requests: mpsc::Receiver<Request>,
-        published: i64,
+        published_revision: i64,
     ) -> Stream {
         let next_tick = Instant::now() + hub.options.interval(mailbox.stream);
-        let pending = hub.counters.pending_bytes.clone();
-        let pending_bytes = pending.reserve(0);
-        let encoder = Encoder::new(hub.options.fragment_bytes_max, pending);
+        let byte_counter = hub.counters.pending_bytes.clone();
+        let pending_bytes = byte_counter.reserve(0);
+        let encoder = Encoder::new(hub.options.fragment_bytes_max, byte_counter);
         Stream {
             hub,
             mailbox,
@@ -84,14 +84,14 @@ impl Stream {
             watchers: HashMap::new(),
             next_id: 0,
             live_group: Group::new(LIVE),
-            live_revision: published,
-            pending_revisions: PendingRevisions::new(published),
+            live_revision: published_revision,
+            pending_revisions: PendingRevisions::new(published_revision),
             slow_groups: BTreeMap::new(),
-            next_group: LIVE + 1,
+            next_group_id: LIVE + 1,
             out: VecDeque::new(),
             pending_bytes,
             encoder,
-            progress: None,
+            progress_revision: None,
             progress_watches: 0,
             next_tick,
             failed: false,
@@ -116,10 +116,10 @@ impl Stream {
                 }
                 continue;
             }
-            let more = self.drain_live();
+            let has_more_live_work = self.drain_live();
             self.catch_up().await;
             if self.answer_progress()
-                || more
+                || has_more_live_work
                 || !self.out.is_empty()
                 || !self.slow_groups.is_empty()
             {
@@ -167,19 +167,19 @@ impl Stream {
     /// Responds to a progress request when all events up to its revision are sent. There is no
     /// response if a watch is behind or no watch is left. Returns true when the request is done.
     fn answer_progress(&mut self) -> bool {
-        let Some(revision) = self.progress else {
+        let Some(revision) = self.progress_revision else {
             return false;
         };
         if self.watchers.is_empty() || !self.slow_groups.is_empty() {
-            self.progress = None;
+            self.progress_revision = None;
         } else if self.out.is_empty() && self.live_revision >= revision {
-            self.progress = None;
+            self.progress_revision = None;
             self.out.push_back(Outgoing::Response(empty_response(
                 NO_WATCH,
                 self.live_revision,
             )));
         }
-        self.progress.is_none()
+        self.progress_revision.is_none()
     }
 
     /// Sends a progress notification to the watches that were idle since the last tick. Called when
@@ -240,12 +240,12 @@ impl Drop for Stream {
             .map(|group| group.watches.len())
             .sum();
         add(&counters.slow_watchers, -(slow_watches as i64));
-        let want_prev = self
+        let want_prev_count = self
             .watchers
             .values()
             .filter(|watcher| watcher.prev_kv)
             .count();
-        add(&self.hub.want_prev_count, -(want_prev as i64));
+        add(&self.hub.want_prev_count, -(want_prev_count as i64));
         let scopes = self.watchers.values().map(|watcher| &watcher.scope);
         self.hub.forget_stream(&self.mailbox, scopes);
     }

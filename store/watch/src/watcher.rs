@@ -17,8 +17,8 @@ pub(crate) struct Watcher {
     pub group: u64,
     /// Events before this revision are skipped: the watch does not want them or already has them.
     pub min_revision: i64,
-    /// As in the request. The watch gets no progress notifications before the store reaches this
-    /// revision.
+    /// The start revision from the create request. The watch gets no progress notifications before
+    /// the store reaches this revision.
     pub start_revision: i64,
     pub prev_kv: bool,
     pub fragment: bool,
@@ -37,7 +37,7 @@ pub(crate) struct Watcher {
 impl Watcher {
     pub(crate) fn new(request: &WatchCreateRequest, scope: Scope, guard: DropGuard) -> Watcher {
         // Unknown filters are ignored, as in etcd.
-        let filters = |kind: FilterType| request.filters.contains(&(kind as i32));
+        let has_filter = |kind: FilterType| request.filters.contains(&(kind as i32));
         Watcher {
             scope,
             group: LIVE,
@@ -47,8 +47,8 @@ impl Watcher {
             fragment: request.fragment,
             progress_notify: request.progress_notify,
             idle: true,
-            no_put: filters(FilterType::Noput),
-            no_delete: filters(FilterType::Nodelete),
+            no_put: has_filter(FilterType::Noput),
+            no_delete: has_filter(FilterType::Nodelete),
             events: Vec::new(),
             events_revision: 0,
             _guard: guard,

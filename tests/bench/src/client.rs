@@ -23,7 +23,7 @@ pub struct Summary {
     pub total: f64,
     pub per_second: f64,
     pub p50: f64,
-    /// `benchmark` omits it if there were too few requests.
+    /// `benchmark` omits this percentile if there were too few requests.
     pub p99: Option<f64>,
 }
 
@@ -49,9 +49,9 @@ impl Client {
         }
     }
 
-    /// Runs `benchmark` with `clients` clients that share `connections` connections. `line` is the
-    /// subcommand of `benchmark` with its flags, separated by spaces.
-    pub fn load(&self, connections: u32, clients: u32, line: &str) -> Result<Summary> {
+    /// Runs `benchmark` with the given numbers of connections and clients. The clients share the
+    /// connections. `line` is the subcommand of `benchmark` with its flags, separated by spaces.
+    pub fn run_load(&self, connections: u32, clients: u32, line: &str) -> Result<Summary> {
         let log = self.folder.join("benchmark.log");
         let mut benchmark = self.command("benchmark");
         benchmark.args(line.split(' ')).arg("--precise").args([
@@ -69,13 +69,13 @@ impl Client {
         parse(&output).with_context(|| format!("no summary in the output of benchmark:\n{output}"))
     }
 
-    /// Puts `count` keys whose names are `prefix` and 8 digits. Uses etcdctl, because `benchmark`
+    /// Puts `count` keys. Each key is `prefix` followed by 8 digits. Uses etcdctl, because `benchmark`
     /// cannot create ordered keys with a common prefix.
     pub fn put_numbered(&self, prefix: &str, count: usize, value: &str) -> Result<()> {
-        const OPERATIONS: usize = 100;
-        for first in (0..count).step_by(OPERATIONS) {
+        const TXN_PUTS: usize = 100;
+        for first in (0..count).step_by(TXN_PUTS) {
             let mut text = String::from("\n");
-            for number in first..count.min(first + OPERATIONS) {
+            for number in first..count.min(first + TXN_PUTS) {
                 text.push_str(&format!("put {prefix}{number:08} {value}\n"));
             }
             text.push_str("\n\n");
@@ -114,15 +114,15 @@ fn parse(text: &str) -> Option<Summary> {
         .rsplit_once("Summary:")
         .or_else(|| text.rsplit_once("summary:"))?
         .1;
-    let after = |label: &str| {
+    let number_after = |label: &str| {
         let (_, rest) = summary.split_once(label)?;
         rest.split_whitespace().next()?.parse::<f64>().ok()
     };
     Some(Summary {
-        total: after("Total:")?,
-        per_second: after("Requests/sec:")?,
-        p50: after("50% in")?,
-        p99: after("\n  99% in"),
+        total: number_after("Total:")?,
+        per_second: number_after("Requests/sec:")?,
+        p50: number_after("50% in")?,
+        p99: number_after("\n  99% in"),
     })
 }
 

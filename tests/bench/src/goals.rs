@@ -20,6 +20,7 @@ const SHARED_WORKLOADS: [&str; 3] = ["put", "range", "list"];
 
 /// The workloads that only `cargo xtask bench goals` runs.
 const OWN_WORKLOADS: &[Workload] = &[
+    // The floor of a put is the time that a client must wait even if the put itself costs nothing.
     workload(
         "floor",
         "put of one client, and its floor",
@@ -31,7 +32,7 @@ const OWN_WORKLOADS: &[Workload] = &[
         "start",
         "start of a follower with 1M keys",
         MillionKeys,
-        start,
+        follower_start,
     ),
 ];
 
@@ -61,13 +62,13 @@ pub fn run(plan: &Plan, with_heartbeats: bool) -> Result<String> {
 /// Records the resident memory of all members together, right after the last put.
 fn put_memory(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     let puts = random_puts(cluster.scaled(300_000.0));
-    cluster.client.load(100, 1000, &puts)?;
+    cluster.client.run_load(100, 1000, &puts)?;
     let bytes: u64 = cluster.resident_memory()?.iter().sum();
     readings.set("put-memory.rss", bytes as f64 / f64::from(1 << 20));
     Ok(())
 }
 
-fn start(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
+fn follower_start(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     readings.set("start.time", cluster.restart_follower()?.as_secs_f64());
     Ok(())
 }

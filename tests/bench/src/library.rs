@@ -19,14 +19,14 @@ use crate::workloads::ClusterSetup;
 #[derive(Clone, Copy, Debug)]
 pub struct Measurement {
     operations: u64,
-    took: Duration,
+    duration: Duration,
     /// CPU time of this process.
     cpu: Duration,
 }
 
 impl Measurement {
     fn rate(&self) -> f64 {
-        self.operations as f64 / self.took.as_secs_f64()
+        self.operations as f64 / self.duration.as_secs_f64()
     }
 
     pub fn cpu_micros_per_operation(&self) -> f64 {
@@ -44,7 +44,7 @@ pub async fn measure(
     work.await?;
     Ok(Measurement {
         operations,
-        took: start.elapsed(),
+        duration: start.elapsed(),
         cpu: process::cpu_time(own_pid)?.saturating_sub(cpu_before),
     })
 }
@@ -59,12 +59,12 @@ struct Comparison {
 /// Runs `cargo xtask bench client`.
 pub fn run(rounds: u32) -> Result<()> {
     let (product, setup) = (Product::mainstay()?, ClusterSetup::Empty);
-    let running = RunningCluster::start(&product, setup, &paths::peers()?, 1.0)?;
-    let endpoint = running.client.endpoints.first().context("no member")?;
+    let cluster = RunningCluster::start(&product, setup, &paths::peers()?, 1.0)?;
+    let endpoint = cluster.client.endpoints.first().context("no member")?;
     let url = format!("http://{endpoint}");
     let runtime = tokio::runtime::Runtime::new()?;
     let comparisons = runtime.block_on(compare(&url, rounds))?;
-    running.stop()?;
+    cluster.stop()?;
     println!("\n{}", table(&comparisons));
     Ok(())
 }
@@ -117,16 +117,16 @@ fn table(comparisons: &[Comparison]) -> String {
     ];
     for comparison in comparisons {
         let (load, reference) = (comparison.load, comparison.reference);
-        let mut add = |quantity: &str, decimals, unit, value: fn(&Measurement) -> f64| {
+        let mut add_row = |quantity: &str, decimals, unit, value: fn(&Measurement) -> f64| {
             let rounds = comparison.rounds.iter();
             let values: Vec<_> = rounds.map(|[a, b]| [value(a), value(b)]).collect();
             if let Some((cells, _)) = compare_values(&values, decimals, unit) {
                 lines.push(format!("| {load} | {quantity} | {reference} | {cells} |"));
             }
         };
-        add("operations", 0, "/s", Measurement::rate);
+        add_row("operations", 0, "/s", Measurement::rate);
         let cpu = Measurement::cpu_micros_per_operation;
-        add("client CPU per operation", 1, "us", cpu);
+        add_row("client CPU per operation", 1, "us", cpu);
     }
     lines.join("\n")
 }

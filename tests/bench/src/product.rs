@@ -40,7 +40,7 @@ impl Product {
     }
 }
 
-/// Deletes the folder `bench/<name>` in the cache, which has the data of the last run. Returns its path.
+/// Deletes the data of the last run: the folder `bench/<name>` in the cache. Returns the path of this folder.
 pub fn clear_folder(name: &str) -> Result<PathBuf> {
     let folder = paths::cache()?.join("bench").join(name);
     if folder.exists() {
@@ -128,13 +128,14 @@ impl RunningCluster {
         self.cluster.stop(None)
     }
 
-    /// Multiplies a number of requests or keys by the scale. The result is at least 100, or at least
-    /// `count` if that is less than 100.
+    /// Multiplies a number of requests or keys by the scale. A small scale does not reduce the number
+    /// below 100, and does not reduce a number that is already below 100.
     pub fn scaled(&self, count: f64) -> u64 {
         (count * self.scale).max(count.min(100.0)) as u64
     }
 
-    /// Runs `benchmark`. Returns its summary and the CPU seconds that all members used meanwhile.
+    /// Runs etcd's tool `benchmark`; `line` is its subcommand with the flags. Returns the tool's summary and
+    /// the CPU seconds that all members used meanwhile.
     pub fn run_benchmark(
         &mut self,
         connections: u32,
@@ -142,7 +143,7 @@ impl RunningCluster {
         line: &str,
     ) -> Result<(Summary, f64)> {
         let before = self.cluster.cpu_time()?;
-        let summary = self.client.load(connections, clients, line)?;
+        let summary = self.client.run_load(connections, clients, line)?;
         let cpu = self.cluster.cpu_time()?.saturating_sub(before);
         Ok((summary, cpu.as_secs_f64()))
     }

@@ -35,6 +35,7 @@ pub enum Better {
 pub struct Quantity {
     /// The name of the workload, a dot, and a name that is unique in the workload.
     pub key: &'static str,
+    /// The description of the workload in the report.
     pub load: &'static str,
     pub name: &'static str,
     /// How many decimals of the values are printed.

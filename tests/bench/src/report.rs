@@ -1,5 +1,5 @@
-//! Formats the report: the medians of both products, and the median, minimum and maximum of the
-//! ratio.
+//! Formats the report: the medians of etcd and of Mainstay, and the median, minimum and maximum of the
+//! ratio Mainstay / etcd.
 
 use crate::readings::{Better, QUANTITIES, Quantity, Readings};
 

@@ -1,4 +1,4 @@
-//! Runs workloads against both products, round after round.
+//! Runs workloads against etcd and Mainstay, round after round.
 
 use anyhow::Result;
 use xtask::paths;
@@ -25,7 +25,7 @@ impl Plan {
             program: peers.join("etcd"),
         };
         let products = [etcd, Product::mainstay()?];
-        let mut all = Vec::new();
+        let mut rounds = Vec::new();
         for round in 0..self.rounds {
             let mut readings = [Readings::default(), Readings::default()];
             for setup in ClusterSetup::ALL {
@@ -41,8 +41,8 @@ impl Plan {
                         .measure(&workloads, &mut readings[index])?;
                 }
             }
-            all.push(readings);
+            rounds.push(readings);
         }
-        Ok(all)
+        Ok(rounds)
     }
 }

@@ -27,7 +27,7 @@ use crate::workloads::{VALUE_SIZE, Workload, workload};
 /// The number of puts, and of reads of each kind.
 const REQUESTS: f64 = 60_000.0;
 
-/// The names of the loads. They differ from the names of the workloads that use `benchmark`.
+/// The names of the loads. They differ from the names of the workloads that use etcd's tool `benchmark`.
 pub const PUT: &str = "put-cpu";
 pub const READ: &str = "read-cpu";
 const SERIALIZABLE: &str = "serializable-cpu";
@@ -60,15 +60,15 @@ fn serializable_read(cluster: &mut RunningCluster, readings: &mut Readings) -> R
     measure_reads(cluster, readings, SERIALIZABLE, true)
 }
 
-/// Each put gives every client one event. The next put follows when all of them have received it, so
-/// both products send the same number of messages.
+/// Each put gives every client one event. The next put follows when all clients have received this event,
+/// so etcd and Mainstay send the same number of messages.
 fn watch_event(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
-    let (put, puts) = ([encoded_put(0)], cluster.scaled(1000.0) as usize);
+    let (put, put_count) = ([encoded_put(0)], cluster.scaled(1000.0) as usize);
     block_on(async {
         let mut client = LeanClient::connect(&cluster.client.endpoints).await?;
         let mut watches = open_watches(&cluster.client.endpoints).await?;
         let before = CpuTimes::read(&cluster.pids())?;
-        for _ in 0..puts {
+        for _ in 0..put_count {
             client.send("KV/Put", &put).await?;
             for watch in &mut watches {
                 let response = watch.message().await?.context("a watch has ended")?;
@@ -76,7 +76,7 @@ fn watch_event(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<
                 ensure!(is_expected, "expected one event: {response:?}");
             }
         }
-        let requests = puts * watches.len();
+        let requests = put_count * watches.len();
         record(cluster, readings, EVENT, &before, requests)
     })
 }
@@ -121,13 +121,13 @@ fn measure_requests(
         // The reads need this key.
         client.send("KV/Put", &[encoded_put(0)]).await?;
         // Warm up with one request for each client. These requests are not measured.
-        let first = requests.len().min(CLIENTS);
-        client.send(method, &requests[..first]).await?;
+        let warm_up_count = requests.len().min(CLIENTS);
+        client.send(method, &requests[..warm_up_count]).await?;
         let before = CpuTimes::read(&cluster.pids())?;
-        let sent = library::measure(requests.len() as u64, client.send(method, requests)).await?;
+        let cost = library::measure(requests.len() as u64, client.send(method, requests)).await?;
         // Print the client's cost too: a slow client gives the members smaller batches, and then the
         // members need more time for each request.
-        let micros = sent.cpu_micros_per_operation();
+        let micros = cost.cpu_micros_per_operation();
         println!("  {load}: the client used {micros:.1} us of CPU time for each request");
         record(cluster, readings, load, &before, requests.len())
     })

@@ -10,7 +10,7 @@ pub const VALUE_SIZE: usize = 256;
 /// The number of keys of [`ClusterSetup::MillionKeys`].
 const MILLION: f64 = 1_000_000.0;
 /// The number of puts in each transaction of [`fill`].
-const OPERATIONS: u64 = 100;
+const TXN_PUTS: u64 = 100;
 /// The number of keys that the workload `list` reads.
 const LISTED_KEYS: usize = 10_000;
 /// Keys on each page of the list.
@@ -89,7 +89,7 @@ fn measure_puts(
 ) -> Result<()> {
     let warm_up = cluster.scaled(3_000.0);
     let total = cluster.scaled(60_000.0);
-    cluster.client.load(100, 1000, &random_puts(warm_up))?;
+    cluster.client.run_load(100, 1000, &random_puts(warm_up))?;
     let (summary, cpu) = cluster.run_benchmark(100, 1000, &random_puts(total))?;
     let mut set = |name: &str, value| readings.set(&format!("{workload}.{name}"), value);
     set("rate", summary.per_second);
@@ -126,7 +126,7 @@ fn range(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
 }
 
 /// etcd's tool `benchmark` can only repeat the same range, so it runs once for each page of the list. The time
-/// of a page is one divided by its requests per second. The time of a list is the sum over its pages.
+/// of a page is 1 / (requests per second of that run). The time of a list is the sum of the times of its pages.
 fn list(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     let repeats = cluster.scaled(200.0);
     let value = "v".repeat(VALUE_SIZE);
@@ -159,10 +159,10 @@ fn watch(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
 pub fn fill(cluster: &mut RunningCluster) -> Result<()> {
     let keys = cluster.scaled(MILLION);
     let load = format!(
-        "txn-put --txn-ops {OPERATIONS} --val-size {VALUE_SIZE} --key-space-size {keys} --total {}",
-        keys / OPERATIONS
+        "txn-put --txn-ops {TXN_PUTS} --val-size {VALUE_SIZE} --key-space-size {keys} --total {}",
+        keys / TXN_PUTS
     );
-    cluster.client.load(8, 16, &load)?;
+    cluster.client.run_load(8, 16, &load)?;
     Ok(())
 }
 
@@ -175,8 +175,8 @@ fn memory(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     Ok(())
 }
 
-/// CPU time has a resolution of 10 ms. If the first run is too short for this resolution, a second run
-/// sends more requests.
+/// Measures count-only ranges. CPU time has a resolution of 10 ms. If the first run is too short for this
+/// resolution, a second run sends more requests.
 fn count(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
     const TARGET_SECONDS: f64 = 3.0;
     const MAX_REQUESTS: f64 = 20_000.0;

@@ -22,7 +22,7 @@ pub const VALUE_BYTES: usize = 8 << 10;
 
 const POOL_BYTES: usize = 4 << 20;
 
-/// Concurrent puts of [`fill`].
+/// How many puts [`fill`] sends at the same time.
 const FILLERS: u64 = 32;
 
 /// The size of a steady writer's value.
@@ -57,7 +57,7 @@ impl ValuePool {
     }
 }
 
-/// Puts `count` keys below `prefix`, with random values, and distributes them over the connections.
+/// Puts `count` keys below `prefix`, with random values, and distributes the puts over the connections.
 ///
 /// # Errors
 /// If a put fails.
@@ -67,15 +67,15 @@ pub async fn fill(
     prefix: &str,
     count: u64,
 ) -> anyhow::Result<()> {
-    let next = Arc::new(AtomicU64::new(0));
+    let counter = Arc::new(AtomicU64::new(0));
     let mut tasks = Vec::new();
     for filler in 0..FILLERS {
         let connection = &connections[filler as usize % connections.len()];
-        let (mut kv, pool, next) = (connection.kv(), pool.clone(), Arc::clone(&next));
+        let (mut kv, pool, counter) = (connection.kv(), pool.clone(), Arc::clone(&counter));
         let (prefix, mut random) = (prefix.to_owned(), StdRng::seed_from_u64(filler));
         tasks.push(tokio::spawn(async move {
             loop {
-                let number = next.fetch_add(1, Ordering::Relaxed);
+                let number = counter.fetch_add(1, Ordering::Relaxed);
                 if number >= count {
                     return anyhow::Ok(());
                 }
@@ -86,7 +86,8 @@ pub async fn fill(
         }));
     }
     for task in tasks {
-        task.await?.context("a put of the fill failed")?;
+        task.await?
+            .context("a put failed while filling the store")?;
     }
     Ok(())
 }
@@ -94,7 +95,7 @@ pub async fn fill(
 /// Writers that continue during faults. Each has its own key.
 #[derive(Debug)]
 pub struct SteadyWriters {
-    /// The number of each writer's last acknowledged put.
+    /// The sequence number of each writer's last acknowledged put.
     acknowledged: Vec<Arc<AtomicU64>>,
     stop: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<()>>,
@@ -134,8 +135,7 @@ impl SteadyWriters {
         writers
     }
 
-    /// How many puts the writers have sent. For each writer, puts after its last acknowledged one do not
-    /// count.
+    /// How many puts the writers have sent, up to the last acknowledged put of each writer.
     #[must_use]
     pub fn count(&self) -> u64 {
         let writers = self.acknowledged.iter();

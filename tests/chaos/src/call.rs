@@ -80,13 +80,13 @@ async fn send_other(connection: &Connection, request: &Request) -> Answer {
             let ttl = response.ttl;
             Ok((response.header, Body::LeaseKeepAlive { ttl }))
         }
-        _ => Err(Status::invalid_argument("an operation of a transaction")),
+        _ => Err(Status::invalid_argument("use send_operation instead")),
     }
 }
 
-/// Two kinds of errors prove that the request had no effect: a refused connection, and a code with which
-/// the server rejects a request. The server can reject a request before it proposes it, or when it applies
-/// it. After any other error the outcome is unknown.
+/// Two kinds of errors prove that the request had no effect: a refused connection, and a status code that
+/// means a rejection. The server can reject a request before the Raft proposal, or while it applies the log
+/// entry. After any other error the outcome is unknown.
 fn classify(status: &Status) -> Outcome {
     let message = status.message().to_owned();
     let code = match status.code() {
@@ -99,7 +99,7 @@ fn classify(status: &Status) -> Outcome {
         | Code::PermissionDenied
         | Code::Unauthenticated
         | Code::Unimplemented) => format!("{code:?}"),
-        _ if was_refused(status) => "ConnectionRefused".to_owned(),
+        _ if is_connection_refused(status) => "ConnectionRefused".to_owned(),
         code => {
             let message = format!("{code:?}: {message}");
             return Outcome::Unknown { message };
@@ -108,7 +108,7 @@ fn classify(status: &Status) -> Outcome {
     Outcome::Failed { code, message }
 }
 
-fn was_refused(status: &Status) -> bool {
+fn is_connection_refused(status: &Status) -> bool {
     let mut causes = iter::successors(status.source(), |&cause| cause.source());
     causes.any(|cause| {
         let kind = cause.downcast_ref::<io::Error>().map(io::Error::kind);

@@ -28,20 +28,20 @@ pub fn run(history: &History) -> Vec<Check> {
     let seen = SeenRevisions::new(history);
     let ownership = ownership::assign(history, &timeline, &seen);
     let windows = wgl::windows(history, &timeline, &ownership);
-    let (count, expired) = (windows.len(), ownership.expiries.len());
-    println!("{count} windows searched, {expired} leases seen to expire");
-    let searched = windows.iter().filter_map(|window| wgl::check(window).err());
+    let (window_count, expiry_count) = (windows.len(), ownership.expiries.len());
+    println!("{window_count} windows searched, {expiry_count} lease expiries observed");
+    let search_violations = windows.iter().filter_map(|window| wgl::check(window).err());
     let leases = lease::check(history, &timeline, &ownership, &seen);
     vec![
         guided,
-        check("linearizability by search", searched.collect()),
+        check("linearizability by search", search_violations.collect()),
         check("nine watch validators", watch::check(history, &timeline)),
         check("leases", leases),
     ]
 }
 
-/// Checks a history, prints the results and returns all violations. Violations of the `known` rules are
-/// printed but do not count.
+/// Checks a history, prints the results and returns all violations. `known` lists the rules that this
+/// server is known to break. Violations of these rules are printed but do not count.
 pub fn report(history: &History, known: &[Rule], tally: &mut Tally) -> Vec<Violation> {
     println!("{}", summary(history));
     let start = Instant::now();
@@ -50,7 +50,7 @@ pub fn report(history: &History, known: &[Rule], tally: &mut Tally) -> Vec<Viola
     let mut violations = Vec::new();
     for mut check in checks {
         let found = &mut check.violations;
-        let defects = found.extract_if(.., |found| known.contains(&found.rule));
+        let defects = found.extract_if(.., |violation| known.contains(&violation.rule));
         defects.for_each(|defect| println!("known defect of this server: {defect}"));
         tally.check(check.name, &check.violations);
         violations.extend(check.violations);

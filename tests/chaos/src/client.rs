@@ -10,7 +10,7 @@ use crate::{call, connection::Connection, recorder::Recorder};
 /// second to a dead member and fill the history with errors.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(40);
 
-/// A client with its own connections. It uses them in turn.
+/// A client that uses its own connections in turn.
 #[derive(Debug)]
 pub struct Client {
     pub id: u32,
@@ -18,7 +18,8 @@ pub struct Client {
     /// Only one if the client is pinned to a member.
     connections: Vec<Connection>,
     timeout: Duration,
-    next: usize,
+    /// Grows with each request, and selects the connection.
+    turn: usize,
 }
 
 impl Client {
@@ -34,7 +35,7 @@ impl Client {
             recorder,
             connections,
             timeout,
-            next: id as usize,
+            turn: id as usize,
         }
     }
 
@@ -52,18 +53,18 @@ impl Client {
         self.send(&request.clone(), request).await
     }
 
-    /// Sends `sent`, but records `request`.
-    pub async fn send(&mut self, sent: &Request, request: Request) -> Outcome {
-        self.next += 1;
-        let connection = &self.connections[self.next % self.connections.len()];
+    /// Sends one request, but records another one in the history.
+    pub async fn send(&mut self, to_send: &Request, to_record: Request) -> Outcome {
+        self.turn += 1;
+        let connection = &self.connections[self.turn % self.connections.len()];
         let call = self.recorder.now();
-        let outcome = call::execute(connection, sent, self.timeout).await;
+        let outcome = call::execute(connection, to_send, self.timeout).await;
         self.recorder.add_operation(Operation {
             client: self.id,
             member: connection.member,
             call,
             ret: self.recorder.now(),
-            request,
+            request: to_record,
             outcome: outcome.clone(),
         });
         outcome

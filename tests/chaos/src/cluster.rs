@@ -34,6 +34,7 @@ const PROBE_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug, Default)]
 pub struct Cluster {
     pub members: Vec<Member>,
+    /// A connection to each member, for probes and other single requests.
     probes: Vec<Connection>,
     /// The disk of each member.
     pub disks: Vec<Disk>,
@@ -94,7 +95,7 @@ impl Cluster {
         let url = |port| format!("http://127.0.0.1:{port}");
         let peers = ports.iter().enumerate();
         let peers = peers.map(|(index, (_, peer))| format!("m{index}={}", url(*peer)));
-        let initial = peers.collect::<Vec<_>>().join(",");
+        let initial_cluster = peers.collect::<Vec<_>>().join(",");
         let mut cluster = Cluster::default();
         for (index, (client, peer)) in (0..).zip(ports) {
             let name = format!("m{index}");
@@ -106,7 +107,7 @@ impl Cluster {
                 false => Disk::plain(home)?,
             };
             let urls = (url(client), url(peer));
-            let flags = new_cluster_flags(&name, &disk.data(), &urls.0, &urls.1, &initial);
+            let flags = new_cluster_flags(&name, &disk.data(), &urls.0, &urls.1, &initial_cluster);
             let mut member = Member::new(&options.bin, name, (client, peer), flags, directory);
             member.set_flags([
                 format!("--initial-cluster-token=chaos-{}", options.seed),
@@ -246,12 +247,13 @@ impl Cluster {
         Ok(leases.map(|lease| lease.id).collect())
     }
 
-    /// The log lines of all members that report a panic or a crash.
+    /// The lines that report a panic or a crash, from the logs of all members.
     #[must_use]
     pub fn panics(&self) -> Vec<String> {
         self.members.iter().flat_map(Member::panics).collect()
     }
 
+    /// Returns the connection that the probes of this member use. Sends no request.
     #[must_use]
     pub fn probe(&self, index: usize) -> &Connection {
         &self.probes[index]

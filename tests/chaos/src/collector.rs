@@ -17,27 +17,30 @@ use tonic::Status;
 use crate::{connection::Connection, convert};
 
 /// Pause before the next attempt to watch a member that is down.
-const RECONNECT: Duration = Duration::from_millis(100);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A task that watches all keys of one member.
 #[derive(Debug)]
 pub struct Collector {
-    through: Arc<AtomicI64>,
+    last_revision: Arc<AtomicI64>,
     task: JoinHandle<MemberLog>,
 }
 
 impl Collector {
     #[must_use]
     pub fn spawn(connection: Connection, stop: watch::Receiver<bool>) -> Collector {
-        let through = Arc::new(AtomicI64::new(1));
-        let task = tokio::spawn(collect(connection, Arc::clone(&through), stop));
-        Collector { through, task }
+        let last_revision = Arc::new(AtomicI64::new(1));
+        let task = tokio::spawn(collect(connection, Arc::clone(&last_revision), stop));
+        Collector {
+            last_revision,
+            task,
+        }
     }
 
     /// The last revision received so far. The value is updated while the task runs.
     #[must_use]
     pub fn last_revision(&self) -> Arc<AtomicI64> {
-        Arc::clone(&self.through)
+        Arc::clone(&self.last_revision)
     }
 
     /// # Errors
@@ -49,7 +52,7 @@ impl Collector {
 
 async fn collect(
     connection: Connection,
-    through: Arc<AtomicI64>,
+    last_revision: Arc<AtomicI64>,
     mut stop: watch::Receiver<bool>,
 ) -> MemberLog {
     let mut log = MemberLog {
@@ -63,11 +66,11 @@ async fn collect(
         tokio::select! {
             // The stream breaks when the member dies. Events arrive in complete revisions, so the
             // next stream continues after the last revision received.
-            _ = follow(&connection, &mut log, &through) => {}
+            _ = follow(&connection, &mut log, &last_revision) => {}
             _ = stop.changed() => {}
         }
         if !*stop.borrow() {
-            tokio::time::sleep(RECONNECT).await;
+            tokio::time::sleep(RECONNECT_PAUSE).await;
         }
     }
     log
@@ -76,7 +79,7 @@ async fn collect(
 async fn follow(
     connection: &Connection,
     log: &mut MemberLog,
-    through: &AtomicI64,
+    last_revision: &AtomicI64,
 ) -> Result<(), Status> {
     let mut responses = connection.watch_all(log.through + 1).await?;
     while let Some(response) = responses.message().await? {
@@ -84,7 +87,7 @@ async fn follow(
         log.events.extend(events);
         if let Some(event) = log.events.last() {
             log.through = event.revision();
-            through.store(log.through, Ordering::Relaxed);
+            last_revision.store(log.through, Ordering::Relaxed);
         }
         if response.canceled {
             break;
@@ -93,7 +96,7 @@ async fn follow(
     Ok(())
 }
 
-/// Reads all events from `from` to `through` again, after the load has ended.
+/// Reads the events of the revisions `from..=through` again, after the load has ended.
 ///
 /// # Errors
 /// If the member does not send all of them within `timeout`.
@@ -110,13 +113,13 @@ pub async fn read_again(
         through: from - 1,
         events: Vec::new(),
     };
-    let read = tokio::time::timeout(timeout, read(connection, &mut log, through)).await;
-    let read = read.unwrap_or_else(|_| Err(anyhow!("timed out")));
+    let result = tokio::time::timeout(timeout, read(connection, &mut log, through)).await;
+    let result = result.unwrap_or_else(|_| Err(anyhow!("timed out")));
     let (member, at) = (log.member, log.through);
-    read.with_context(|| {
+    result.with_context(|| {
         format!(
             "member {member} did not send its events from revision {from} to {through} again; the \
-             last one was at revision {at}"
+             last event was at revision {at}"
         )
     })?;
     Ok(log)

@@ -113,13 +113,13 @@ pub fn create_watch(create: pb::WatchCreateRequest) -> pb::WatchRequest {
     }
 }
 
-/// The request stream of a watch, with only the create request. As with etcd's own client, this stream stays
-/// open while the watch runs.
+/// The request stream of a watch, with only the create request. This stream stays open while the watch
+/// runs, as it does in etcd's own client.
 pub fn watch(create: pb::WatchCreateRequest) -> impl Stream<Item = pb::WatchRequest> + Send {
     tokio_stream::iter([create_watch(create)]).chain(tokio_stream::pending())
 }
 
-/// The same request as a part of a transaction. `None` if a transaction cannot contain it.
+/// Converts a request into an operation of a transaction. `None` if a transaction cannot contain such a request.
 #[must_use]
 pub fn operation(request: &Request) -> Option<Operation> {
     match request {

@@ -4,7 +4,7 @@
 //! the member has its own file system: ext4 on a loop device with a backing file. Data that was
 //! written but not synced is in the page cache and not in the backing file. So a copy of the backing
 //! file, made while the member is paused, has the content of a disk after a power cut. The copy is
-//! valid only if the device wrote nothing while it was made.
+//! valid only if the device wrote nothing during the copying.
 
 use std::{
     fs, io,
@@ -23,8 +23,8 @@ pub const IMAGE_MIB: u64 = 1024;
 /// make data durable.
 const JOURNAL_COMMIT_SECONDS: u32 = 3600;
 
-/// The backing file is copied again if the device wrote something during the copy, at most this
-/// many times.
+/// The maximum number of attempts to copy the backing file. An attempt fails if the device wrote
+/// something during the copy.
 const COPY_ATTEMPTS: u32 = 20;
 
 /// Where a member stores its data.
@@ -105,10 +105,10 @@ impl Disk {
         let device = device_of(&self.root)?;
         let copy = image.with_extension("cut");
         for _ in 0..COPY_ATTEMPTS {
-            let before = writes(&device)?;
-            let mut copying = Command::new("cp");
-            run(copying.arg("--sparse=always").arg(image).arg(&copy))?;
-            if writes(&device)? == before {
+            let before = write_counters(&device)?;
+            let mut cp = Command::new("cp");
+            run(cp.arg("--sparse=always").arg(image).arg(&copy))?;
+            if write_counters(&device)? == before {
                 return Ok(PowerCutImage(copy));
             }
         }
@@ -152,7 +152,7 @@ impl Disk {
                 }
             }
         }
-        // ext4 allocates blocks late. Sync, so that they are allocated before the server needs some.
+        // ext4 allocates blocks late. Sync now, so that this file gets the free blocks before the server does.
         match file.sync_all() {
             Err(error) if error.kind() != io::ErrorKind::StorageFull => Err(error.into()),
             _ => Ok(total),
@@ -208,7 +208,7 @@ fn device_of(mount: &Path) -> anyhow::Result<String> {
 }
 
 /// Completed writes, written sectors, and requests in flight of a block device.
-fn writes(device: &str) -> anyhow::Result<[u64; 3]> {
+fn write_counters(device: &str) -> anyhow::Result<[u64; 3]> {
     let path = format!("/sys/block/{device}/stat");
     let stat = fs::read_to_string(&path).with_context(|| path.clone())?;
     let fields: Result<Vec<u64>, _> = stat.split_whitespace().map(str::parse).collect();

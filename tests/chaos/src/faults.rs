@@ -90,9 +90,9 @@ impl Schedule {
     }
 }
 
-/// Injects faults until `deadline`. After each fault it waits until the cluster is healthy again. With
-/// `all_kinds` it continues after the deadline until each kind has occurred, which may be necessary on
-/// a slow machine.
+/// Injects faults until `deadline`. After each fault, waits until the cluster is healthy again. If
+/// `all_kinds` is true, continues after the deadline until each kind of fault has occurred. A slow
+/// machine may need this extra time.
 ///
 /// # Errors
 /// If the cluster does not recover, or a fault cannot be injected on this machine.
@@ -135,8 +135,8 @@ pub async fn inject(
     random: &mut StdRng,
 ) -> anyhow::Result<()> {
     let count = cluster.members.len();
-    let any = random.random_range(0..count);
-    let leader = cluster.leader().await.unwrap_or(any);
+    let random_member = random.random_range(0..count);
+    let leader = cluster.leader().await.unwrap_or(random_member);
     let follower = (leader + random.random_range(1..count.max(2))) % count;
     let victim = match fault {
         Fault::KillFollower | Fault::PauseFollower => follower,

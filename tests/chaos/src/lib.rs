@@ -1,5 +1,5 @@
-//! Fault tests with real processes. They start members, send requests and record each of them, kill
-//! and pause members and cut their power, and then check the recorded history with `tests/model`.
+//! Fault tests with real processes. A test starts members, sends requests and records each request. It
+//! kills members, pauses them and cuts their power. Then it checks the recorded history with `tests/model`.
 //!
 //! This crate must not depend on the implementation of the server. Most scenarios use only etcd's flags
 //! and API, so they also run against etcd, which shows that the tests themselves are correct. Some, for

@@ -91,7 +91,7 @@ struct Generator {
     config: LoadConfig,
     random: StdRng,
     sequence: u64,
-    /// The last value that the client read of each key, for compare-and-swap.
+    /// For each key, the last value that the client has read. Compare-and-swap uses these values.
     seen: HashMap<String, KeyValue>,
     leases: SharedLeases,
 }
@@ -115,8 +115,8 @@ impl Generator {
             50..58 => self.range(0, true),
             58..64 => self.range(0, false),
             64..68 => {
-                let old = revision - self.random.random_range(-2..200);
-                self.range(old.max(1), false)
+                let read_revision = revision - self.random.random_range(-2..200);
+                self.range(read_revision.max(1), false)
             }
             68..75 => self.delete(),
             75..93 => self.compare_and_swap(),
@@ -230,7 +230,7 @@ impl Generator {
         })
     }
 
-    /// Attaches a key to a lease. If there is no lease yet, this is a put without one.
+    /// Attaches a key to a lease. If there is no lease yet, this is a plain put.
     fn put_with_lease(&mut self) -> Request {
         let Some(lease) = self.leases.pick(&mut self.random) else {
             return self.put();

@@ -9,7 +9,7 @@ use xtask::{server, setup};
 
 use crate::disk;
 
-/// The flags of the command line, besides those of every Rust test.
+/// The flags of the command line, besides those of every Rust test. The names in parentheses are the suites that use a flag.
 #[derive(Args, Clone, Debug)]
 pub struct Flags {
     /// Seed of all random choices; by default it comes from the clock
@@ -87,7 +87,7 @@ impl Options {
         if suites != ["check"]
             && directory
                 .read_dir()
-                .is_ok_and(|mut all| all.next().is_some())
+                .is_ok_and(|mut entries| entries.next().is_some())
         {
             if flags.dir.is_some() {
                 bail!("{} is not empty", directory.display());
@@ -117,7 +117,7 @@ impl Options {
         Ok(options)
     }
 
-    /// Whether the server is etcd. The tests run against it to verify the tests themselves.
+    /// Whether the server is etcd. A run against etcd verifies the tests themselves.
     #[must_use]
     pub fn is_etcd(&self) -> bool {
         self.bin.file_name().is_some_and(|name| name == "etcd")

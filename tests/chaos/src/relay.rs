@@ -1,5 +1,5 @@
 //! A TCP relay between members. It simulates a load balancer or a service mesh: a member advertises
-//! another address than the one it listens on.
+//! one address and listens on another.
 
 use std::net::Ipv4Addr;
 
@@ -14,7 +14,7 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// Forwards connections until it is dropped.
 #[derive(Debug)]
 pub struct Relay {
-    accepting: JoinHandle<()>,
+    accept_task: JoinHandle<()>,
 }
 
 impl Relay {
@@ -22,18 +22,18 @@ impl Relay {
     ///
     /// # Errors
     /// If the port is in use.
-    pub fn start(listen: u16, target: u16) -> anyhow::Result<Relay> {
-        let socket = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, listen));
-        let socket = socket.with_context(|| format!("relay on port {listen}"))?;
+    pub fn start(listen_port: u16, target: u16) -> anyhow::Result<Relay> {
+        let socket = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, listen_port));
+        let socket = socket.with_context(|| format!("cannot listen on port {listen_port}"))?;
         socket.set_nonblocking(true)?;
-        let accepting = tokio::spawn(accept(TcpListener::from_std(socket)?, target));
-        Ok(Relay { accepting })
+        let accept_task = tokio::spawn(accept(TcpListener::from_std(socket)?, target));
+        Ok(Relay { accept_task })
     }
 }
 
 impl Drop for Relay {
     fn drop(&mut self) {
-        self.accepting.abort();
+        self.accept_task.abort();
     }
 }
 

@@ -34,7 +34,7 @@ pub const SUITES: &[Suite] = &[
     },
     Suite {
         name: "planted",
-        about: "the checkers must detect each planted fault of the server, and pass without it",
+        about: "the checkers must detect each planted fault of the server, and must pass when no fault is planted",
         cases: planted::cases,
     },
     Suite {
@@ -49,7 +49,7 @@ pub const SUITES: &[Suite] = &[
     },
     Suite {
         name: "snapshot",
-        about: "a member that needs deleted log entries gets a snapshot, and is killed meanwhile",
+        about: "a member that needs deleted log entries gets a snapshot, and is killed during transfer and installation",
         cases: |_| vec![scenario("member that needs a snapshot", snapshot::run)],
     },
     Suite {
@@ -59,7 +59,7 @@ pub const SUITES: &[Suite] = &[
     },
     Suite {
         name: "bootstrap",
-        about: "new clusters, refused starts, and clean shutdown",
+        about: "new clusters, members that refuse to start, and clean shutdown",
         cases: bootstrap::cases,
     },
     Suite {
@@ -92,7 +92,7 @@ pub const SUITES: &[Suite] = &[
     },
 ];
 
-/// The scenarios use one runtime, because some share a cluster.
+/// All scenarios use the same runtime, because some test cases share a cluster.
 static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Runtime::new().expect("the runtime needs threads and file descriptors"));
 

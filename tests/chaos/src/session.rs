@@ -43,7 +43,7 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Ids of clients with a special task.
 const COMPACTOR: u32 = 50;
 const LEASE_CLIENTS: std::ops::Range<u32> = 60..62;
-const WATCHERS: u32 = 70;
+const FIRST_WATCHER: u32 = 70;
 const FINAL_READER: u32 = 90;
 
 /// The results of a finished run.
@@ -70,7 +70,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Starts a cluster in `<directory>/<name>` and the clients.
+    /// Starts a cluster in `<directory>/<name>`, and then starts the clients.
     ///
     /// # Errors
     /// If the cluster does not start.
@@ -127,8 +127,8 @@ impl Session {
     fn start_load(&mut self, seed: u64) -> anyhow::Result<()> {
         let (config, leases) = (self.config, SharedLeases::default());
         for id in 0..config.clients {
-            let pinned = (id % 4 != 3).then_some(id as usize % self.cluster.members.len());
-            let (client, stop) = (self.client(id, pinned)?, self.stop_load.subscribe());
+            let member = (id % 4 != 3).then_some(id as usize % self.cluster.members.len());
+            let (client, stop) = (self.client(id, member)?, self.stop_load.subscribe());
             self.spawn(load::run(client, config, seed, leases.clone(), stop));
         }
         if config.leases {
@@ -137,7 +137,7 @@ impl Session {
                 self.spawn(lease_load::run(client, seed, leases.clone(), stop));
             }
         }
-        for id in WATCHERS..WATCHERS + config.watchers {
+        for id in FIRST_WATCHER..FIRST_WATCHER + config.watchers {
             let (connections, stop) = (self.cluster.connect()?, self.stop_load.subscribe());
             let recorder = Arc::clone(&self.recorder);
             self.spawn(watch_load::run(id, connections, recorder, seed, stop));
@@ -145,8 +145,8 @@ impl Session {
         if config.compaction {
             let (client, stop) = (self.client(COMPACTOR, None)?, self.stop_load.subscribe());
             let collectors = self.collectors.iter();
-            let collected = collectors.map(Collector::last_revision).collect();
-            self.spawn(compact(client, collected, seed, stop));
+            let collected_revisions = collectors.map(Collector::last_revision).collect();
+            self.spawn(compact(client, collected_revisions, seed, stop));
         }
         Ok(())
     }
@@ -158,8 +158,11 @@ impl Session {
     /// If a task of the load panicked or a file cannot be written.
     pub async fn finish(mut self, tally: &mut Tally) -> anyhow::Result<Findings> {
         self.cluster.heal()?;
-        let healthy = self.cluster.wait_healthy(HEAL_TIMEOUT).await;
-        let healed = tally.outcome("every member serves requests after the faults", healthy);
+        let health_result = self.cluster.wait_healthy(HEAL_TIMEOUT).await;
+        let healed = tally.outcome(
+            "every member serves requests after the faults",
+            health_result,
+        );
         self.stop_load.send_replace(true);
         for task in self.tasks.drain(..) {
             task.await.context("a task of the load panicked")?;
@@ -167,8 +170,8 @@ impl Session {
         let mut reread_logs = Vec::new();
         let mut converged = healed;
         if healed {
-            let settled = self.settle(&mut reread_logs).await;
-            converged = tally.outcome("all members have equal events and hashes", settled);
+            let settle_result = self.settle(&mut reread_logs).await;
+            converged = tally.outcome("all members have equal events and hashes", settle_result);
         }
         self.stop_collectors.send_replace(true);
         let end = self.recorder.now();
@@ -191,7 +194,7 @@ impl Session {
     }
 
     /// Waits until all leases have expired and every collector has the last revision. Then compares
-    /// HashKV and reads all events again, into `reread_logs`.
+    /// the HashKV of the members, reads all events again, and adds them to `reread_logs`.
     async fn settle(&mut self, reread_logs: &mut Vec<MemberLog>) -> anyhow::Result<()> {
         if self.config.leases {
             let what = "all leases expire after the load has ended";
@@ -202,10 +205,10 @@ impl Session {
         }
         let last = self.last_revision().await?;
         for (member, collector) in self.collectors.iter().enumerate() {
-            let collected = collector.last_revision();
+            let collected_revision = collector.last_revision();
             let what = format!("member {member} sends its events up to revision {last}");
             wait_async(&what, SETTLE_TIMEOUT, sleep, async || {
-                Ok(collected.load(Ordering::Relaxed) >= last)
+                Ok(collected_revision.load(Ordering::Relaxed) >= last)
             })
             .await?;
         }
@@ -227,12 +230,12 @@ impl Session {
         let mut revisions = Vec::new();
         for member in 0..self.cluster.members.len() {
             let mut client = self.client(FINAL_READER, Some(member))?;
-            let all = Request::Range(Range {
+            let read_all = Request::Range(Range {
                 key: "\0".to_owned(),
                 range_end: "\0".to_owned(),
                 ..Range::default()
             });
-            match client.call(all).await {
+            match client.call(read_all).await {
                 Outcome::Ok(response) => revisions.push(response.revision),
                 other => bail!("member {member} does not answer a read at the end: {other:?}"),
             }
@@ -273,10 +276,10 @@ async fn compact(
             () = sleep(pause) => {}
             _ = stop.changed() => return,
         }
-        let known = collected_revisions
+        let revisions = collected_revisions
             .iter()
             .map(|one| one.load(Ordering::Relaxed));
-        let revision = known.min().unwrap_or(0) - random.random_range(COMPACTION_DISTANCE);
+        let revision = revisions.min().unwrap_or(0) - random.random_range(COMPACTION_DISTANCE);
         if revision > compacted {
             client.call(Request::Compact { revision }).await;
             compacted = revision;

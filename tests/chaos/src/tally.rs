@@ -2,7 +2,8 @@
 
 use std::fmt::Display;
 
-/// At most this many problems are printed for a failed check. The directory of the run has all of them.
+/// At most this many problems are printed for a failed check. All violations that the checkers find are in
+/// `violations.txt` in the directory of the run.
 const MAX_LINES: usize = 5;
 
 /// Longer lines are cut off after this many characters.
@@ -18,7 +19,7 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Records a check. It passed if there are no `problems`. Returns true if it passed.
+    /// Records a check. The check has passed if `problems` is empty. Returns true if it has passed.
     pub fn check<T: Display>(&mut self, name: &str, problems: &[T]) -> bool {
         if problems.is_empty() {
             self.passed += 1;

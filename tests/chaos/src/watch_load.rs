@@ -16,7 +16,7 @@ use tonic::Status;
 use crate::{connection::Connection, convert, recorder::Recorder};
 
 /// Pause after a failed watch, before the next one.
-const RECONNECT: Duration = Duration::from_millis(100);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Opens one watch after the other on random members until `stop` is true.
 pub async fn run(
@@ -37,20 +37,20 @@ pub async fn run(
         };
         let duration = Duration::from_millis(random.random_range(500..8000));
         let progress_interval = Duration::from_millis(random.random_range(20..400));
-        let ended = tokio::select! {
-            ended = follow(connection, &mut watcher, &recorder, duration, progress_interval) => ended,
+        let result = tokio::select! {
+            result = follow(connection, &mut watcher, &recorder, duration, progress_interval) => result,
             _ = stop.changed() => Ok(()),
         };
         last_revision = watcher.last_revision();
         recorder.add_watcher(watcher);
-        if ended.is_err() {
-            tokio::time::sleep(RECONNECT).await;
+        if result.is_err() {
+            tokio::time::sleep(RECONNECT_PAUSE).await;
         }
     }
 }
 
-/// Chooses range, start revision and options. About a third of the watches continue after
-/// `last_revision`, where the previous watch ended, like a client that reconnects.
+/// Chooses the key range, start revision and options of a watch. About a third of the watches continue
+/// after `last_revision`, where the previous watch ended, like a client that reconnects.
 fn choose(revision: i64, last_revision: i64, random: &mut StdRng) -> Watcher {
     let ranges = [("\0", "\0"), ("k", "l"), ("k2", "k6"), ("k5", "")];
     let (key, range_end) = ranges[random.random_range(0..ranges.len())];
@@ -91,16 +91,16 @@ pub async fn follow(
     let responses = async {
         let mut responses = connection.watch().watch(requests).await?.into_inner();
         while let Some(response) = responses.message().await? {
-            let ended = response.canceled;
+            let is_canceled = response.canceled;
             watcher.replies.push(reply(response, recorder.now()));
-            if ended {
+            if is_canceled {
                 break;
             }
         }
         Ok(())
     };
-    let ended = timeout_at(Instant::now() + duration, responses).await;
-    ended.unwrap_or(Ok(()))
+    let result = timeout_at(Instant::now() + duration, responses).await;
+    result.unwrap_or(Ok(()))
 }
 
 fn create_request(watcher: &Watcher) -> pb::WatchRequest {

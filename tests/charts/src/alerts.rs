@@ -12,10 +12,10 @@ use xtask::paths;
 
 use crate::manifest;
 
-const OPERATOR: &str = "operator/controller/src/metrics.rs";
+const OPERATOR_METRICS_FILE: &str = "operator/controller/src/metrics.rs";
 /// Where metrics are declared, by the prefix of their names.
 const SOURCES: &[(&str, &str)] = &[
-    ("mainstay_operator_", OPERATOR),
+    ("mainstay_operator_", OPERATOR_METRICS_FILE),
     ("mainstay_", "store"),
     ("etcd_", "store"),
     ("grpc_", "store"),
@@ -23,7 +23,7 @@ const SOURCES: &[(&str, &str)] = &[
 ];
 /// Suffixes that the text format adds to the names of histograms.
 const HISTOGRAM_SUFFIXES: &[&str] = &["_bucket", "_count", "_sum"];
-/// Suffixes that the operator's metrics library adds to the names of counters and times.
+/// Suffixes that the operator's metrics library adds to the names of counters and of metrics that measure time.
 const UNIT_SUFFIXES: &[&str] = &["_total", "_seconds"];
 
 fn folder() -> Result<PathBuf> {
@@ -91,16 +91,16 @@ pub fn check_metrics_exist() -> Result<()> {
     }
     let used: BTreeSet<&str> = queries.iter().flat_map(|query| metrics(query)).collect();
     let store = sources(&paths::checkout()?.join("store"))?;
-    let operator = paths::read(OPERATOR)?;
+    let operator = paths::read(OPERATOR_METRICS_FILE)?;
     for name in &used {
         let source = SOURCES.iter().find(|(prefix, _)| name.starts_with(prefix));
-        let (_, folder) = source.with_context(|| format!("unknown prefix of metric {name}"))?;
-        let text = match *folder {
+        let (_, path) = source.with_context(|| format!("unknown prefix of metric {name}"))?;
+        let text = match *path {
             "store" => &store,
             _ => &operator,
         };
         if !declared_names(name).any(|name| text.contains(&format!("\"{name}\""))) {
-            bail!("{name} is not declared in {folder}");
+            bail!("{name} is not declared in {path}");
         }
     }
     // If the function `metrics` found only a few names, the loop above would check almost nothing.
@@ -110,13 +110,13 @@ pub fn check_metrics_exist() -> Result<()> {
     Ok(())
 }
 
-/// The names under which the source code may declare a metric: the full name, the name without a suffix that
-/// the metrics library adds and, for the operator's metrics, the name without the prefix `mainstay_operator_`.
+/// The names under which the source code may declare a metric. It may use the full name, or omit a suffix that
+/// the metrics library adds. The operator may also omit the prefix `mainstay_operator_`.
 fn declared_names(name: &str) -> impl Iterator<Item = &str> {
-    let histogram = HISTOGRAM_SUFFIXES
+    let without_histogram_suffix = HISTOGRAM_SUFFIXES
         .iter()
         .find_map(|suffix| name.strip_suffix(suffix));
-    let names = [Some(name), histogram];
+    let names = [Some(name), without_histogram_suffix];
     names.into_iter().flatten().flat_map(|name| {
         let short = name.strip_prefix("mainstay_operator_");
         let without_unit = short.and_then(|short| {
@@ -133,8 +133,8 @@ fn metrics(query: &str) -> impl Iterator<Item = &str> {
     // These labels have the same prefix as the gRPC metrics.
     const LABELS: &[&str] = &["grpc_code", "grpc_method", "grpc_service", "grpc_type"];
     let words = query.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    let ours = words.filter(|word| SOURCES.iter().any(|(prefix, _)| word.starts_with(prefix)));
-    ours.filter(|word| !LABELS.contains(word))
+    let names = words.filter(|word| SOURCES.iter().any(|(prefix, _)| word.starts_with(prefix)));
+    names.filter(|word| !LABELS.contains(word))
 }
 
 /// The text of all Rust files below a folder.

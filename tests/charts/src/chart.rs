@@ -21,11 +21,11 @@ const CLUSTER_WIDE: &[&str] = &[
 /// `version` and `appVersion` in `Chart.yaml` are equal to the version of the Cargo workspace.
 pub fn check_versions() -> Result<()> {
     let chart: Value = serde_yaml::from_str(&paths::read("charts/mainstay-operator/Chart.yaml")?)?;
-    let ours = env!("CARGO_PKG_VERSION");
+    let expected = env!("CARGO_PKG_VERSION");
     for field in ["version", "appVersion"] {
         let version = &chart[field];
-        if version != ours {
-            bail!("Chart.yaml: {field} is {version}, expected {ours} as in Cargo.toml");
+        if version != expected {
+            bail!("Chart.yaml: {field} is {version}, expected {expected} as in Cargo.toml");
         }
     }
     Ok(())
@@ -37,7 +37,7 @@ pub fn check_objects(objects: &[Value]) -> Result<()> {
     for object in objects {
         let (kind, id) = (manifest::kind(object), manifest::id(object));
         if CLUSTER_WIDE.contains(&kind) != manifest::namespace(object).is_none() {
-            bail!("{id}: exactly these kinds have no namespace: {CLUSTER_WIDE:?}");
+            bail!("{id}: {CLUSTER_WIDE:?} must have no namespace, and other kinds must have one");
         }
         for label in ["name", "instance", "managed-by"] {
             let label = format!("app.kubernetes.io/{label}");
@@ -64,9 +64,9 @@ pub fn check_crds(helm: &Helm) -> Result<()> {
     for entry in std::fs::read_dir(paths::checkout()?.join("crds"))? {
         expected.extend(manifest::objects(&std::fs::read_to_string(entry?.path())?)?);
     }
-    for one in &expected {
-        let id = manifest::id(one);
-        if !equal(&manifest::find(&rendered, &id)?["spec"], &one["spec"]) {
+    for crd in &expected {
+        let id = manifest::id(crd);
+        if !equal(&manifest::find(&rendered, &id)?["spec"], &crd["spec"]) {
             bail!("the rendered {id} differs from crds/");
         }
     }
@@ -84,8 +84,8 @@ fn equal(one: &Value, other: &Value) -> bool {
             one.len() == other.len() && one.iter().zip(other).all(|(one, other)| equal(one, other))
         }
         (Value::Object(one), Value::Object(other)) => {
-            let has = |(name, value)| other.get(name).is_some_and(|other| equal(value, other));
-            one.len() == other.len() && one.iter().all(has)
+            let in_both = |(name, value)| other.get(name).is_some_and(|other| equal(value, other));
+            one.len() == other.len() && one.iter().all(in_both)
         }
         _ => one == other,
     }

@@ -52,17 +52,17 @@ pub fn check_ports(helm: &Helm) -> Result<()> {
     }
     for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
         if container[probe]["httpGet"]["port"] != port["name"] {
-            bail!("{probe} uses another port");
+            bail!("{probe} does not use the operator's port");
         }
     }
     let service = manifest::only(&objects, "Service")?;
     let labels = &deployment["spec"]["template"]["metadata"]["labels"];
     let selector = service["spec"]["selector"].as_object();
-    if !selector.is_some_and(|all| all.iter().all(|(key, value)| labels[key] == *value)) {
+    if !selector.is_some_and(|pairs| pairs.iter().all(|(key, value)| labels[key] == *value)) {
         bail!("the Service does not select the operator's pods");
     }
     if service["spec"]["ports"][0]["targetPort"] != port["name"] {
-        bail!("the Service uses another port");
+        bail!("the Service does not use the operator's port");
     }
     Ok(())
 }

@@ -45,7 +45,7 @@ images:
     path: spec/template/spec/containers[]/env[]/value
 ";
 
-/// The content of files by their path, relative to the root of the checkout.
+/// Maps the path of a file to its content. The paths are relative to the root of the checkout.
 type Files = BTreeMap<PathBuf, String>;
 
 /// Writes all generated files and deletes obsolete ones.
@@ -125,7 +125,7 @@ fn copies(root: &Path) -> Result<Files> {
 
 /// The chart with its default values, without labels and annotations that only helm uses.
 fn kustomize_base() -> Result<Files> {
-    let helm = Helm::of_peers()?;
+    let helm = Helm::locate()?;
     let mut command = helm.template_command(&[], BASE_IMAGES);
     let text = command::output(command.arg("--skip-tests"))?;
     let (mut definitions, mut others) = (String::new(), String::new());

@@ -9,7 +9,7 @@ use xtask::paths;
 
 use crate::{manifest, programs};
 
-/// The version of Kubernetes in `tests/peers`. Without an API server, helm needs it as a flag.
+/// The version of Kubernetes in `tests/peers`. Without an API server, helm needs this version as a flag.
 const KUBERNETES: &str = "1.34.4";
 /// The APIs that the Prometheus operator adds to an API server.
 const MONITORING: &[&str] = &[
@@ -36,7 +36,7 @@ pub const RELEASE: &str = "mainstay-operator";
 pub const NAMESPACE: &str = "mainstay-system";
 
 impl Helm {
-    pub fn of_peers() -> Result<Helm> {
+    pub fn locate() -> Result<Helm> {
         Ok(Helm {
             program: paths::peer("helm")?,
             chart: paths::checkout()?.join("charts/mainstay-operator"),
@@ -59,7 +59,7 @@ impl Helm {
         programs::run(&mut command, "").map(drop)
     }
 
-    /// Renders the chart with these values, including its test pod, for an API server with the Prometheus
+    /// Renders the chart and its test pod with these values, for an API server with the Prometheus
     /// operator. See [`value_flags`] for the syntax of values.
     pub fn template(&self, values: &[&str]) -> Result<Vec<Value>> {
         self.template_for(MONITORING, values)

@@ -25,7 +25,7 @@ pub fn check(helm: &Helm) -> Result<()> {
     for program in ["mainstay", "mainstay-operator"] {
         let name = format!("{program}.Dockerfile");
         let text = paths::read(&format!("deploy/image/{name}"))?;
-        let last = text.rsplit("\nFROM ").next().unwrap_or_default();
+        let last_stage = text.rsplit("\nFROM ").next().unwrap_or_default();
         let user = format!("USER {user}:{user}\n");
         let program = format!("/usr/local/bin/{program}");
         let wanted = [
@@ -37,11 +37,11 @@ pub fn check(helm: &Helm) -> Result<()> {
             &format!("ENTRYPOINT [\"{program}\"]\n"),
         ];
         for line in wanted {
-            if !last.contains(line) {
+            if !last_stage.contains(line) {
                 bail!("the last stage of {name} lacks {:?}", line.trim());
             }
         }
-        if last.contains("RUN ") || !last.starts_with("scratch\n") {
+        if last_stage.contains("RUN ") || !last_stage.starts_with("scratch\n") {
             bail!("the last stage of {name} must start FROM scratch and have no RUN");
         }
     }

@@ -54,7 +54,7 @@ fn check_example_overlay(server: &Kubernetes) -> Result<()> {
     images.retain(|image| image.is_string());
     let operator = concat!("REGISTRY/mainstay-operator:", env!("CARGO_PKG_VERSION"));
     if images != [operator, "REGISTRY/mainstay", operator] {
-        bail!("the example overlay gives the images {images:?}");
+        bail!("the example overlay sets the images {images:?}");
     }
     Ok(())
 }
@@ -116,20 +116,20 @@ pub fn check_pod_security(server: &Kubernetes) -> Result<()> {
 /// The API server accepts the rendered objects of every set of values. The number of the set is appended to the
 /// names of its objects, so that an error shows which set has failed.
 pub fn check_all_value_sets(server: &Kubernetes) -> Result<()> {
-    let (mut all, mut numbered) = (Vec::new(), Vec::new());
+    let (mut all_objects, mut numbered_sets) = (Vec::new(), Vec::new());
     for (number, set) in value_sets::all(&server.helm)?.iter().enumerate() {
-        numbered.push(format!("{number}: {set:?}"));
-        let mut objects = server.helm.template(&value_sets::borrowed(set))?;
+        numbered_sets.push(format!("{number}: {set:?}"));
+        let mut objects = server.helm.template(&value_sets::as_strs(set))?;
         // The CRDs are always the same and already installed.
         objects.retain(|object| manifest::kind(object) != "CustomResourceDefinition");
         for object in &mut objects {
             let name = format!("{}-{number}", manifest::name(object));
             object["metadata"]["name"] = json!(name);
         }
-        all.extend(objects);
+        all_objects.extend(objects);
     }
-    let validated = server.validate("", &all);
-    validated.with_context(|| numbered.join("\n"))
+    let validated = server.validate("", &all_objects);
+    validated.with_context(|| numbered_sets.join("\n"))
 }
 
 /// Clusters survive `helm uninstall`, and a new installation adopts the existing CRDs.

@@ -81,7 +81,7 @@ impl Kubernetes {
     pub fn kubectl_without_warnings(&self, arguments: &[&str], input: &str) -> Result<String> {
         let output = self.run_kubectl(arguments, input)?;
         match output.stderr.contains("Warning:") {
-            true => Err(Error::msg("there is a warning").context(output.stderr)),
+            true => Err(Error::msg("kubectl printed a warning").context(output.stderr)),
             false => Ok(output.stdout),
         }
     }
@@ -139,7 +139,7 @@ impl Kubernetes {
     pub fn run_helm(&self, arguments: &[&str]) -> Result<String> {
         let mut command = self.helm.command();
         command.env("KUBECONFIG", &self.server.kubeconfig);
-        // helm caches the APIs of the server in HOME. Use a new cache for each run.
+        // helm caches the APIs of the server in HOME. Give each server its own cache.
         command.env("HOME", self.folder.path());
         command.args(arguments);
         if matches!(arguments.first(), Some(&("install" | "upgrade"))) {

@@ -38,10 +38,10 @@ pub fn run(server: &Kubernetes) -> Result<()> {
 fn run_steps(server: &Kubernetes, folder: &Path) -> Result<()> {
     let port = free_port()?;
     let mut operator = start(server, folder, port)?;
-    let mut check = Command::new(paths::existing("mainstay-operator")?);
+    let mut check = Command::new(paths::debug_program("mainstay-operator")?);
     let url = format!("--url=http://127.0.0.1:{port}/readyz");
     command::output(check.args(["check", &url]))?;
-    wait_lease(server, "the operator acquires the Lease", true)?;
+    wait_for_lease(server, "the operator acquires the Lease", true)?;
     server.apply(SAMPLES, &[cluster("formed", json!({}))])?;
     process::wait_until("a StatefulSet for the cluster", LIMIT, || {
         operator.check_running()?;
@@ -61,7 +61,7 @@ fn run_steps(server: &Kubernetes, folder: &Path) -> Result<()> {
     if !status.success() {
         bail!("the operator exited with {status}");
     }
-    wait_lease(server, "the operator releases the Lease", false)?;
+    wait_for_lease(server, "the operator releases the Lease", false)?;
     // Delete the cluster, so that the next test does not see it. No operator runs any more, so the test must
     // remove the cluster's finalizer itself.
     let patch = json!({"metadata": {"finalizers": null}});
@@ -70,8 +70,8 @@ fn run_steps(server: &Kubernetes, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// By default the operator has no permission to read cert-manager's Certificates. If a cluster needs them, its
-/// status reports the missing permission, and the cluster can still be deleted.
+/// By default the operator has no permission to read cert-manager's Certificates. If a cluster needs them, the
+/// cluster's status reports the missing permission, and the cluster can still be deleted.
 fn check_without_cert_manager(server: &Kubernetes) -> Result<()> {
     let field = |path: &str| {
         let field = format!("jsonpath={path}");
@@ -86,8 +86,8 @@ fn check_without_cert_manager(server: &Kubernetes) -> Result<()> {
     })?;
     let issuers = json!({"clientIssuer": {"name": "clients"}, "peerIssuer": {"name": "members"}});
     let tls = json!({"source": "CertManager", "certManager": issuers});
-    let issued = cluster("unissued", json!({"hibernated": true, "tls": tls}));
-    server.apply(SAMPLES, &[issued])?;
+    let with_issuers = cluster("unissued", json!({"hibernated": true, "tls": tls}));
+    server.apply(SAMPLES, &[with_issuers])?;
     process::wait_until("the missing permission is reported", LIMIT, || {
         let message = field(r#"{.status.conditions[?(@.reason=="ApplyFailed")].message}"#)?;
         Ok(message.contains("certificates.cert-manager.io"))
@@ -96,7 +96,7 @@ fn check_without_cert_manager(server: &Kubernetes) -> Result<()> {
     Ok(())
 }
 
-/// Starts the operator with the chart's flags and the token of its service account. It listens on `port`.
+/// Starts the operator with the flags and the service account of the chart. The operator listens on `port`.
 fn start(server: &Kubernetes, folder: &Path, port: u16) -> Result<Background> {
     let token = server.kubectl(&["create", "token", RELEASE, "-n", NAMESPACE])?;
     let kubeconfig = folder.join("kubeconfig");
@@ -105,7 +105,7 @@ fn start(server: &Kubernetes, folder: &Path, port: u16) -> Result<Background> {
     let container = chart::container(manifest::only(&objects, "Deployment")?);
     let mut arguments = arguments(container);
     arguments.retain(|argument| !argument.starts_with("--listen="));
-    let mut command = Command::new(paths::existing("mainstay-operator")?);
+    let mut command = Command::new(paths::debug_program("mainstay-operator")?);
     command
         .args(arguments)
         .arg(format!("--listen=127.0.0.1:{port}"))
@@ -127,8 +127,8 @@ fn arguments(container: &Value) -> Vec<String> {
     arguments
 }
 
-/// Waits until a process holds the operator's Lease, or until none does if `is_held` is false.
-fn wait_lease(server: &Kubernetes, what: &str, is_held: bool) -> Result<()> {
+/// Waits until a process holds the operator's Lease. If `is_held` is false, waits until no process holds it.
+fn wait_for_lease(server: &Kubernetes, what: &str, is_held: bool) -> Result<()> {
     let field = "jsonpath={.spec.holderIdentity}";
     let arguments = ["get", "lease", RELEASE, "-n", NAMESPACE, "-o", field];
     process::wait_until(what, LIMIT, || {

@@ -31,8 +31,8 @@ fn read_rows() -> Result<[Vec<Row>; 3]> {
         let (Some(table), [_, group, resource, verbs, ..]) = (tables.last_mut(), &cells[..]) else {
             continue;
         };
-        let quoted = resource.strip_prefix('`');
-        let Some(resource) = quoted.and_then(|rest| rest.strip_suffix('`')) else {
+        let after_backtick = resource.strip_prefix('`');
+        let Some(resource) = after_backtick.and_then(|rest| rest.strip_suffix('`')) else {
             continue;
         };
         let group = match *group {
@@ -58,11 +58,11 @@ fn read_rows() -> Result<[Vec<Row>; 3]> {
 /// 3. read access to cluster-scoped objects
 pub fn tables() -> Result<[Permissions; 3]> {
     Ok(read_rows()?.map(|rows| {
-        let each = |row: Row| {
+        let permissions_of_row = |row: Row| {
             let permission = move |verb| (row.group.clone(), row.resource.clone(), verb);
             row.verbs.into_iter().map(permission)
         };
-        rows.into_iter().flat_map(each).collect()
+        rows.into_iter().flat_map(permissions_of_row).collect()
     }))
 }
 
@@ -82,7 +82,7 @@ pub fn templates() -> Result<String> {
         format!("- apiGroups: [{group}]\n  resources: [{resource}]\n  verbs: [{verbs}]\n")
     };
     text.push_str("\n{{- define \"operator.rules\" -}}\n");
-    // The Lease has a separate Role that is limited to its name.
+    // The permissions for the Lease are in a separate Role, which is limited to the name of the Lease.
     let namespaced = namespaced.iter().filter(|row| row.resource != "leases");
     text.extend(namespaced.map(rule));
     text.push_str("{{- if .Values.certManager.enabled }}\n");
@@ -96,8 +96,8 @@ pub fn templates() -> Result<String> {
 /// The Roles and ClusterRoles contain exactly the permissions of the tables. This is checked both when the
 /// operator watches all namespaces and when `watchNamespaces` is set.
 pub fn check(helm: &Helm) -> Result<()> {
-    let [needed, cert_manager, clusterwide] = tables()?;
-    let (lease, namespaced): (Permissions, Permissions) = needed
+    let [basic_permissions, cert_manager, clusterwide] = tables()?;
+    let (lease, namespaced): (Permissions, Permissions) = basic_permissions
         .into_iter()
         .partition(|(_, resource, _)| resource == "leases");
     let all_namespaces = helm.template(&[])?;
@@ -181,13 +181,13 @@ fn check_bindings(objects: &[Value]) -> Result<()> {
             continue;
         }
         let role = &binding["roleRef"];
-        let found = objects.iter().any(|object| {
+        let role_exists = objects.iter().any(|object| {
             role["kind"] == manifest::kind(object)
                 && role["name"] == manifest::name(object)
                 && manifest::namespace(object) == manifest::namespace(binding)
         });
         let subject = &binding["subjects"][0];
-        if !found || subject["name"] != account || subject["namespace"] != NAMESPACE {
+        if !role_exists || subject["name"] != account || subject["namespace"] != NAMESPACE {
             let id = manifest::id(binding);
             bail!("{id} refers to a missing role or a wrong account");
         }

@@ -1,8 +1,8 @@
-//! Tests chart and operator on special platforms: IPv6 only, and OpenShift.
+//! Tests the chart and the operator on special platforms: Kubernetes with only IPv6, and OpenShift.
 //!
 //! OpenShift gives each namespace a range of user ids and rejects pods whose user id is outside of that range.
-//! Here an admission policy does the same. The tests also install a CRD in OpenShift's API group, because the
-//! chart and the operator detect OpenShift by that group.
+//! In these tests an admission policy does the same. The tests also install a CRD in OpenShift's API group, because
+//! the chart and the operator detect OpenShift by that group.
 
 use std::time::Duration;
 
@@ -30,8 +30,8 @@ pub fn imitate_openshift(server: &Kubernetes) -> Result<()> {
         "containers": [{"name": "probe", "image": "none"}],
     }));
     process::wait_until("pods with a fixed user are rejected", LIMIT, || {
-        let validated = server.validate("default", std::slice::from_ref(&pod));
-        Ok(programs::expect_error(validated, &[POLICY_MESSAGE]).is_ok())
+        let result = server.validate("default", std::slice::from_ref(&pod));
+        Ok(programs::expect_error(result, &[POLICY_MESSAGE]).is_ok())
     })?;
     Ok(())
 }

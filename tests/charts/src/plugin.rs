@@ -16,7 +16,7 @@ use crate::programs;
 use crate::samples::{self, SAMPLES, cluster};
 
 const CLUSTER: &str = "plugin";
-const NAME: &str = "msc/plugin";
+const KIND_AND_NAME: &str = "msc/plugin";
 const VIEWER: &str = "viewer";
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -46,7 +46,7 @@ pub fn run(server: &Kubernetes) -> Result<()> {
 
 impl Plugin<'_> {
     fn command(&self, token: &str, arguments: &[&str]) -> Result<Command> {
-        let program = paths::existing("kubectl-mainstay")?;
+        let program = paths::debug_program("kubectl-mainstay")?;
         let kubeconfig = self.folder.join("kubeconfig");
         std::fs::write(&kubeconfig, self.server.kubeconfig_of(token, SAMPLES))?;
         let mut command = Command::new(program);
@@ -62,15 +62,15 @@ impl Plugin<'_> {
     /// `doctor` runs the planner if the user may read everything that the planner needs. Otherwise `doctor`
     /// shows the cluster's status.
     fn check_doctor(&self) -> Result<()> {
-        let planned = self.run(&["doctor", CLUSTER])?;
+        let output = self.run(&["doctor", CLUSTER])?;
         for wanted in ["adds its finalizer", "the planner of kubectl-mainstay"] {
-            ensure!(planned.contains(wanted), "{wanted:?} is not in {planned}");
+            ensure!(output.contains(wanted), "{wanted:?} is not in {output}");
         }
         let token = self.create_viewer()?;
         let mut doctor = self.command(&token, &["doctor", CLUSTER])?;
-        let reported = command::output(&mut doctor)?;
+        let output = command::output(&mut doctor)?;
         for wanted in ["not processed yet", "you are not allowed to get secrets"] {
-            ensure!(reported.contains(wanted), "{wanted:?} is not in {reported}");
+            ensure!(output.contains(wanted), "{wanted:?} is not in {output}");
         }
         Ok(())
     }
@@ -80,8 +80,8 @@ impl Plugin<'_> {
         let server = self.server;
         server.kubectl(&["create", "serviceaccount", VIEWER, "-n", SAMPLES])?;
         let account = format!("--serviceaccount={SAMPLES}:{VIEWER}");
-        // Bind these two roles directly. Normally Kubernetes aggregates them into the role `view`,
-        // but the controller that does this does not run here.
+        // Normally a controller of Kubernetes aggregates the two roles below into the role `view`.
+        // That controller does not run here, so bind the two roles directly.
         for role in ["system:aggregate-to-view", "mainstay-operator-view"] {
             let name = role.replace(':', "-");
             let role = format!("--clusterrole={role}");
@@ -95,17 +95,17 @@ impl Plugin<'_> {
     fn check_pause(&self) -> Result<()> {
         for (verb, wanted) in [("pause", true), ("resume", false)] {
             self.run(&[verb, CLUSTER])?;
-            let cluster = self.server.get(SAMPLES, NAME)?;
+            let cluster = self.server.get(SAMPLES, KIND_AND_NAME)?;
             ensure!(cluster["spec"]["paused"] == wanted, "{verb}: {cluster}");
         }
         Ok(())
     }
 
-    /// `recover` works only if the quorum is lost and the user confirms. It then sets the annotation that the
-    /// operator waits for.
+    /// `recover` works only if the quorum is lost and the user confirms. The command then sets the annotation
+    /// that the operator waits for.
     fn check_recover(&self) -> Result<()> {
-        let refused = self.run(&["recover", CLUSTER, "--yes"]);
-        programs::expect_error(refused, &["has not lost its quorum"])?;
+        let result = self.run(&["recover", CLUSTER, "--yes"]);
+        programs::expect_error(result, &["has not lost its quorum"])?;
         let lost = json!({
             "type": "QuorumLost",
             "status": "True",
@@ -114,13 +114,13 @@ impl Plugin<'_> {
             "lastTransitionTime": "2026-01-02T03:04:05Z",
         });
         let status = json!({"recoveries": 3, "conditions": [lost]});
-        self.server.patch_status(SAMPLES, NAME, &status)?;
+        self.server.patch_status(SAMPLES, KIND_AND_NAME, &status)?;
         let mut unconfirmed = self.command(TOKEN, &["recover", CLUSTER])?;
         let output = command::run(&mut unconfirmed, "")?;
         ensure!(!output.success(), "{output:?}");
         ensure!(output.stdout.contains("all is lost"), "{output:?}");
         let annotation = || -> Result<Value> {
-            let cluster = self.server.get(SAMPLES, NAME)?;
+            let cluster = self.server.get(SAMPLES, KIND_AND_NAME)?;
             Ok(cluster["metadata"]["annotations"]["mainstay.dev/recover-quorum"].clone())
         };
         let value = annotation()?;
@@ -135,25 +135,25 @@ impl Plugin<'_> {
     fn check_backup(&self) -> Result<()> {
         let backup = ["backup", CLUSTER, "--claim", "files", "--name", "one"];
         let mut command = self.command(TOKEN, &[&backup[..], &["--wait"]].concat())?;
-        let waiting = std::thread::spawn(move || programs::run(&mut command, ""));
+        let plugin_thread = std::thread::spawn(move || programs::run(&mut command, ""));
         process::wait_until("the backup is created", LIMIT, || {
             Ok(self.server.get(SAMPLES, "mbk/one").is_ok())
         })?;
         let failed = json!({"phase": "Failed", "message": "the claim is full"});
         self.server.patch_status(SAMPLES, "mbk/one", &failed)?;
-        let waited = waiting.join().ok();
-        let waited = waited.context("the thread that runs the plugin panicked")?;
-        programs::expect_error(waited, &["the claim is full"])?;
+        let result = plugin_thread.join().ok();
+        let result = result.context("the thread that runs the plugin panicked")?;
+        programs::expect_error(result, &["the claim is full"])?;
         let restore = ["restore", "again", "--backup", "one"];
-        let restored = self.run(&restore);
-        ensure!(restored.is_err(), "a failed backup was restored");
+        let result = self.run(&restore);
+        ensure!(result.is_err(), "a failed backup was restored");
         let complete = json!({
             "phase": "Complete", "path": "one.db", "message": null, "bytes": 10_u64 << 30,
         });
         self.server.patch_status(SAMPLES, "mbk/one", &complete)?;
         self.run(&restore)?;
-        let restored = self.server.get(SAMPLES, "msc/again")?;
-        let spec = &restored["spec"];
+        let new_cluster = self.server.get(SAMPLES, "msc/again")?;
+        let spec = &new_cluster["spec"];
         // The original cluster has volumes of 8Gi. That is too small to restore 10 GiB.
         let is_right = spec["replicas"] == 1
             && spec["bootstrap"]["restoreFrom"]["backup"] == "one"

@@ -57,7 +57,7 @@ pub fn wait_crds(server: &Kubernetes) -> Result<()> {
 /// The API server accepts every sample.
 pub fn check(server: &Kubernetes) -> Result<()> {
     create_namespace(server)?;
-    let mut files = 0;
+    let mut file_count = 0;
     for entry in std::fs::read_dir(paths::checkout()?.join("deploy/samples"))? {
         let path = entry?.path();
         let text = std::fs::read_to_string(&path)?;
@@ -71,10 +71,10 @@ pub fn check(server: &Kubernetes) -> Result<()> {
         }
         let result = server.validate(SAMPLES, &objects);
         result.with_context(|| path.display().to_string())?;
-        files += 1;
+        file_count += 1;
     }
-    if files < 6 {
-        bail!("found only {files} samples");
+    if file_count < 6 {
+        bail!("found only {file_count} samples");
     }
     Ok(())
 }
@@ -102,10 +102,10 @@ pub fn resource(kind: &str, name: &str, spec: Value) -> Value {
 pub fn check_kubectl_commands(server: &Kubernetes) -> Result<()> {
     create_namespace(server)?;
     server.apply(SAMPLES, &[cluster("shown", json!({}))])?;
-    // Without this default, Flux would treat the new cluster as ready.
-    let initial = &server.get(SAMPLES, "msc/shown")?["status"];
-    if initial["observedGeneration"] != -1 {
-        bail!("a new cluster has the status {initial}");
+    // The default of `observedGeneration` is -1. Without this default, Flux would treat the new cluster as ready.
+    let initial_status = &server.get(SAMPLES, "msc/shown")?["status"];
+    if initial_status["observedGeneration"] != -1 {
+        bail!("a new cluster has the status {initial_status}");
     }
     let status = json!({
         "ready": "2/3", "replicas": 3, "readyReplicas": 2, "leader": "shown-1", "version": "0.1.0", "phase": "Degraded",
@@ -132,9 +132,9 @@ pub fn check_kubectl_commands(server: &Kubernetes) -> Result<()> {
     if spec["replicas"] != 5 || spec["storage"]["size"] != "8Gi" {
         bail!("replicas or default size are wrong: {spec}");
     }
-    let all = server.kubectl(&["get", "mainstay", "-n", SAMPLES, "-o", "name"])?;
-    if !all.contains("mainstaycluster.mainstay.dev/shown") {
-        bail!("the category mainstay lists only {all:?}");
+    let names = server.kubectl(&["get", "mainstay", "-n", SAMPLES, "-o", "name"])?;
+    if !names.contains("mainstaycluster.mainstay.dev/shown") {
+        bail!("`kubectl get mainstay` lists only {names:?}");
     }
     let text = server.kubectl(&["explain", "msc.spec.storage.size"])?;
     if !text.contains("Size of each volume") {

@@ -9,7 +9,7 @@ use crate::kubernetes::Kubernetes;
 use crate::permissions::{self, Permission};
 use crate::samples::{self, SAMPLES};
 
-const LEASES: &str = "coordination.k8s.io";
+const COORDINATION: &str = "coordination.k8s.io";
 const MAINSTAY: &str = "mainstay.dev";
 const RBAC: &str = "rbac.authorization.k8s.io";
 
@@ -27,10 +27,10 @@ const DENIED: &[(&str, &str, &str, &str, &str)] = &[
     (SAMPLES, MAINSTAY, "mainstayclusters", "", "delete"),
     (SAMPLES, MAINSTAY, "mainstayclusters", "", "create"),
     (SAMPLES, "cert-manager.io", "certificates", "", "create"),
-    (SAMPLES, LEASES, "leases", RELEASE, "get"),
-    (SAMPLES, LEASES, "leases", "", "create"),
-    (NAMESPACE, LEASES, "leases", "other", "get"),
-    (NAMESPACE, LEASES, "leases", RELEASE, "delete"),
+    (SAMPLES, COORDINATION, "leases", RELEASE, "get"),
+    (SAMPLES, COORDINATION, "leases", "", "create"),
+    (NAMESPACE, COORDINATION, "leases", "other", "get"),
+    (NAMESPACE, COORDINATION, "leases", RELEASE, "delete"),
 ];
 
 /// Builds a `SubjectAccessReview` that asks whether a service account has a permission for the object `name`,
@@ -57,7 +57,8 @@ fn review(account: &str, permission: &Permission, namespace: &str, name: &str) -
     })
 }
 
-/// Creates all reviews with one command. Fails at the first unexpected answer.
+/// Creates all reviews with one command. The boolean of each review says whether the API server must allow the
+/// request. Fails at the first unexpected answer.
 fn check_answers(server: &Kubernetes, reviews: &[(Value, bool)]) -> Result<()> {
     let items: Vec<&Value> = reviews.iter().map(|(review, _)| review).collect();
     let list = json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string();
@@ -68,7 +69,7 @@ fn check_answers(server: &Kubernetes, reviews: &[(Value, bool)]) -> Result<()> {
     ensure!(answers.len() == reviews.len(), "an answer is missing");
     for (answer, (_, expected)) in answers.iter().zip(reviews) {
         if answer["status"]["allowed"] != *expected {
-            bail!("expected {expected}: {answer}");
+            bail!("expected status.allowed to be {expected}: {answer}");
         }
     }
     Ok(())
@@ -120,17 +121,17 @@ pub fn check_selected_namespaces(server: &Kubernetes) -> Result<()> {
     arguments.extend(values.iter().map(String::as_str));
     let notes = server.run_helm(&arguments)?;
     if !notes.contains("namespaces team-a, team-b") || !notes.contains("crds.install=false") {
-        bail!("the notes do not mention the namespaces and the missing CRDs: {notes}");
+        bail!("Helm's notes must mention the namespaces and the missing CRDs: {notes}");
     }
     let [namespaced, _, clusterwide] = permissions::tables()?;
-    let ask = |permission, namespace, name, expected| {
+    let case = |permission, namespace, name, expected| {
         let account = "narrow:narrow-mainstay-operator";
         (review(account, permission, namespace, name), expected)
     };
     let mut reviews = Vec::new();
     for permission in &namespaced {
         if permission.1 == "leases" {
-            reviews.push(ask(permission, "narrow", "narrow-mainstay-operator", true));
+            reviews.push(case(permission, "narrow", "narrow-mainstay-operator", true));
             continue;
         }
         for (namespace, expected) in [
@@ -139,11 +140,11 @@ pub fn check_selected_namespaces(server: &Kubernetes) -> Result<()> {
             (SAMPLES, false),
             ("narrow", false),
         ] {
-            reviews.push(ask(permission, namespace, "", expected));
+            reviews.push(case(permission, namespace, "", expected));
         }
     }
     let clusterwide = clusterwide.iter();
-    reviews.extend(clusterwide.map(|permission| ask(permission, "", "", false)));
+    reviews.extend(clusterwide.map(|permission| case(permission, "", "", false)));
     check_answers(server, &reviews)?;
     server.run_helm(&["uninstall", "narrow", "-n", "narrow"])?;
     Ok(())

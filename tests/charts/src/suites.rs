@@ -56,7 +56,7 @@ pub fn prepare(_flags: Flags, suites: &[&str]) -> Result<Helm> {
             server::test_program("kubectl-mainstay")?;
         }
     }
-    Helm::of_peers()
+    Helm::locate()
 }
 
 fn without_server(flags: &Flags) -> Vec<Case> {
@@ -116,7 +116,7 @@ const API_SERVER: &[(&str, Step)] = &[
         "permissions-in-selected-namespaces",
         service_account::check_selected_namespaces,
     ),
-    ("references-need-permissions", tenant::check_references),
+    ("references-need-permissions", tenant::check_permissions),
     ("deletion-protection", tenant::check_deletion_protection),
     (
         "value-sets-give-valid-objects",

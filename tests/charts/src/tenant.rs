@@ -77,7 +77,7 @@ const UNRESTRICTED: &str = "
 ";
 
 /// The API server rejects each resource until the account has the necessary permission.
-pub fn check_references(server: &Kubernetes) -> Result<()> {
+pub fn check_permissions(server: &Kubernetes) -> Result<()> {
     create_restricted_namespace(server, NAMESPACE)?;
     allow(server, "*.mainstay.dev")?;
     let unrestricted: Specs = serde_yaml::from_str(UNRESTRICTED)?;
@@ -89,8 +89,8 @@ pub fn check_references(server: &Kubernetes) -> Result<()> {
             expect_error(create(server, kind, spec), &[&error])?;
         }
     }
-    change_other_field(server)?;
-    change_keys_of_user(server)?;
+    check_change_of_other_fields(server)?;
+    check_key_set_with_user(server)?;
     for (permission, resources) in restricted.iter().flatten() {
         let (_verb, name) = permission
             .split_once(' ')
@@ -98,7 +98,7 @@ pub fn check_references(server: &Kubernetes) -> Result<()> {
         allow(server, name)?;
         create_all(server, resources)?;
     }
-    // Delete the resources. Otherwise the operator of a later case would reconcile them.
+    // Delete the resources that the administrator has created. Otherwise the operator of a later case would reconcile them.
     server.kubectl(&["delete", "msc,mks", "--all", "-n", NAMESPACE])?;
     Ok(())
 }
@@ -118,34 +118,34 @@ pub fn check_deletion_protection(server: &Kubernetes) -> Result<()> {
 }
 
 /// An administrator has set fields that the tenant has no permission to set. The tenant can still change other fields.
-fn change_other_field(server: &Kubernetes) -> Result<()> {
+fn check_change_of_other_fields(server: &Kubernetes) -> Result<()> {
     let client = json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ["192.0.2.0/24"]});
     let spec = json!({"image": {"repository": "example.com/mine"}, "services": {"client": client}});
     server.apply(NAMESPACE, &[cluster("named", spec)])?;
     let change = |spec: Value| change_as_tenant(server, "msc/named", spec);
     change(json!({"replicas": 5}))?;
-    let image = change(json!({"image": {"repository": "example.com/other"}}));
-    expect_error(image, &["permission to create pods"])?;
+    let result = change(json!({"image": {"repository": "example.com/other"}}));
+    expect_error(result, &["permission to create pods"])?;
     // Without ranges, the load balancer accepts all clients.
-    let ranges = change(json!({"services": {"client": {"loadBalancerSourceRanges": null}}}));
-    expect_error(ranges, &["permission to create services"])
+    let result = change(json!({"services": {"client": {"loadBalancerSourceRanges": null}}}));
+    expect_error(result, &["permission to create services"])
 }
 
 /// An administrator has created a key set that sets `spec.user`. The tenant must not be able to change other
 /// keys as this user by editing the key set.
-fn change_keys_of_user(server: &Kubernetes) -> Result<()> {
+fn check_key_set_with_user(server: &Kubernetes) -> Result<()> {
     let keys = json!([{"key": "a", "value": "b"}]);
     let spec = json!({"cluster": "db", "prefix": "a/", "user": "theirs", "keys": keys});
     server.apply(NAMESPACE, &[resource("MainstayKeySet", "named", spec)])?;
-    let pruned = change_as_tenant(server, "mks/named", json!({"prune": true}));
-    expect_error(pruned, &["permission to get secrets"])
+    let result = change_as_tenant(server, "mks/named", json!({"prune": true}));
+    expect_error(result, &["permission to get secrets"])
 }
 
 fn change_as_tenant(server: &Kubernetes, name: &str, spec: Value) -> Result<()> {
     server.patch(NAMESPACE, name, &json!({"spec": spec}), &["--as", ACCOUNT])
 }
 
-/// Gives the tenant all permissions for `resource` or `resource.group`.
+/// Gives the tenant all permissions for a resource. `resource` has the form `<resource>` or `<resource>.<group>`.
 fn allow(server: &Kubernetes, resource: &str) -> Result<()> {
     let name = resource.replace('*', "all");
     let (resource, group) = resource.split_once('.').unwrap_or((resource, ""));
@@ -168,12 +168,12 @@ fn create_all(server: &Kubernetes, resources: &[BTreeMap<String, Value>]) -> Res
     resources.try_for_each(|(kind, spec)| create(server, kind, spec))
 }
 
-/// Creates a resource as the tenant, as a dry run.
+/// Sends the tenant's request to create a resource. The request is a dry run.
 fn create(server: &Kubernetes, kind: &str, spec: &Value) -> Result<()> {
     let resource = resource(kind, "mine", spec.clone()).to_string();
     // `--validate=false`: to validate, kubectl would read the CRDs, and the account has no permission for that.
     let create = ["create", "--dry-run=server", "--validate=false", "-f", "-"];
     let arguments = [&create[..], &["-n", NAMESPACE, "--as", ACCOUNT]].concat();
-    let created = server.kubectl_with(&arguments, &resource);
-    created.map(drop).context(resource)
+    let result = server.kubectl_with(&arguments, &resource);
+    result.map(drop).context(resource)
 }

@@ -10,7 +10,7 @@ use crate::{manifest, programs};
 
 /// A row of the tables below.
 #[derive(Deserialize)]
-struct Invalid {
+struct InvalidCase {
     /// The kind of the resource. The default is `MainstayCluster`.
     kind: Option<String>,
     spec: Value,
@@ -176,7 +176,7 @@ const CHANGES: &str = r#"
   error: 'cluster cannot be changed: create another schedule'
 "#;
 
-impl Invalid {
+impl InvalidCase {
     fn resource(&self, name: &str) -> Value {
         let kind = self.kind.as_deref().unwrap_or("MainstayCluster");
         resource(kind, name, self.spec.clone())
@@ -189,7 +189,7 @@ pub fn check_creations(server: &Kubernetes) -> Result<()> {
         let result = server.validate(SAMPLES, std::slice::from_ref(&object));
         programs::expect_error(result, &[error]).with_context(|| object.to_string())
     };
-    for row in serde_yaml::from_str::<Vec<Invalid>>(RESOURCES)? {
+    for row in serde_yaml::from_str::<Vec<InvalidCase>>(RESOURCES)? {
         expect_rejected(row.resource("bad"), &row.error)?;
     }
     for name in ["a".repeat(41), "1db".to_owned(), "a.b".to_owned()] {
@@ -200,7 +200,7 @@ pub fn check_creations(server: &Kubernetes) -> Result<()> {
 
 pub fn check_changes(server: &Kubernetes) -> Result<()> {
     samples::create_namespace(server)?;
-    for row in serde_yaml::from_str::<Vec<Invalid>>(CHANGES)? {
+    for row in serde_yaml::from_str::<Vec<InvalidCase>>(CHANGES)? {
         let resource = row.resource("changed");
         let name = format!("{}/changed", manifest::kind(&resource).to_lowercase());
         server.apply(SAMPLES, &[resource])?;
@@ -213,8 +213,8 @@ pub fn check_changes(server: &Kubernetes) -> Result<()> {
     server.apply(SAMPLES, &[grown])?;
     let spec =
         json!({"storage": {"size": "16Gi"}, "replicas": 5, "hibernated": true, "version": "0.2.0"});
-    let changed = server.apply(SAMPLES, &[cluster("grown", spec)]);
-    changed.context("a valid change was rejected")?;
+    let result = server.apply(SAMPLES, &[cluster("grown", spec)]);
+    result.context("a valid change was rejected")?;
     server.kubectl(&["delete", "msc/grown", "-n", SAMPLES])?;
     Ok(())
 }
@@ -243,6 +243,6 @@ fn expect_change_rejected(
     change: &Value,
     error: &str,
 ) -> Result<()> {
-    let changed = server.patch(SAMPLES, name, &json!({"spec": change}), &[]);
-    programs::expect_error(changed, &[error]).with_context(|| format!("{name} {change}"))
+    let result = server.patch(SAMPLES, name, &json!({"spec": change}), &[]);
+    programs::expect_error(result, &[error]).with_context(|| format!("{name} {change}"))
 }

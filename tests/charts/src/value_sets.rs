@@ -1,5 +1,5 @@
-//! Renders the chart with many sets of values: each boolean value changed alone, all of them on or off, and
-//! the rows of [`ROWS`].
+//! Renders the chart with many sets of values. For each boolean value, one set changes only that value. One set turns
+//! all boolean values on, and one turns them all off. The other sets are in [`ROWS`].
 
 use anyhow::{Result, bail};
 use serde::Deserialize;
@@ -129,16 +129,16 @@ fn rows() -> Result<Vec<Row>> {
 /// All sets of values.
 pub fn all(helm: &Helm) -> Result<Vec<Vec<String>>> {
     let switches = values::switches(helm)?;
-    let one = |(path, default): &(String, bool)| vec![format!("{path}={}", !default)];
+    let flip_one = |(path, default): &(String, bool)| vec![format!("{path}={}", !default)];
     let mut sets: Vec<Vec<String>> = vec![Vec::new()];
-    sets.extend(switches.iter().map(one));
+    sets.extend(switches.iter().map(flip_one));
     sets.extend([true, false].map(|value| set_all(&switches, value)));
     sets.extend(rows()?.into_iter().map(|row| row.values));
     Ok(sets)
 }
 
 /// The values in the form that [`Helm::template`] needs.
-pub fn borrowed(set: &[String]) -> Vec<&str> {
+pub fn as_strs(set: &[String]) -> Vec<&str> {
     set.iter().map(String::as_str).collect()
 }
 
@@ -153,11 +153,11 @@ fn set_all(switches: &[(String, bool)], value: bool) -> Vec<String> {
 pub fn check(helm: &Helm) -> Result<()> {
     let default_objects = helm.template(&[])?;
     for value in [true, false] {
-        helm.lint(&borrowed(&set_all(&values::switches(helm)?, value)))?;
+        helm.lint(&as_strs(&set_all(&values::switches(helm)?, value)))?;
     }
     let rows = rows()?;
     for set in all(helm)? {
-        let objects = helm.template(&borrowed(&set))?;
+        let objects = helm.template(&as_strs(&set))?;
         chart::check_objects(&objects)?;
         if !set.is_empty() && objects == default_objects {
             bail!("{set:?} has no effect");
@@ -172,14 +172,14 @@ pub fn check(helm: &Helm) -> Result<()> {
     Ok(())
 }
 
-/// The chart sets a user id for its pods. It sets none in two cases: on OpenShift, which assigns user ids
-/// itself, and with `runAsUser=null`.
+/// By default the chart sets a user id for its pods. There are two exceptions: on OpenShift, which assigns user
+/// ids itself, and with `runAsUser=null`.
 pub fn check_users(helm: &Helm) -> Result<()> {
     let sets_user = |objects: &[Value]| {
-        // CRDs contain the names of these fields too.
-        let pods = objects.iter();
-        let pods = pods.filter(|object| object["kind"] != "CustomResourceDefinition");
-        let text = pods.map(Value::to_string).collect::<String>();
+        // Skip the CRDs, because their schemas also contain the field names below.
+        let objects = objects.iter();
+        let objects = objects.filter(|object| object["kind"] != "CustomResourceDefinition");
+        let text = objects.map(Value::to_string).collect::<String>();
         ["\"runAsUser\"", "\"runAsGroup\"", "\"fsGroup\""]
             .iter()
             .any(|field| text.contains(field))
@@ -217,7 +217,7 @@ pub fn check_without_monitoring(helm: &Helm) -> Result<()> {
     ];
     if helm.template_for(&[], &monitoring)? != helm.template(&[])? {
         bail!(
-            "without the Prometheus operator, the chart renders its kinds or lacks other objects"
+            "without the Prometheus operator, the chart renders monitoring objects or omits other objects"
         );
     }
     let objects = helm.template(&monitoring)?;

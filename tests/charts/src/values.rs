@@ -36,9 +36,8 @@ const INVALID: &[(&str, &str)] = &[
 
 pub fn check_invalid_values(helm: &Helm) -> Result<()> {
     for (value, word) in INVALID {
-        let rejected = helm.template(&[value]);
-        programs::expect_error(rejected, &["specifications of the schema", word])
-            .context(*value)?;
+        let result = helm.template(&[value]);
+        programs::expect_error(result, &["specifications of the schema", word]).context(*value)?;
     }
     Ok(())
 }
@@ -60,9 +59,9 @@ pub fn check_descriptions(helm: &Helm) -> Result<()> {
     for line in text.lines() {
         let is_key =
             line.trim_end().split_once(':').is_some() && !line.trim_start().starts_with('#');
-        // Keys below a free-form value are Kubernetes' own fields and need no comment.
         let depth = line.len() - line.trim_start().len();
         let is_described = previous_line.trim_start().starts_with('#');
+        // The keys inside `resources` and `labels` are free-form values for Kubernetes and need no comment.
         if is_key && !is_described && !is_inside_free_form(&text, line, depth) {
             bail!("values.yaml: no comment above {line:?}");
         }
@@ -70,7 +69,7 @@ pub fn check_descriptions(helm: &Helm) -> Result<()> {
     }
     let values: Value = serde_yaml::from_str(&text)?;
     let schema = std::fs::read_to_string(helm.chart.join("values.schema.json"))?;
-    compare(&values, &serde_json::from_str(&schema)?, "")
+    check_schema(&values, &serde_json::from_str(&schema)?, "")
 }
 
 fn is_inside_free_form(text: &str, line: &str, depth: usize) -> bool {
@@ -87,7 +86,7 @@ fn is_inside_free_form(text: &str, line: &str, depth: usize) -> bool {
     depth > 0 && FREE_FORM.contains(&parent)
 }
 
-fn compare(value: &Value, schema: &Value, path: &str) -> Result<()> {
+fn check_schema(value: &Value, schema: &Value, path: &str) -> Result<()> {
     if !path.is_empty() && schema["description"].as_str().is_none_or(str::is_empty) {
         bail!("values.schema.json: no description of {path}");
     }
@@ -103,7 +102,7 @@ fn compare(value: &Value, schema: &Value, path: &str) -> Result<()> {
     for (name, field) in properties {
         let path = format!("{path}.{name}");
         match value.get(name) {
-            Some(value) => compare(value, field, &path)?,
+            Some(value) => check_schema(value, field, &path)?,
             // Set by helm when this chart is a dependency of another one.
             None if name == "global" => {}
             None => bail!("values.yaml: {path} has no default"),
@@ -116,17 +115,17 @@ fn compare(value: &Value, schema: &Value, path: &str) -> Result<()> {
 pub fn switches(helm: &Helm) -> Result<Vec<(String, bool)>> {
     let text = std::fs::read_to_string(helm.chart.join("values.yaml"))?;
     let mut found = Vec::new();
-    collect(&serde_yaml::from_str(&text)?, "", &mut found);
+    collect_switches(&serde_yaml::from_str(&text)?, "", &mut found);
     Ok(found)
 }
 
-fn collect(value: &Value, path: &str, found: &mut Vec<(String, bool)>) {
+fn collect_switches(value: &Value, path: &str, found: &mut Vec<(String, bool)>) {
     match value {
         Value::Bool(default) => found.push((path.to_owned(), *default)),
         Value::Object(fields) => {
             for (name, field) in fields {
                 let dot = if path.is_empty() { "" } else { "." };
-                collect(field, &format!("{path}{dot}{name}"), found);
+                collect_switches(field, &format!("{path}{dot}{name}"), found);
             }
         }
         _ => {}

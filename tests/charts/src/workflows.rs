@@ -7,8 +7,7 @@ use anyhow::{Context, Result, bail};
 use mainstay_harness::command;
 use xtask::paths;
 
-/// Registries that a workflow must not name, because the owner of each fork chooses the registry, with the
-/// variable `REGISTRY`.
+/// Registries that a workflow must not name. The owner of each fork chooses the registry with the variable `REGISTRY`.
 const REGISTRIES: &[&str] = &["ghcr.io", "docker.io", "quay.io", "gcr.io", "amazonaws.com"];
 
 pub fn check() -> Result<()> {

@@ -1,4 +1,4 @@
-//! Tests everything that users install on Kubernetes. The cases are in the library.
+//! Tests everything that users install on Kubernetes. The test cases are in the library of this crate.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! The controller: starts and stops workers until they match the spec of each kind.
+//! The controller: starts and stops workers until they match the spec of each worker kind.
 
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
@@ -27,9 +27,9 @@ struct Context {
 pub async fn run(client: Client, endpoints: String, name: String) -> Result<()> {
     let stop = Arc::new(Notify::new());
     let notifier = stop.clone();
-    let mut terminated = signal(SignalKind::terminate())?;
+    let mut sigterm = signal(SignalKind::terminate())?;
     tokio::spawn(async move {
-        terminated.recv().await;
+        sigterm.recv().await;
         // `Notify` stores the notification, so a later `notified()` also returns.
         notifier.notify_one();
     });
@@ -73,13 +73,13 @@ async fn reconcile(kind: Arc<Object<Kind>>, context: Arc<Context>) -> Result<Act
     // The finalizer keeps the deleted kind until its workers have stopped.
     context.kinds.add_finalizer(&kind, "fleet").await?;
     let count = kind.spec.workers.min(MAX_WORKERS);
-    let running = stop_extra(&context, &kind, count).await?;
+    let workers = stop_extra(&context, &kind, count).await?;
     let mut status = KindStatus {
         working: 0,
         starting: 0,
     };
     for number in 0..count {
-        match running.get(&number) {
+        match workers.get(&number) {
             Some(worker) if worker.pid.is_some() => status.working += 1,
             Some(_) => status.starting += 1,
             None => {
@@ -92,7 +92,7 @@ async fn reconcile(kind: Arc<Object<Kind>>, context: Arc<Context>) -> Result<Act
     Ok(Action::AwaitChange)
 }
 
-/// Stops workers that are no longer needed or have another job. Returns the remaining workers by number.
+/// Stops workers that are no longer needed or have the wrong job. Returns the remaining workers by number.
 async fn stop_extra(
     context: &Context,
     kind: &Object<Kind>,
@@ -101,7 +101,7 @@ async fn stop_extra(
     let prefix = format!("fleet/workers/{}.", kind.name);
     let mut remaining = BTreeMap::new();
     for kv in context.client.get(prefix).prefix().await?.kvs {
-        let Some((name, worker)) = fleet::read(&kv) else {
+        let Some((name, worker)) = fleet::decode_worker(&kv) else {
             continue;
         };
         // The prefix of the kind `blue` also matches the workers of the kind `blue.dark`.
@@ -134,14 +134,14 @@ async fn start(context: &Context, kind: &Object<Kind>, number: usize) -> Result<
     let lease = client.lease(WORKER_TTL).await?;
     let key = format!("fleet/workers/{name}");
     let put = Op::put_leased(&key, serde_json::to_vec(&worker)?, lease.id());
-    let created = client.txn().when(Compare::missing(&key)).then(put).await;
-    let spawned = match created {
+    let txn_result = client.txn().when(Compare::missing(&key)).then(put).await;
+    let spawn_result = match txn_result {
         Ok(response) if response.succeeded => spawn(context, &name, &worker, lease.id()),
         Ok(_) => Err(anyhow::anyhow!("another controller has created {name}")),
         Err(error @ Error::OutcomeUnknown { .. }) => Err(error.into()),
         Err(error) => bail!(error),
     };
-    match spawned {
+    match spawn_result {
         // The process renews the lease from now on.
         Ok(()) => Ok(()),
         Err(error) => {

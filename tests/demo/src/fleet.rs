@@ -1,7 +1,7 @@
 //! The keys of the demo and their types.
 //!
-//! `fleet/kinds/<kind>` is written by users. `fleet/workers/<kind>.<number>` is the key of a worker. The
-//! worker renews the lease of its key, so the key disappears when the worker stops or dies.
+//! Users write the spec of each worker kind to `fleet/kinds/<kind>`. `fleet/workers/<kind>.<number>` is the key
+//! of a worker. The worker renews the lease of its key, so the key disappears when the worker stops or dies.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub const CONTROLLER_TTL: Duration = Duration::from_secs(3);
 /// The maximum number of workers of a kind, even if the spec has a higher number.
 pub const MAX_WORKERS: usize = 50;
 
-/// The spec of a kind of worker.
+/// The spec of one worker kind, such as `blue`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Kind {
@@ -71,14 +71,14 @@ pub fn name_after<'a>(prefix: &str, kv: &'a KeyValue) -> Option<&'a str> {
 }
 
 /// Decodes the key-value pair of a worker. Returns the worker's name and the decoded value.
-pub fn read(kv: &KeyValue) -> Option<(String, Worker)> {
+pub fn decode_worker(kv: &KeyValue) -> Option<(String, Worker)> {
     let name = name_after("fleet/workers/", kv)?;
     let worker = serde_json::from_slice(&kv.value).ok()?;
     Some((name.to_owned(), worker))
 }
 
 /// Stops all workers by revoking their leases.
-pub async fn stop(client: &Client) -> Result<()> {
+pub async fn stop_workers(client: &Client) -> Result<()> {
     for kv in client.get("fleet/workers/").prefix().await?.kvs {
         client.revoke_lease(kv.lease).await?;
     }

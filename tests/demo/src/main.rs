@@ -67,6 +67,6 @@ async fn run(arguments: Arguments) -> Result<()> {
         Role::Controller { name } => controller::run(client, endpoints, name).await,
         Role::Worker { name, job, lease } => worker::run(client, name, job, &lease).await,
         Role::Table => table::run(client).await,
-        Role::Stop => fleet::stop(&client).await,
+        Role::Stop => fleet::stop_workers(&client).await,
     }
 }

@@ -1,4 +1,4 @@
-//! Shows the kinds, their workers, the leader and recent events. Redraws at each change.
+//! Shows the worker kinds with their workers, the leading controller and recent events. Redraws at each change.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Write;
@@ -64,12 +64,14 @@ fn describe_kind(change: &Change) -> Option<String> {
 
 fn describe_worker(change: &Change) -> Option<String> {
     match change {
-        Change::Put { now, .. } => fleet::read(now).map(|(name, worker)| match worker.pid {
-            Some(pid) => format!("worker {name} started, process {pid}"),
-            None => format!("worker {name} is starting"),
-        }),
+        Change::Put { now, .. } => {
+            fleet::decode_worker(now).map(|(name, worker)| match worker.pid {
+                Some(pid) => format!("worker {name} started, process {pid}"),
+                None => format!("worker {name} is starting"),
+            })
+        }
         Change::Deleted { before } => {
-            fleet::read(before).map(|(name, _)| format!("worker {name} stopped"))
+            fleet::decode_worker(before).map(|(name, _)| format!("worker {name} stopped"))
         }
         Change::Synced { .. } => None,
     }
@@ -111,12 +113,12 @@ impl Table {
             let Some(kind) = fleet::kind_of(&worker.name) else {
                 continue;
             };
-            let word = match worker.spec.pid {
+            let pid_text = match worker.spec.pid {
                 Some(pid) => pid.to_string(),
                 None => "...".to_owned(),
             };
             let processes = processes_by_kind.entry(kind.to_owned());
-            processes.or_default().push(word);
+            processes.or_default().push(pid_text);
         }
         let leader = self.leader.as_deref().unwrap_or("none");
         let mut text = format!("leader: {leader}\n\n");
@@ -127,7 +129,10 @@ impl Table {
                 false => kind.spec.workers,
             };
             let processes = processes_by_kind.remove(&kind.name).unwrap_or_default();
-            let working = processes.iter().filter(|word| *word != "...").count();
+            let working = processes
+                .iter()
+                .filter(|pid_text| *pid_text != "...")
+                .count();
             let (name, job) = (&kind.name, &kind.spec.job);
             let list = processes.join(" ");
             let _ = writeln!(text, "{name:<12} {wanted:>6} {working:>7} {job:<12} {list}");

@@ -18,12 +18,12 @@ pub async fn run(client: Client, name: String, job: String, lease: &str) -> Resu
     let put = Op::put_leased(&key, serde_json::to_vec(&worker)?, id);
     let txn = client.txn().when(Compare::exists(&key)).then(put);
     ensure!(txn.await?.succeeded, "the key of {name} was deleted");
-    let mut terminated = signal(SignalKind::terminate())?;
+    let mut sigterm = signal(SignalKind::terminate())?;
     tokio::select! {
         // Either the controller revoked the lease, or the store is unreachable and another worker may
         // have taken over. Stop in both cases.
-        lost = lease.lost() => eprintln!("{name}: {lost}"),
-        _ = terminated.recv() => lease.revoke().await?,
+        error = lease.lost() => eprintln!("{name}: {error}"),
+        _ = sigterm.recv() => lease.revoke().await?,
     }
     Ok(())
 }

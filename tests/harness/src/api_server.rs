@@ -14,8 +14,8 @@ use crate::ports::free_port;
 /// An administrator's token.
 pub const TOKEN: &str = "administrator";
 
-/// YAML objects that make an API server look like OpenShift. They also make it reject pods whose user or group ids
-/// OpenShift would reject.
+/// YAML objects that make an API server look like OpenShift. With these objects, the API server also rejects a pod
+/// if OpenShift would reject the pod's user id or group ids.
 pub const OPENSHIFT: &str = include_str!("openshift.yaml");
 
 /// A running API server. Dropping it kills the process.

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 
-/// Only this many bytes at the end of a log are read.
+/// The maximum number of bytes that are read from the end of a log.
 const LOG_LIMIT: u64 = 4 << 20;
 
 /// A process in the background. Dropping it kills the process.

@@ -27,7 +27,7 @@ pub struct ClusterConfig {
     pub flags: Vec<String>,
 }
 
-/// A running cluster. Its members have the order of `ClusterConfig::ports`.
+/// A running cluster. Its members are in the same order as their ports in `ClusterConfig::ports`.
 #[derive(Debug)]
 pub struct Cluster {
     pub members: Vec<Member>,
@@ -49,14 +49,14 @@ impl Cluster {
     /// Waits until every member serves clients, and returns how long that took.
     pub fn wait_until_serving(&mut self, limit: Duration) -> Result<Duration> {
         process::wait_until("the cluster serves", limit, || {
-            let mut serves = true;
+            let mut all_serving = true;
             for member in &mut self.members {
                 if let Some(report) = member.exit_report() {
                     bail!(report);
                 }
-                serves &= member.is_serving()?;
+                all_serving &= member.is_serving()?;
             }
-            Ok(serves)
+            Ok(all_serving)
         })
     }
 
@@ -92,7 +92,7 @@ impl ClusterConfig {
         ports.take(count).collect()
     }
 
-    /// Fails if a port is in use. Call it before deleting old data or starting members.
+    /// Fails if a port is in use. Call this function before deleting old data or starting members.
     pub fn check_ports(&self) -> Result<()> {
         for port in self.ports.iter().flat_map(|pair| [pair.0, pair.1]) {
             if let Err(error) = TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {

@@ -23,7 +23,7 @@ impl CommandOutput {
         self.status.code()
     }
 
-    /// The standard output. If the program failed, returns an error with its standard error.
+    /// The standard output. If the program failed, returns an error that contains the program's stderr.
     pub fn into_stdout(self, command: &Command) -> Result<String> {
         if !self.success() {
             let (line, status) = (describe(command), self.status);
@@ -72,12 +72,12 @@ pub fn run(command: &mut Command, input: &str) -> Result<CommandOutput> {
     let text = input.to_owned();
     let writer = std::thread::spawn(move || pipe.write_all(text.as_bytes()));
     let output = child.wait_with_output()?;
-    // Writing fails if the program exits early. Its status shows whether that is an error.
+    // Writing fails if the program exits early. The exit status shows whether the early exit is an error.
     let _ = writer.join();
     Ok(output.into())
 }
 
-/// Runs a command and returns its standard output. If it fails, the error contains its standard error.
+/// Runs a command and returns its standard output. If the command fails, the error contains the command's stderr.
 pub fn output(command: &mut Command) -> Result<String> {
     run(command, "")?.into_stdout(command)
 }

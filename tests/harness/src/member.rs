@@ -38,7 +38,7 @@ pub struct Member {
     pub peer_port: u16,
     /// Whether the client URL is https.
     pub secure: bool,
-    /// Standard output and error of all starts.
+    /// The file that gets stdout and stderr of the process. Each start appends to this file.
     pub log: PathBuf,
     /// Start the process in a process group of its own, so that it does not get the signal of Ctrl-C.
     pub own_group: bool,
@@ -159,7 +159,7 @@ impl Member {
                 command
             }
         };
-        // Both servers read ETCD_* variables and refuse a flag that is also set there.
+        // etcd and Mainstay read ETCD_* variables, and they refuse a flag whose variable is also set.
         remove_etcd_variables(&mut command);
         command
             .args(&self.flags)
@@ -176,7 +176,7 @@ impl Member {
         Ok(())
     }
 
-    /// The process id, if the process was started and `kill`, `stop` or `wait_exit` has not ended it.
+    /// The process id. `None` before the first start, and after `kill`, `stop` or `wait_exit` has ended the process.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref().map(Child::id)
     }
@@ -211,8 +211,7 @@ impl Member {
         self.signal(Signal::TERM)
     }
 
-    /// Sends SIGTERM and waits for the exit. Kills the process and returns an error if it does not exit in
-    /// time.
+    /// Sends SIGTERM and waits for the exit. If the process does not exit in time, kills it and returns an error.
     pub fn stop(&mut self) -> Result<()> {
         if self.child.is_none() || self.exit_status().is_some() {
             return Ok(());
@@ -220,9 +219,9 @@ impl Member {
         self.terminate()?;
         let what = format!("{} exits after SIGTERM", self.name);
         let has_exited = || Ok(self.exit_status().is_some());
-        let stopped = process::wait_uninterrupted(&what, STOP_LIMIT, has_exited);
+        let result = process::wait_uninterrupted(&what, STOP_LIMIT, has_exited);
         self.kill()?;
-        stopped.map(drop)
+        result.map(drop)
     }
 
     /// Waits until the process exits. `sleep` is the sleep function of the caller's runtime.

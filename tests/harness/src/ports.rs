@@ -9,11 +9,11 @@ use parking_lot::Mutex;
 /// The loopback ports that tests may use. The ports that the kernel chooses for outgoing connections are
 /// above this range.
 const PORTS: Range<u16> = 24_000..30_000;
-/// Number of ports for one run of a test program. So 48 runs can use ports at the same time.
+/// Number of ports for one run of a test program. [`PORTS`] has 48 such blocks, so 48 runs can use ports at the same time.
 const BLOCK_SIZE: u16 = 125;
 
-/// The ports of one run. To reserve the block, the run listens on its first port until the run exits. So
-/// other runs cannot take the block, and the kernel releases the reservation even after a crash.
+/// The ports of one run. To reserve the block, the run keeps listening on the first port of the block. So other
+/// runs cannot take the block. The kernel releases the reservation when the run exits, even after a crash.
 struct Block {
     first: u16,
     /// The last port that was given out, as an offset from `first`. After the end of the block, the next
@@ -24,9 +24,9 @@ struct Block {
 
 impl Block {
     fn reserve() -> Result<Block> {
-        let mut firsts = PORTS.step_by(usize::from(BLOCK_SIZE));
+        let mut first_ports = PORTS.step_by(usize::from(BLOCK_SIZE));
         let reserve = |first: u16| Some((first, bind(first)?));
-        let (first, reservation) = firsts.find_map(reserve).with_context(|| {
+        let (first, reservation) = first_ports.find_map(reserve).with_context(|| {
             format!("all blocks of ports in {PORTS:?} are in use by other runs")
         })?;
         Ok(Block {
@@ -82,9 +82,9 @@ mod tests {
     fn a_port_in_use_is_skipped() {
         let mut block = Block::reserve().unwrap();
         let first = block.next().unwrap();
-        let second = bind(first + 1);
+        let listener = bind(first + 1);
         let next = block.next().unwrap();
-        assert!(second.is_none() || next != first + 1);
+        assert!(listener.is_none() || next != first + 1);
         assert_ne!(next, first);
     }
 }

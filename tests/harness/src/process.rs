@@ -92,8 +92,8 @@ fn signal(pid: u32, signal: Signal, send: fn(Pid, Signal) -> rustix::io::Result<
 /// Calls `ready` until it returns true, and returns how long that took.
 ///
 /// # Errors
-/// If `limit` has passed or the user interrupted the program; the error message then begins with `what`.
-/// An error of `ready` is returned unchanged.
+/// Fails if the time limit has passed or the user has interrupted the program. The error message then begins with
+/// the text in `what`. An error of `ready` is returned unchanged.
 pub fn wait_until(
     what: &str,
     limit: Duration,

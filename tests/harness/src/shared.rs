@@ -12,7 +12,7 @@ type Start<P, S> = Box<dyn FnOnce(&P) -> Result<S> + Send>;
 type Step<P, S> = Box<dyn FnOnce(&P, &mut S) -> Result<()> + Send>;
 
 /// Builds cases that share the state `S`. The first case that runs creates the state. The state is dropped
-/// after the last case.
+/// after the last case. `P` is the argument that every [`Case`] receives.
 pub struct SharedCases<P, S> {
     shared: Arc<Mutex<Shared<P, S>>>,
     cases: Vec<Case<P>>,
@@ -22,7 +22,7 @@ struct Shared<P, S> {
     start: Option<Start<P, S>>,
     /// The state, or the reason why it could not be created.
     state: Option<Result<S, String>>,
-    /// The steps that have not run yet.
+    /// One step for each case. `None` once the step has started.
     steps: Vec<Option<Step<P, S>>>,
     /// `None` for steps that have not run, and for those that panicked.
     results: Vec<Option<Result<(), String>>>,
@@ -48,8 +48,8 @@ impl<P: 'static, S: Send + 'static> SharedCases<P, S> {
         name: impl Into<String>,
         step: impl FnOnce(&P, &mut S) -> Result<()> + Send + 'static,
     ) {
-        let first = self.cases.len();
-        self.push(name.into(), first, Box::new(step));
+        let first_step = self.cases.len();
+        self.push(name.into(), first_step, Box::new(step));
     }
 
     /// Adds a case that needs the effects of all cases before it. If a filter selects only this case, the
@@ -62,15 +62,15 @@ impl<P: 'static, S: Send + 'static> SharedCases<P, S> {
         self.push(name.into(), 0, Box::new(step));
     }
 
-    fn push(&mut self, name: String, first: usize, step: Step<P, S>) {
-        let last = self.cases.len();
+    fn push(&mut self, name: String, first_step: usize, step: Step<P, S>) {
+        let last_step = self.cases.len();
         {
             let mut shared = self.shared.lock();
             shared.steps.push(Some(step));
             shared.results.push(None);
         }
         let shared = Arc::clone(&self.shared);
-        let run = move |programs: &P| shared.lock().run(programs, first, last);
+        let run = move |programs: &P| shared.lock().run(programs, first_step, last_step);
         self.cases.push(Case::new(name, run));
     }
 
@@ -80,7 +80,8 @@ impl<P: 'static, S: Send + 'static> SharedCases<P, S> {
 }
 
 impl<P, S> Shared<P, S> {
-    /// Runs the steps from `first` to `last` that have not run yet. Returns the result of `last`.
+    /// Runs the steps with the indexes `first..=last`, except those that have already run. Returns the result of the
+    /// step with the index `last`.
     fn run(&mut self, programs: &P, first: usize, last: usize) -> Result<()> {
         if let Some(start) = self.start.take() {
             let state = start(programs);
@@ -89,7 +90,7 @@ impl<P, S> Shared<P, S> {
         let state = match &mut self.state {
             Some(Ok(state)) => state,
             Some(Err(error)) => bail!("cannot start: {error}"),
-            None => bail!("the start panicked"),
+            None => bail!("the function that creates the shared state panicked"),
         };
         for index in first..=last {
             if interrupt::requested() {

@@ -1,8 +1,8 @@
 //! Runs suites of slow test cases like ordinary Rust tests, with filters, `--list` and `--exact`.
 //!
 //! A test program has two targets with the same content: `cargo test` runs the one in `tests/`, and
-//! `cargo xtask test` runs the one in `src/main.rs`. Without a filter both only list their suites. If they ran
-//! all cases, `cargo test --workspace` would take hours.
+//! `cargo xtask test` runs the one in `src/main.rs`. Without a filter, each target only lists its suites. If it
+//! ran all cases, `cargo test --workspace` would take hours.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -67,11 +67,11 @@ struct CommandLine<F: Args> {
     flags: F,
 }
 
-/// Runs the cases that the command line selects, one after another. `prepare` gets the names of the
-/// suites of these cases, and finds or builds the programs that the cases need. If `prepare` fails, the test
-/// program exits.
+/// Runs the cases that the command line selects, one after another. The function `prepare` gets the names of
+/// the suites that contain these cases. It finds or builds the programs that the cases need. If `prepare` fails,
+/// the test program exits.
 ///
-/// After an interrupt no further case starts, but the program still drops what the cases share: processes,
+/// After an interrupt, no further case starts, but the program still drops what the cases share: processes,
 /// mounts and temporary folders.
 pub fn run<F: Args, P: Send + Sync + 'static>(
     suites: &[Suite<F, P>],
@@ -84,29 +84,29 @@ pub fn run<F: Args, P: Send + Sync + 'static>(
         print_suites(suites);
         return libtest_mimic::run(&test, Vec::new());
     }
-    let (mut selected, mut names, mut filtered_out) = (Vec::new(), Vec::new(), 0);
+    let (mut selected, mut suite_names, mut filtered_out) = (Vec::new(), Vec::new(), 0);
     for suite in suites {
         for mut case in (suite.cases)(&flags) {
             case.name = format!("{}::{}", suite.name, case.name);
             if is_selected(&test, suites, suite.name, &case.name) {
-                names.push(suite.name);
+                suite_names.push(suite.name);
                 selected.push(case);
             } else {
                 filtered_out += 1;
             }
         }
     }
-    names.dedup();
+    suite_names.dedup();
     if test.list {
         let trial = |case: Case<P>| Trial::test(case.name, || Ok(()));
         return libtest_mimic::run(&test, selected.into_iter().map(trial).collect());
     }
     if selected.is_empty() {
-        let mut nothing = libtest_mimic::run(&test, Vec::new());
-        nothing.num_filtered_out = filtered_out;
-        return nothing;
+        let mut conclusion = libtest_mimic::run(&test, Vec::new());
+        conclusion.num_filtered_out = filtered_out;
+        return conclusion;
     }
-    let programs = match interrupt::listen().and_then(|()| prepare(flags, &names)) {
+    let programs = match interrupt::listen().and_then(|()| prepare(flags, &suite_names)) {
         Ok(programs) => Arc::new(programs),
         Err(error) => {
             eprintln!("cannot prepare the tests: {error:#}");
@@ -120,8 +120,8 @@ pub fn run<F: Args, P: Send + Sync + 'static>(
 /// The exit code of a test program. Unlike in `cargo test`, a filter that selects nothing is an error:
 /// otherwise `cargo xtask test` would not notice that a suite was renamed.
 pub fn exit_code(conclusion: &Conclusion) -> ExitCode {
-    let run = conclusion.num_passed + conclusion.num_failed + conclusion.num_ignored;
-    if run == 0 && conclusion.num_filtered_out > 0 {
+    let case_count = conclusion.num_passed + conclusion.num_failed + conclusion.num_ignored;
+    if case_count == 0 && conclusion.num_filtered_out > 0 {
         eprintln!("no test has this name");
         return ExitCode::FAILURE;
     }
@@ -144,7 +144,7 @@ fn trial<P: Send + Sync + 'static>(case: Case<P>, programs: Arc<P>) -> Trial {
     if let Some(need) = missing {
         println!("skipped, needs {need}: {name}");
     }
-    let timed = move || {
+    let run_and_print_time = move || {
         if interrupt::requested() {
             return Err("interrupted".into());
         }
@@ -156,7 +156,7 @@ fn trial<P: Send + Sync + 'static>(case: Case<P>, programs: Arc<P>) -> Trial {
         std::io::stdout().flush()?;
         result.map_err(|error| format!("{error:#}").into())
     };
-    Trial::test(name, timed).with_ignored_flag(missing.is_some())
+    Trial::test(name, run_and_print_time).with_ignored_flag(missing.is_some())
 }
 
 fn print_suites<F, P>(suites: &[Suite<F, P>]) {

@@ -41,7 +41,7 @@ fn hierarchies(mounts: &str) -> Vec<PathBuf> {
 pub fn create() -> Result<PathBuf> {
     let roots = roots()?;
     for root in &roots {
-        delegate(root);
+        enable_controllers(root);
         create_folder(root)?;
     }
     // Any hierarchy works except cpuset, which must be configured before a process can join.
@@ -58,10 +58,10 @@ pub fn add(pid: u32) -> Result<()> {
     fs::write(create()?, pid.to_string()).context("cannot add a process to the node's group")
 }
 
-/// cgroup v2 only: pods need certain cgroup controllers, and this function enables them for the
-/// top-level groups. An init system has usually done this already, so errors are ignored; the kubelet
-/// reports missing controllers.
-fn delegate(root: &Path) {
+/// Only for cgroup v2: enables the cgroup controllers that pods need, for the top-level groups. Errors are
+/// ignored, because an init system has usually enabled the controllers already. If a controller is missing,
+/// the kubelet reports it.
+fn enable_controllers(root: &Path) {
     let Some(control) = root
         .parent()
         .map(|hierarchy| hierarchy.join("cgroup.subtree_control"))
@@ -91,14 +91,17 @@ pub fn processes() -> Result<Vec<u32>> {
 
 /// Returns the id that the node's first process has in the machine's process namespace.
 pub fn first_process() -> Result<Option<u32>> {
-    let first = |pid: &u32| {
+    let has_inner_id_1 = |pid: &u32| {
         let ids = namespace_pids(*pid);
         ids.len() > 1 && ids.last().is_some_and(|id| id == "1")
     };
-    // The first process of a pod also has id 1, but its namespace is nested inside that of the node, so it
-    // has more ids. The process with the fewest ids is therefore the first process of the node.
+    // The first process of a pod also has id 1. But the pod's namespace is nested inside the node's namespace,
+    // so that process has more ids. The process with the fewest ids is therefore the first process of the node.
     let depth = |pid: &u32| namespace_pids(*pid).len();
-    Ok(processes()?.into_iter().filter(first).min_by_key(depth))
+    Ok(processes()?
+        .into_iter()
+        .filter(has_inner_id_1)
+        .min_by_key(depth))
 }
 
 /// The ids of a process in each of its process namespaces, the outermost namespace first.

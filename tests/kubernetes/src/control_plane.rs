@@ -50,14 +50,14 @@ pub fn api_server(node: &NodeConfig) -> Program {
         --kubelet-certificate-authority={pki}/ca.crt
         --kubelet-client-certificate={pki}/kubelet-client.crt
         --kubelet-client-key={pki}/kubelet-client.key
-        // The host name of the node does not resolve, so exec and logs use its address.
+        // The host name of the node does not resolve, so `kubectl exec` and `kubectl logs` use the node's address.
         --kubelet-preferred-address-types=InternalIP
         --service-cluster-ip-range={services}
         --service-account-issuer=https://kubernetes.default.svc.cluster.local
         --service-account-key-file={pki}/service-accounts.crt
         --service-account-signing-key-file={pki}/service-accounts.key
         --authorization-mode=Node,RBAC
-        // OpenShift enables the second plugin too. It checks who may change the owners of an object.
+        // OpenShift enables the second plugin too. That plugin checks who may change the owners of an object.
         --enable-admission-plugins=NodeRestriction,OwnerReferencesPermissionEnforcement
         // The test for OpenShift assigns user ids with a MutatingAdmissionPolicy, which is a beta feature.
         --feature-gates=MutatingAdmissionPolicy=true
@@ -94,8 +94,8 @@ pub fn scheduler(node: &NodeConfig) -> Program {
         --bind-address=127.0.0.1
         --cert-dir={pki}/generated
         --leader-elect=false
-        // If the scheduler retries a pod before its cache contains the bound claim, it waits five
-        // minutes by default until the next try:
+        // The scheduler can retry a pod before the scheduler's cache shows that the pod's claim is bound.
+        // By default, the next attempt then comes only after five minutes:
         // https://github.com/kubernetes/kubernetes/issues/93552
         --pod-max-in-unschedulable-pods-duration=5s"
     ))

@@ -49,7 +49,7 @@ impl Folder {
 
     /// The file with the output of the node's init process: one line for each step of the start, then
     /// [`crate::init::READY`], then errors.
-    pub fn progress(&self) -> PathBuf {
+    pub fn init_log(&self) -> PathBuf {
         self.join("logs/init.log")
     }
 

@@ -35,7 +35,12 @@ pub struct HostChanges {
 impl HostChanges {
     /// Saves the original settings to disk, then creates the missing folders.
     pub fn prepare(folder: &Folder) -> Result<()> {
-        let read = |name: &&&str| Some((name.to_string(), fs::read_to_string(setting(name)).ok()?));
+        let read = |name: &&&str| {
+            Some((
+                name.to_string(),
+                fs::read_to_string(setting_path(name)).ok()?,
+            ))
+        };
         let missing = FIXED_FOLDERS
             .iter()
             .map(PathBuf::from)
@@ -58,8 +63,8 @@ impl HostChanges {
         let changes: Self = serde_json::from_str(&text)
             .with_context(|| format!("{} is not valid", path.display()))?;
         for (name, value) in &changes.settings {
-            if fs::read_to_string(setting(name)).is_ok_and(|current| current != *value) {
-                fs::write(setting(name), value)
+            if fs::read_to_string(setting_path(name)).is_ok_and(|current| current != *value) {
+                fs::write(setting_path(name), value)
                     .with_context(|| format!("cannot restore {name}"))?;
             }
         }
@@ -72,6 +77,6 @@ impl HostChanges {
     }
 }
 
-fn setting(name: &str) -> PathBuf {
+fn setting_path(name: &str) -> PathBuf {
     Path::new("/proc/sys").join(name)
 }

@@ -25,8 +25,8 @@ const SERVER_NAMES: &[&str] = &[
     "127.0.0.1",
 ];
 
-/// Users of the API server: file name, user and group. Kubernetes' default RBAC rules grant them
-/// their permissions.
+/// Users of the API server. Each entry has a file name, a user name and a group. The users get their
+/// permissions from the default RBAC rules of Kubernetes.
 const USERS: &[(&str, &str, &str)] = &[
     ("admin", "admin", "system:masters"),
     ("controller-manager", "system:kube-controller-manager", ""),
@@ -42,7 +42,7 @@ pub fn write(folder: &Folder, families: IpFamilies) -> Result<()> {
     let authority = Authority::new("mainstay-node-ca")?;
     let ca = dir.join("ca.crt");
     write_atomically(&ca, &authority.pem())?;
-    let issue = |name: &str, user: &str, group: &str, names: &[&str]| -> Result<CertFiles> {
+    let issue = |file: &str, user: &str, group: &str, names: &[&str]| -> Result<CertFiles> {
         let leaf = Leaf {
             common_name: user.to_owned(),
             organization: (!group.is_empty()).then(|| group.to_owned()),
@@ -50,7 +50,7 @@ pub fn write(folder: &Folder, families: IpFamilies) -> Result<()> {
             not_after: LIFETIME,
             ..Leaf::default()
         };
-        authority.write(&dir, name, &leaf)
+        authority.write(&dir, file, &leaf)
     };
     let node = families.node().to_string();
     let addresses = [node.as_str(), families.all()[0].first_service];
@@ -81,7 +81,7 @@ pub fn write(folder: &Folder, families: IpFamilies) -> Result<()> {
     write_kubeconfig(dir.join("kubelet.kubeconfig"), families, &ca, &pair)
 }
 
-/// Writes a kubeconfig with the paths of a user's certificate and key. JSON is valid YAML.
+/// Writes a kubeconfig with the paths of a user's certificate and key. The file is JSON, which is also valid YAML.
 fn write_kubeconfig(
     path: PathBuf,
     families: IpFamilies,

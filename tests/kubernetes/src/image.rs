@@ -1,5 +1,5 @@
-//! Container images without a base image, written as archives in the OCI image layout. This needs
-//! no container runtime.
+//! Builds container images without a base image, and writes them as archives in the OCI image layout.
+//! This module needs no container runtime.
 //!
 //! Each image has one layer, owned by root and without timestamps, so the same files always give
 //! the same image. The layer is built in memory, so an image should be at most a few hundred MB.
@@ -133,7 +133,7 @@ pub fn write_release(
         let certificates = fs::read(CA_CERTIFICATES).context("cannot read the public CAs")?;
         let path = CA_CERTIFICATES.trim_start_matches('/').to_owned();
         image.entries.push((path, Entry::File(0o644, certificates)));
-        let mut manifest = image.manifest(architecture, &mut blobs)?;
+        let mut manifest = image.add_blobs(architecture, &mut blobs)?;
         manifest["platform"] = json!({"architecture": architecture, "os": "linux"});
         manifests.push(manifest);
     }
@@ -153,11 +153,11 @@ fn write_archive(path: &Path, entry: &Value, blobs: Vec<Vec<u8>>) -> Result<()> 
         .with_context(|| format!("cannot write {}", temporary_path.display()))?;
     let mut archive = Builder::new(file);
     let layout = br#"{"imageLayoutVersion":"1.0.0"}"#;
-    add(&mut archive, "oci-layout", layout, 0o644)?;
-    add(&mut archive, "index.json", index.as_bytes(), 0o644)?;
+    add_file(&mut archive, "oci-layout", layout, 0o644)?;
+    add_file(&mut archive, "index.json", index.as_bytes(), 0o644)?;
     for blob in blobs {
         let name = format!("blobs/sha256/{}", digest(&blob));
-        add(&mut archive, &name, &blob, 0o644)?;
+        add_file(&mut archive, &name, &blob, 0o644)?;
     }
     archive.into_inner()?.sync_all()?;
     fs::rename(&temporary_path, path).with_context(|| format!("cannot write {}", path.display()))
@@ -167,7 +167,7 @@ impl Image {
     /// Writes an archive with this image to `path`.
     pub fn write(&self, path: &Path) -> Result<()> {
         let mut blobs = Vec::new();
-        let mut entry = self.manifest(ARCHITECTURE, &mut blobs)?;
+        let mut entry = self.add_blobs(ARCHITECTURE, &mut blobs)?;
         let tag = self.name.rsplit(':').next().unwrap_or_default();
         entry["annotations"] = json!({
             "io.containerd.image.name": self.name,
@@ -185,7 +185,7 @@ impl Image {
 
     /// Adds the configuration, the manifest and the layer of the image to `blobs`. Returns the
     /// descriptor of the manifest.
-    fn manifest(&self, architecture: &str, blobs: &mut Vec<Vec<u8>>) -> Result<Value> {
+    fn add_blobs(&self, architecture: &str, blobs: &mut Vec<Vec<u8>>) -> Result<Value> {
         let layer = self.layer()?;
         let config = json!({
             "architecture": architecture,
@@ -219,7 +219,7 @@ impl Image {
                     let mut header = header(EntryType::Directory, 0, *mode);
                     layer.append_data(&mut header, path, std::io::empty())?;
                 }
-                Entry::File(mode, bytes) => add(&mut layer, path, bytes, *mode)?,
+                Entry::File(mode, bytes) => add_file(&mut layer, path, bytes, *mode)?,
                 Entry::Link(target) => {
                     layer.append_link(&mut header(EntryType::Symlink, 0, 0o777), path, target)?;
                 }
@@ -248,7 +248,7 @@ fn header(kind: EntryType, size: u64, mode: u32) -> Header {
     header
 }
 
-fn add(archive: &mut Builder<impl Write>, path: &str, bytes: &[u8], mode: u32) -> Result<()> {
+fn add_file(archive: &mut Builder<impl Write>, path: &str, bytes: &[u8], mode: u32) -> Result<()> {
     let mut header = header(EntryType::Regular, bytes.len() as u64, mode);
     let added = archive.append_data(&mut header, path, bytes);
     added.with_context(|| format!("cannot add {path}"))
@@ -315,20 +315,20 @@ mod tests {
     #[test]
     fn a_release_image_has_a_program_for_each_architecture() {
         let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name);
-        let (x86, arm, archive) = (at("x86"), at("arm"), at("all.tar"));
+        let path = |name: &str| folder.path().join(name);
+        let (x86, arm, archive) = (path("x86"), path("arm"), path("all.tar"));
         fs::write(&x86, "for x86").unwrap();
         fs::write(&arm, "for arm").unwrap();
         let programs = [("amd64", &*x86), ("arm64", &*arm)];
         write_release("mainstay", "1.2.3", &programs, &archive).unwrap();
         let files = unpack(&fs::read(&archive).unwrap());
         let top = parse(&files["index.json"]);
-        let all = parse(blob(&files, &top["manifests"][0]));
+        let image_index = parse(blob(&files, &top["manifests"][0]));
         for (index, (architecture, text)) in [("amd64", "for x86"), ("arm64", "for arm")]
             .into_iter()
             .enumerate()
         {
-            let entry = &all["manifests"][index];
+            let entry = &image_index["manifests"][index];
             assert_eq!(entry["platform"]["architecture"], architecture);
             check_image(&files, entry, architecture, text);
         }

@@ -68,8 +68,8 @@ impl Init {
         self.spawn(control_plane::name_server(&self.config)?)?;
         kubectl.apply(&provisioner::storage_classes())?;
         self.spawn(provisioner::program(&self.config.folder)?)?;
-        let account = "get serviceaccount default";
-        self.wait("the controllers", || succeeds(account))?;
+        let get_account = "get serviceaccount default";
+        self.wait("the controllers", || succeeds(get_account))?;
         let wait_node = format!("wait --for=condition=Ready --timeout=1s node/{NAME}");
         self.wait("the node's kubelet", || succeeds(&wait_node))?;
         self.wait("the name server", || {
@@ -97,7 +97,7 @@ impl Init {
     }
 
     /// Waits until `condition` returns true. If a program of the node exits meanwhile, returns an
-    /// error with the end of its log.
+    /// error with the end of that program's log.
     fn wait(&mut self, what: &str, condition: impl Fn() -> bool) -> Result<()> {
         let running = &mut self.running;
         process::wait_until(what, STEP_LIMIT, || {
@@ -166,7 +166,7 @@ fn resolves(name: &str, name_server: IpAddr) -> bool {
 /// that have exited.
 pub(crate) fn errors(folder: &Folder) -> Result<Vec<String>> {
     let text =
-        std::fs::read_to_string(folder.progress()).context("cannot read the log of the node")?;
-    let after = text.lines().skip_while(|line| *line != READY).skip(1);
-    Ok(after.map(str::to_owned).collect())
+        std::fs::read_to_string(folder.init_log()).context("cannot read the log of the node")?;
+    let lines = text.lines().skip_while(|line| *line != READY).skip(1);
+    Ok(lines.map(str::to_owned).collect())
 }

@@ -1,4 +1,4 @@
-//! Runs kubectl with the node's kubeconfig.
+//! Runs kubectl with the kubeconfig of the Kubernetes node that the tests start.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -31,10 +31,10 @@ pub struct Kubectl {
 }
 
 impl Kubectl {
-    /// `programs` is the folder that contains kubectl.
-    pub fn new(programs: &Path, folder: &Folder) -> Self {
+    /// `program_folder` is the folder that contains kubectl.
+    pub fn new(program_folder: &Path, folder: &Folder) -> Self {
         Self {
-            program: programs.join("kubectl"),
+            program: program_folder.join("kubectl"),
             kubeconfig: folder.kubeconfig(),
             namespace: None,
             limit: LIMIT,
@@ -136,8 +136,8 @@ impl Kubectl {
         Ok(serde_json::from_str(&text)?)
     }
 
-    /// Like [`Kubectl::wait_json`], for one object. It uses a watch: starting kubectl again and again needs a
-    /// whole core, which would slow down what the tests measure.
+    /// Like [`Kubectl::wait_json`], for one object. This function uses a watch. Starting kubectl again and
+    /// again would need a whole CPU core, and would slow down the operations that the tests measure.
     pub fn watch_until(
         &self,
         what: &str,
@@ -182,8 +182,8 @@ pub async fn client(kubeconfig: &Path) -> Result<kube::Client> {
     Ok(kube::Client::try_from(config)?)
 }
 
-/// Repeats `read` until it succeeds and `accepts` returns true for its output. After `limit`, returns
-/// an error with the last output.
+/// Repeats `read` until it succeeds and `accepts` returns true for its output. If this takes longer
+/// than `limit`, returns an error with the last output.
 pub fn wait_output(
     what: &str,
     limit: Duration,

@@ -1,9 +1,9 @@
 //! A real Kubernetes node on this machine, for the operator's tests and for manual use.
 //!
 //! The node is one process tree in its own Linux namespaces, like a container. It has its own
-//! network, iptables rules, mounts and processes, so it does not disturb the machine, and killing
-//! its first process stops all of it. It also changes a few things outside of its namespaces: a
-//! network interface, control groups and some kernel settings. `host_changes.rs` records the
+//! network, iptables rules, mounts and processes, so it does not disturb the machine. Killing its
+//! first process stops the whole node. Outside of its namespaces, the node changes only a few things:
+//! a network interface, control groups and some kernel settings. `host_changes.rs` records the
 //! kernel settings and restores them, even after a run that was killed.
 //!
 //! The entry points are [`Node::up`] and [`Node::down`]. Read `node.rs` first, then `init.rs`, the

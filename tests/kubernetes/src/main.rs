@@ -187,7 +187,7 @@ fn programs(options: &Options) -> Result<Programs> {
 fn server() -> Result<PathBuf> {
     match std::env::var_os("MAINSTAY_BIN") {
         Some(server) => Ok(server.into()),
-        None => paths::existing("mainstay"),
+        None => paths::debug_program("mainstay"),
     }
 }
 
@@ -215,8 +215,8 @@ fn print_hints(node: &Node, node_only: bool) {
     println!("logs: {}\n", node.folder.logs().display());
     println!("commands to try:");
     println!("  export KUBECONFIG={}", node.kubectl.kubeconfig.display());
-    if let Some(programs) = node.kubectl.program.parent() {
-        println!("  export PATH={}:$PATH", programs.display());
+    if let Some(folder) = node.kubectl.program.parent() {
+        println!("  export PATH={}:$PATH", folder.display());
     }
     println!("  kubectl get nodes,pods --all-namespaces");
     if node_only {

@@ -21,11 +21,11 @@ use crate::addresses::{Addresses, IPV4, IpFamilies};
 
 pub const BRIDGE: &str = "bridge0";
 pub const UPLINK: &str = "uplink";
-/// The bridge's MAC address: a locally administered one that ends with the node's IPv4 address.
+/// The bridge's MAC address. It is a locally administered address that ends with the node's IPv4 address.
 ///
-/// Without a fixed address, a bridge uses the lowest MAC address of its ports, so its address can
-/// change when a pod is deleted. Clients of the node would then keep the old address in their ARP
-/// cache, and send to it for half a minute or longer.
+/// Without a fixed address, a bridge uses the lowest MAC address of its ports, so the bridge's address
+/// can change when a pod is deleted. Clients of the node would then keep the old address in their ARP
+/// cache, and send packets to that address for half a minute or longer.
 const BRIDGE_ADDRESS: &str = "02:00:0a:59:00:01";
 
 /// Creates the veth pair between this machine and the network namespace of process `pid`, and
@@ -65,7 +65,7 @@ pub fn disconnect() -> Result<()> {
 }
 
 /// Returns an error if this machine already has a route to the node's address ranges.
-pub fn check_free(families: IpFamilies) -> Result<()> {
+pub fn check_ranges_unused(families: IpFamilies) -> Result<()> {
     for family in families.all() {
         let version = if family.node.is_ipv6() { "-6" } else { "-4" };
         for range in [family.subnet, family.services] {

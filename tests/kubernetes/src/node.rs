@@ -1,4 +1,4 @@
-//! Starting, using and stopping the node.
+//! Starts, uses and stops the Kubernetes node of the tests.
 
 use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::PermissionsExt;
@@ -18,9 +18,9 @@ use crate::kubectl::Kubectl;
 use crate::node_config::{NodeConfig, Program};
 use crate::{NAME, cgroup, identity, image, init, network, tools};
 
-/// The time limit of two separate waits: until the first process runs when the node starts, and until
-/// the network link is deleted when the node stops.
-const PROCESS_LIMIT: Duration = Duration::from_secs(20);
+/// The time limit of two separate waits. The start of the node waits until the first process runs. The
+/// stop of the node waits until the network link is deleted.
+const WAIT_LIMIT: Duration = Duration::from_secs(20);
 
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -32,23 +32,23 @@ pub struct Options {
     /// Image archives to load during the start, in addition to the pause image.
     pub images: Vec<PathBuf>,
     /// The folder with the programs `mainstay-kubernetes` and `mainstay-pause`.
-    pub programs: PathBuf,
+    pub program_folder: PathBuf,
     pub ip_families: IpFamilies,
 }
 
 impl Options {
-    /// The options for a node that uses etcd and IPv4 and has its files in the cache folder. `programs` is
-    /// the folder of the running program.
+    /// The options for a node that uses etcd and IPv4 and has its files in the cache folder. The field
+    /// `program_folder` is set to the folder of the running program.
     pub fn of_cache() -> Result<Self> {
-        let this = std::env::current_exe().context("the path of this program is unknown")?;
-        let programs = this.parent().context("this program is in no folder")?;
+        let program = std::env::current_exe().context("the path of this program is unknown")?;
+        let program_folder = program.parent().context("this program is in no folder")?;
         let peers = paths::peers()?;
         Ok(Self {
             folder: Folder::of_cache()?,
             datastore: peers.join("etcd"),
             peers,
             images: Vec::new(),
-            programs: programs.to_path_buf(),
+            program_folder: program_folder.to_path_buf(),
             ip_families: IpFamilies::Ipv4,
         })
     }
@@ -74,7 +74,7 @@ impl Node {
         tools::check()?;
         let lock = lock(&options.folder)?;
         stop(&options.folder)?;
-        network::check_free(options.ip_families)?;
+        network::check_ranges_unused(options.ip_families)?;
         let unshare = prepare(options).and_then(|()| start(options));
         match unshare {
             Ok(unshare) => Ok(Self {
@@ -98,9 +98,9 @@ impl Node {
     /// Starts a program on this machine, outside of the node's namespaces. The program is killed when the
     /// node stops.
     pub(crate) fn spawn(&self, program: Program) -> Result<Background> {
-        let running = program.spawn(&self.folder)?;
-        cgroup::add(running.child.id())?;
-        Ok(running)
+        let background = program.spawn(&self.folder)?;
+        cgroup::add(background.child.id())?;
+        Ok(background)
     }
 
     /// Returns an error if a program of the node has exited since the node was ready.
@@ -165,7 +165,7 @@ fn prepare(options: &Options) -> Result<()> {
     HostChanges::prepare(folder)?;
     identity::write(folder, options.ip_families)?;
     let pause = folder.join("etc/pause.tar");
-    image::pause(&options.programs.join("mainstay-pause"))?.write(&pause)?;
+    image::pause(&options.program_folder.join("mainstay-pause"))?.write(&pause)?;
     let config = NodeConfig {
         folder: folder.clone(),
         peers: fs::canonicalize(&options.peers).context("cannot find the folder of the peers")?,
@@ -181,15 +181,15 @@ fn prepare(options: &Options) -> Result<()> {
 fn start(options: &Options) -> Result<Child> {
     let folder = &options.folder;
     let group = cgroup::create()?;
-    let log = File::create(folder.progress()).context("cannot write the log of the node")?;
+    let log = File::create(folder.init_log()).context("cannot write the log of the node")?;
     // The shell joins the control group before it starts other processes, so all of them are in the
     // group. `setsid` keeps the node running after the terminal is closed.
-    let join = "echo $$ > \"$0\" && exec setsid unshare --mount --net --pid --fork --kill-child \
-                --mount-proc -- \"$@\"";
+    let script = "echo $$ > \"$0\" && exec setsid unshare --mount --net --pid --fork --kill-child \
+                  --mount-proc -- \"$@\"";
     let mut unshare = Command::new("sh")
-        .args(["-c", join])
+        .args(["-c", script])
         .arg(&group)
-        .arg(options.programs.join("mainstay-kubernetes"))
+        .arg(options.program_folder.join("mainstay-kubernetes"))
         .arg("init")
         .arg(folder.node_config())
         .stdin(Stdio::null())
@@ -198,27 +198,30 @@ fn start(options: &Options) -> Result<Child> {
         .spawn()
         .context("cannot start the node's first process")?;
     let mut first_pid = None;
-    process::wait_until("the node's first process", PROCESS_LIMIT, || {
+    process::wait_until("the node's first process", WAIT_LIMIT, || {
         first_pid = cgroup::first_process()?;
         Ok(first_pid.is_some() || unshare.try_wait()?.is_some())
     })?;
     let first_pid = first_pid.context("the node's first process exited immediately")?;
     network::connect(first_pid, options.ip_families)?;
-    print_progress(&folder.progress(), &mut unshare)?;
+    print_progress(&folder.init_log(), &mut unshare)?;
     Ok(unshare)
 }
 
 /// Prints the output of the first process until the node is ready.
 fn print_progress(log: &Path, unshare: &mut Child) -> Result<()> {
-    let mut printed = 0;
+    let mut printed_lines = 0;
     loop {
         // Read the exit status first, then the log, so that the last lines are not missed.
         let exit_status = unshare.try_wait()?;
         let text = fs::read_to_string(log).context("cannot read the log of the node")?;
         let lines = text.split_inclusive('\n');
-        for line in lines.filter(|line| line.ends_with('\n')).skip(printed) {
+        for line in lines
+            .filter(|line| line.ends_with('\n'))
+            .skip(printed_lines)
+        {
             print!("{NAME}: {line}");
-            printed += 1;
+            printed_lines += 1;
         }
         if text.lines().any(|line| line == init::READY) {
             return Ok(());
@@ -239,7 +242,7 @@ fn stop(folder: &Folder) -> Result<()> {
     cgroup::destroy()?;
     // The kernel deletes the link together with the namespace, a moment after the last process has exited.
     let _ = network::disconnect();
-    process::wait_uninterrupted("the network link is deleted", PROCESS_LIMIT, || {
+    process::wait_uninterrupted("the network link is deleted", WAIT_LIMIT, || {
         Ok(!network::exists(NAME))
     })?;
     HostChanges::undo(folder)?;

@@ -1,4 +1,4 @@
-//! The configuration of the node's first process, and the programs that it starts.
+//! The configuration of the node's first process, and the programs that this process starts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// A program from the folder `peers`.
+    /// A third-party program from the folder [`NodeConfig::peers`].
     pub fn peer(&self, name: &'static str) -> Program {
         Program::new(name, &self.peers.join(name))
     }

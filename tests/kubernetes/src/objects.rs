@@ -23,7 +23,7 @@ pub fn restricted_namespace(name: &str) -> Value {
     namespace
 }
 
-/// An object of one of Mainstay's resources, such as MainstayCluster.
+/// A custom resource of Mainstay, such as a MainstayCluster.
 pub fn custom_resource(kind: &str, name: &str, spec: &Value) -> Value {
     json!({
         "apiVersion": "mainstay.dev/v1alpha1", "kind": kind,

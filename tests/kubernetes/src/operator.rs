@@ -29,8 +29,8 @@ use cluster::Cluster;
 use install::Release;
 pub use scenarios::Platform;
 
-/// The version to which scenarios update the members. Only the number is new: its image contains the
-/// current server program.
+/// The version to which scenarios update the members. Only the number is new: the image of this version
+/// contains the current server program.
 const NEXT_VERSION: &str = "0.1.1";
 
 /// Programs and files that the tests need in addition to a node.
@@ -50,10 +50,10 @@ pub struct Programs {
 /// Which tests to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TestScope {
-    /// A few operations on a special platform.
+    /// A few operations on a special platform, such as OpenShift or a network with only IPv6.
     Platform(Platform),
     /// The basic operations of clusters: create, scale, replace a failed leader, update, delete. Every change of
-    /// the project must pass them: `cargo xtask test` runs them.
+    /// the project must pass these tests, and `cargo xtask test` runs them.
     Core,
     /// The sample for cert-manager, with the controllers of cert-manager.
     CertManager,
@@ -69,13 +69,13 @@ pub enum TestScope {
 
 /// Runs the tests on a new node and stops the node afterwards. Returns true if all cases passed.
 pub fn run(options: &Options, programs: &Programs, scope: TestScope) -> Result<bool> {
-    let next_version = if scope == TestScope::Platform(Platform::Arm64) {
+    let next_image = if scope == TestScope::Platform(Platform::Arm64) {
         let server = programs.checkout.join("dist/arm64/mainstay");
         image::emulated_arm64_program("mainstay", NEXT_VERSION, &server)?
     } else {
         image::program("mainstay", NEXT_VERSION, &programs.server)?
     };
-    let mut images = vec![next_version.write_temporary()?];
+    let mut images = vec![next_image.write_temporary()?];
     if scope >= TestScope::Backups {
         images.push(s3::write_archive(&programs.s3_server)?);
     }

@@ -1,7 +1,7 @@
 //! The volume provisioner of the node. It runs as a separate program on the node, and creates,
 //! expands and deletes persistent volumes for claims.
 //!
-//! It handles every StorageClass whose provisioner is [`PROVISIONER`]. The node has two of them:
+//! It handles every StorageClass whose provisioner is [`PROVISIONER`]. The node has two such classes:
 //! - A volume of [`CLASS`] is a directory without a size limit. Expanding it changes only the
 //!   capacity that Kubernetes reports.
 //! - A volume of [`SIZED_CLASS`] is a tmpfs with the requested size, so it can become full.
@@ -35,15 +35,15 @@ pub const CLASS: &str = "mainstay-local";
 pub const PROVISIONER: &str = "mainstay.dev/local";
 /// The StorageClass with a size limit.
 pub const SIZED_CLASS: &str = "mainstay-sized";
-/// The delay after an error. Then the provisioner checks all claims and volumes again. A change of a claim or
-/// volume ends the delay early.
-const RETRY: Duration = Duration::from_secs(1);
+/// How long the provisioner waits after an error before it checks all claims and volumes again. A change of a
+/// claim or volume ends the wait early.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The command line of the provisioner.
 pub(crate) fn program(folder: &Folder) -> Result<Program> {
-    let this = std::env::current_exe().context("the path of this program is unknown")?;
+    let executable = std::env::current_exe().context("the path of this program is unknown")?;
     let arguments = format!("provisioner\n{}", folder.path().display());
-    Ok(Program::new("provisioner", &this).arguments(&arguments))
+    Ok(Program::new("provisioner", &executable).arguments(&arguments))
 }
 
 pub(crate) fn storage_classes() -> [Value; 2] {
@@ -93,7 +93,7 @@ pub async fn run(folder: &Folder) -> Result<()> {
     let mut failed = false;
     loop {
         let event = if failed {
-            tokio::time::timeout(RETRY, events.next()).await.ok()
+            tokio::time::timeout(RETRY_DELAY, events.next()).await.ok()
         } else {
             Some(events.next().await)
         };
@@ -135,7 +135,7 @@ impl Provisioner {
         let path = self.folder.join(&name);
         create_directory(&path)?;
         if class_name == SIZED_CLASS {
-            tmpfs::mount(&path, &step::request(claim).unwrap_or_default())?;
+            tmpfs::mount(&path, &step::requested_size(claim).unwrap_or_default())?;
         }
         let volume: PersistentVolume = serde_json::from_value(json!({
             "metadata": {
@@ -143,7 +143,7 @@ impl Provisioner {
                 "annotations": {step::PROVISIONED_BY: PROVISIONER},
             },
             "spec": {
-                "capacity": {"storage": step::request(claim)},
+                "capacity": {"storage": step::requested_size(claim)},
                 "accessModes": spec.access_modes,
                 "storageClassName": class_name,
                 "persistentVolumeReclaimPolicy": class.reclaim_policy.as_deref().unwrap_or("Delete"),

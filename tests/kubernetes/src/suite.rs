@@ -19,7 +19,7 @@ pub(crate) use workload::fetch;
 pub fn run(options: &Options) -> Result<bool> {
     down(&options.folder)?;
     let before = MachineState::read()?;
-    // `cargo xtask kube test` passes the images of Mainstay here.
+    // `cargo xtask kube test` passes the images of Mainstay in `options.images`.
     let has_mainstay_image = !options.images.is_empty();
     let mut options = options.clone();
     let busybox = image::busybox()?.write_temporary()?;
@@ -50,12 +50,12 @@ pub fn run(options: &Options) -> Result<bool> {
             Some(node) => node.down()?,
             None => down(&options.folder)?,
         }
-        before.compare(&MachineState::read()?)
+        before.expect_same(&MachineState::read()?)
     });
     tally.case("up-after-a-killed-run", || start_after_killed_run(&options));
     tally.case("second-down-restores-the-machine", || {
         down(&options.folder)?;
-        before.compare(&MachineState::read()?)
+        before.expect_same(&MachineState::read()?)
     });
     Ok(tally.close())
 }
@@ -84,7 +84,7 @@ fn check_bridge_change(node: &Node) -> Result<()> {
     result.and_then(|()| request())
 }
 
-/// After a program of the node has exited, [`Node::check`] names it.
+/// After a program of the node has exited, [`Node::check`] returns an error with the name of this program.
 fn check_program_exit_reported(node: &Node) -> Result<()> {
     let name = |pid: &u32| std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
     let mut processes = cgroup::processes()?.into_iter();
@@ -117,7 +117,7 @@ fn start_after_killed_run(options: &Options) -> Result<()> {
     let init = cgroup::first_process()?.context("the second node has no process")?;
     process::kill(init);
     let have_exited = || Ok(cgroup::processes()?.is_empty());
-    let what = "all processes exit after the first process";
+    let what = "all processes exit after the node's init process was killed";
     process::wait_until(what, node.kubectl.limit, have_exited)?;
     drop(node);
     Node::up(options)?.check()

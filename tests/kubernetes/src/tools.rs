@@ -1,4 +1,4 @@
-//! Programs from Debian packages that the node needs.
+//! The Kubernetes node of the tests needs these programs from Debian packages.
 
 use std::path::Path;
 

@@ -2,7 +2,7 @@
 //!
 //! Every response contains the store's revision, so the revisions give an order of all operations.
 //! Checking this order takes O(n log n), while searching for an order takes exponential time. So
-//! this checker needs only seconds for millions of operations, and a violation names its revision.
+//! this checker needs only seconds for millions of operations. It also reports the revision of each violation.
 //! [`Rule`] lists the rules. [`crate::wgl`] does not trust the revisions and searches for an order.
 
 use crate::{
@@ -23,7 +23,7 @@ pub fn check(history: &History) -> Vec<Violation> {
     if !malformed.is_empty() {
         return malformed;
     }
-    // Without a timeline there is nothing to compare the responses with.
+    // The timeline has the events of every revision. Without it, there is nothing to compare the responses with.
     let timeline = match Timeline::build(&history.members) {
         Ok(timeline) => timeline,
         Err(violations) => return violations,
@@ -36,8 +36,8 @@ pub fn check(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// Checks how the history was recorded: a call returns after it began, and a client has one call at
-/// a time.
+/// Checks that the history was recorded correctly: no call returns before it began, and the calls of one
+/// client do not overlap.
 fn check_shape(history: &History) -> Vec<Violation> {
     let mut calls: Vec<&Operation> = history.operations.iter().collect();
     calls.sort_by_key(|operation| (operation.client, operation.call));
@@ -104,7 +104,7 @@ fn check_read(
             if left.is_empty() {
                 return None;
             }
-            format!("revoked, but at revision {revision} it still has the keys {left:?}")
+            format!("the revoked lease still has the keys {left:?} at revision {revision}")
         }
         request => {
             let expected = state.evaluate(request).body;
@@ -137,25 +137,26 @@ fn check_old_read(
         _ => return None,
     };
     let compactions = compactions.iter();
-    let mut above = compactions.filter(|(revision, _)| *revision > range.revision);
+    // The compactions that remove the requested revision.
+    let mut covering = compactions.filter(|(revision, _)| *revision > range.revision);
     let problem = match &read.outcome {
         Outcome::Ok(_) if !range.serializable => {
-            let mut completed = above.filter(|(_, compact)| compact.response().is_some());
+            let mut completed = covering.filter(|(_, compact)| compact.response().is_some());
             let (revision, compact) = completed.find(|(_, compact)| compact.ret < read.call)?;
-            format!("answered below revision {revision}, compacted by {compact}")
+            format!("answered although {compact} had compacted up to revision {revision}")
         }
         Outcome::Failed { message, .. } if message.contains("compacted") => {
-            if above.any(|(_, compact)| compact.call < read.ret) {
+            if covering.any(|(_, compact)| compact.call < read.ret) {
                 return None;
             }
             "refused as compacted, but no compaction had begun".to_owned()
         }
         Outcome::Failed { message, .. } if message.contains("future") && !range.serializable => {
-            let floor = seen.revision_before(read.call);
-            if floor < range.revision {
+            let highest_seen = seen.revision_before(read.call);
+            if highest_seen < range.revision {
                 return None;
             }
-            format!("refused as future, but revision {floor} had been returned before")
+            format!("refused as a future revision, but a client had seen revision {highest_seen}")
         }
         _ => return None,
     };

@@ -43,7 +43,9 @@ pub struct Operation {
     pub client: u32,
     /// Index of the member that was asked.
     pub member: u32,
+    /// The time at which the call started.
     pub call: u64,
+    /// The time at which the call returned.
     pub ret: u64,
     pub request: Request,
     pub outcome: Outcome,
@@ -80,11 +82,11 @@ pub struct WatchReply {
     pub events: Vec<Event>,
 }
 
-/// The events that one member reports, in its order: all events with `from <= revision <= through`.
+/// All events with `from <= revision <= through`, in the order in which one member reports them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberLog {
     pub member: u32,
-    /// How the log was recorded: live during the run, or read again at its end.
+    /// How the log was recorded: live during the run, or read again after the run.
     pub label: String,
     pub from: i64,
     pub through: i64,

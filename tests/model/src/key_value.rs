@@ -22,7 +22,7 @@ pub struct KeyValue {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Event {
     pub kind: EventKind,
-    /// For a delete only the key and the modification revision are set, as in etcd.
+    /// For a delete, only the key and the modification revision are set, as in etcd.
     pub kv: KeyValue,
     #[serde(default, skip_serializing_if = "is_default")]
     pub prev_kv: Option<KeyValue>,
@@ -58,8 +58,8 @@ impl Event {
     }
 }
 
-/// Whether `key` lies in etcd's range: with an empty `end` the range is one key, with an `end` of
-/// one zero byte it contains every key from `start` on, otherwise `end` is exclusive.
+/// Whether `key` lies in the range, by etcd's rules. If `end` is empty, the range is one key. If `end` is
+/// one zero byte, the range contains every key from `start` on. Otherwise `end` is exclusive.
 #[must_use]
 pub fn in_range(key: &str, start: &str, end: &str) -> bool {
     match end {

@@ -44,8 +44,8 @@ pub fn check(
     let evidence = Evidence::new(history, timeline, ownership);
     let mut found = check_attached(history, &lifetimes);
     for (lease, lifetime) in &lifetimes {
-        found.extend(check_early(*lease, lifetime, seen));
-        found.extend(check_late(*lease, lifetime, &evidence));
+        found.extend(check_early_end(*lease, lifetime, seen));
+        found.extend(check_late_end(*lease, lifetime, &evidence));
     }
     found
 }
@@ -55,7 +55,7 @@ pub fn check(
 struct Lifetime {
     /// The call time of the latest grant that succeeded or has an unknown outcome.
     last_grant_call: Option<u64>,
-    /// Each successful grant or renewal: call, return, TTL in seconds.
+    /// Each successful grant or renewal: call time, return time, TTL in seconds.
     renewals: Vec<(u64, u64, i64)>,
     /// The latest time at which a renewal ended with an unknown outcome.
     last_unknown_renewal: u64,
@@ -94,12 +94,12 @@ impl Lifetime {
             }
             (Request::Put(_), _) | (_, Outcome::Failed { .. }) => {}
             (Request::LeaseRevoke { .. }, _) => {
-                let done = operation.response().map(|_| operation.ret);
+                let response_time = operation.response().map(|_| operation.ret);
                 if self
                     .first_revoke
                     .is_none_or(|(call, _)| operation.call < call)
                 {
-                    self.first_revoke = Some((operation.call, done));
+                    self.first_revoke = Some((operation.call, response_time));
                 }
             }
             (request, _) => {
@@ -135,44 +135,45 @@ impl Lifetime {
 /// A lease can end too early in two ways: its keys were deleted, or a response said that it does not
 /// exist. Within the TTL, such a response is a violation even if the member that sent it had not applied
 /// the grant yet.
-fn check_early(lease: i64, lifetime: &Lifetime, seen: &SeenRevisions<'_>) -> Vec<Violation> {
-    let expired = lifetime.expiry_revision.and_then(|at| seen.first_seen(at));
-    let denied = "a response said that it does not exist";
+fn check_early_end(lease: i64, lifetime: &Lifetime, seen: &SeenRevisions<'_>) -> Vec<Violation> {
+    let expired_at = lifetime.expiry_revision.and_then(|at| seen.first_seen(at));
+    let denial = "a response said that it does not exist";
     let ways = [
-        (Rule::LeaseEarly, expired, "its keys were deleted"),
-        (Rule::LeaseDenied, lifetime.first_denial, denied),
+        (Rule::LeaseEarly, expired_at, "its keys were deleted"),
+        (Rule::LeaseDenied, lifetime.first_denial, denial),
     ];
-    let found = ways.into_iter().filter_map(|(rule, gone, how)| {
-        let gone =
-            gone.filter(|gone| lifetime.first_revoke.is_none_or(|(call, _)| call >= *gone))?;
+    let found = ways.into_iter().filter_map(|(rule, ended_at, how)| {
+        let ended_at =
+            ended_at.filter(|time| lifetime.first_revoke.is_none_or(|(call, _)| call >= *time))?;
         let mut renewals = lifetime.renewals.iter();
-        let (call, _, ttl) = renewals.find(|(call, _, ttl)| gone < call + duration(*ttl))?;
-        let (gone, call) = (seconds(gone), seconds(*call));
+        let (call, _, ttl) = renewals.find(|(call, _, ttl)| ended_at < call + duration(*ttl))?;
+        let (ended_at, call) = (seconds(ended_at), seconds(*call));
         let message = format!(
-            "lease {lease}: {how} at {gone:.3} s or earlier, but a renewal called at {call:.3} s \
-             extended it by {ttl} s"
+            "lease {lease}: {how} at {ended_at:.3} s or earlier, but a renewal called at {call:.3} s \
+             extended the lease by {ttl} s"
         );
         Some(Violation::new(rule, message))
     });
     found.collect()
 }
 
-fn check_late(lease: i64, lifetime: &Lifetime, evidence: &Evidence<'_>) -> Option<Violation> {
-    let renewed = lifetime.renewals.iter().map(|(_, ret, _)| *ret).max()?;
-    let last = renewed.max(lifetime.last_unknown_renewal);
-    let alive = evidence.last_seen_alive(lease)?;
+fn check_late_end(lease: i64, lifetime: &Lifetime, evidence: &Evidence<'_>) -> Option<Violation> {
+    let last_known_renewal = lifetime.renewals.iter().map(|(_, ret, _)| *ret).max()?;
+    let renewed_at = last_known_renewal.max(lifetime.last_unknown_renewal);
+    let alive_at = evidence.last_seen_alive(lease)?;
     let ttl = lifetime.ttl();
     let faults = evidence.faults.iter();
-    let faults = faults.filter(|fault| fault.start < alive && last < fault.end + ELECTION_BOUND);
-    let allowed: u64 = faults.map(|fault| delay_allowed_by(fault, ttl)).sum();
-    let deadline = last + duration(ttl) + EXPIRY_BOUND + allowed;
-    if alive <= deadline {
+    let faults =
+        faults.filter(|fault| fault.start < alive_at && renewed_at < fault.end + ELECTION_BOUND);
+    let allowed_delay: u64 = faults.map(|fault| delay_allowed_by(fault, ttl)).sum();
+    let deadline = renewed_at + duration(ttl) + EXPIRY_BOUND + allowed_delay;
+    if alive_at <= deadline {
         return None;
     }
-    let [last, alive, deadline] = [last, alive, deadline].map(seconds);
+    let [renewed_at, alive_at, deadline] = [renewed_at, alive_at, deadline].map(seconds);
     let message = format!(
-        "lease {lease} of {ttl} s was last renewed at {last:.3} s and still had its keys at \
-         {alive:.3} s; the bound was {deadline:.3} s"
+        "lease {lease} of {ttl} s was last renewed at {renewed_at:.3} s and still had its keys at \
+         {alive_at:.3} s; the deadline was {deadline:.3} s"
     );
     Some(Violation::new(Rule::LeaseLate, message))
 }
@@ -248,18 +249,18 @@ fn check_attached(history: &History, lifetimes: &BTreeMap<i64, Lifetime>) -> Vec
             _ => continue,
         };
         let lifetime = &lifetimes[&lease];
-        let revoked = lifetime.first_revoke.and_then(|(_, done)| done);
+        let revoked_at = lifetime.first_revoke.and_then(|(_, ret)| ret);
         let reason = if lifetime
             .last_grant_call
             .is_none_or(|call| call > operation.ret)
         {
             "was not granted before".to_owned()
-        } else if let Some(expired) = lifetime
+        } else if let Some(revision) = lifetime
             .expiry_revision
             .filter(|at| *at < response.revision)
         {
-            format!("had expired at revision {expired}")
-        } else if revoked.is_some_and(|done| done < operation.call) {
+            format!("had expired at revision {revision}")
+        } else if revoked_at.is_some_and(|time| time < operation.call) {
             "had been revoked".to_owned()
         } else {
             continue;

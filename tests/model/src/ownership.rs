@@ -1,9 +1,9 @@
-//! Rules 2, 5 and 6: each revision comes from exactly one write or lease expiry, its *owner*.
+//! Rules 2, 5 and 6 (see [`Rule`]): each revision comes from exactly one write or lease expiry, its *owner*.
 //!
 //! The response to an acknowledged write contains its revision. The other revisions are assigned to
-//! writes of unknown outcome and to lease expiries. If several of them are possible (for example
-//! two deletes of the same key), a bipartite matching decides, so that a wrong choice cannot
-//! make a correct history fail.
+//! writes of unknown outcome and to lease expiries. A revision can have several possible owners, for
+//! example two deletes of the same key. Then a bipartite matching decides, so that a wrong choice
+//! cannot make a correct history fail.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -47,15 +47,17 @@ pub fn assign(history: &History, timeline: &Timeline, seen: &SeenRevisions<'_>) 
     for revision in FIRST_REVISION..=timeline.last() {
         let events = timeline.at(revision);
         match index.claims.get(&revision).map(Vec::as_slice) {
-            Some([one]) => {
-                result.owners.insert(revision, Owner::Operation(*one));
-                result.add(verify(&history.operations[*one], &state, events));
+            Some([position]) => {
+                result.owners.insert(revision, Owner::Operation(*position));
+                result.add_problem(verify(&history.operations[*position], &state, events));
             }
-            Some(many) => {
-                let claims = many.iter().map(|&one| history.operations[one].to_string());
+            Some(positions) => {
+                let claims = positions
+                    .iter()
+                    .map(|&position| history.operations[position].to_string());
                 let claims = claims.collect::<Vec<_>>().join("; ");
                 let problem = format!("revision {revision} is claimed more than once: {claims}");
-                result.add(Some(problem));
+                result.add_problem(Some(problem));
             }
             None => unclaimed.push(index.candidates(history, seen, &state, revision, events)),
         }
@@ -63,14 +65,14 @@ pub fn assign(history: &History, timeline: &Timeline, seen: &SeenRevisions<'_>) 
     }
     let last = timeline.last();
     for (revision, claims) in index.claims.range(last + 1..) {
-        result.add(Some(format!(
+        result.add_problem(Some(format!(
             "an acknowledged write is lost: revision {revision} does not exist, the timeline ends \
              at {last}; {}",
             history.operations[claims[0]]
         )));
     }
     for revision in &unclaimed {
-        if let [Owner::Expiry(lease)] = revision.owners.as_slice() {
+        if let [Owner::Expiry(lease)] = revision.possible_owners.as_slice() {
             result.expiries.push((*lease, revision.revision));
         }
     }
@@ -79,8 +81,8 @@ pub fn assign(history: &History, timeline: &Timeline, seen: &SeenRevisions<'_>) 
 }
 
 impl Ownership {
-    /// Adds a violation of rule 2.
-    fn add(&mut self, problem: Option<String>) {
+    /// If there is a problem, adds it as a violation of rule 2.
+    fn add_problem(&mut self, problem: Option<String>) {
         let violation = problem.map(|problem| Violation::new(Rule::Ownership, problem));
         self.violations.extend(violation);
     }
@@ -90,7 +92,7 @@ impl Ownership {
 #[derive(Debug, Default)]
 struct Unclaimed {
     revision: i64,
-    owners: Vec<Owner>,
+    possible_owners: Vec<Owner>,
     /// An operation that would cause the events of this revision, but was called only after a client had
     /// seen the revision.
     late_operation: Option<usize>,
@@ -102,11 +104,11 @@ struct Unclaimed {
 struct Index<'a> {
     /// Acknowledged writes by the revision in their response header.
     claims: BTreeMap<i64, Vec<usize>>,
-    /// Writes without an acknowledgement, by each value that they put. No two puts of a run have the
-    /// same value.
+    /// Writes without an acknowledgement. The map has an entry for each value that such a write puts. No two
+    /// puts of a run have the same value.
     values: HashMap<&'a str, Vec<usize>>,
-    /// Requests that may have deleted keys, but no response proves it: successful revokes, and deletes
-    /// and revokes of unknown outcome.
+    /// Requests that may have deleted keys, although no response proves it. These are successful revokes,
+    /// revokes of unknown outcome, and deletes of unknown outcome.
     deletes: Vec<usize>,
 }
 
@@ -170,7 +172,7 @@ impl<'a> Index<'a> {
                 _ if seen.revision_before(operation.call) >= revision => {
                     unclaimed.late_operation = Some(position);
                 }
-                _ => unclaimed.owners.push(Owner::Operation(position)),
+                _ => unclaimed.possible_owners.push(Owner::Operation(position)),
             }
         }
         let deleted = events.first().and_then(|event| event.prev_kv.as_ref());
@@ -179,7 +181,7 @@ impl<'a> Index<'a> {
             && id != 0
             && state.evaluate(&Request::LeaseRevoke { id }).events == events
         {
-            unclaimed.owners.push(Owner::Expiry(id));
+            unclaimed.possible_owners.push(Owner::Expiry(id));
         }
         unclaimed
     }
@@ -191,7 +193,7 @@ fn may_delete(request: &Request) -> bool {
 }
 
 /// Rule 2: the effects of an acknowledged write are the events of its revision, and its response
-/// equals the model's.
+/// equals the model's. Returns the problem if the write breaks this rule.
 fn verify(operation: &Operation, state: &State, events: &[Event]) -> Option<String> {
     let (effect, revision) = (state.evaluate(&operation.request), state.revision + 1);
     if effect.events != events {
@@ -231,9 +233,9 @@ fn match_owners(
     result.owners.extend(owners);
 }
 
-/// Why a revision has no owner, and which rule that breaks.
+/// The broken rule, and the reason why the revision has no owner.
 fn explain(revision: &Unclaimed, history: &History) -> (Rule, String) {
-    if let Some(owner) = revision.owners.first() {
+    if let Some(owner) = revision.possible_owners.first() {
         let owner = match owner {
             Owner::Operation(position) => history.operations[*position].to_string(),
             Owner::Expiry(lease) => format!("the expiry of lease {lease}"),
@@ -261,7 +263,7 @@ fn augment(
     taken: &mut HashMap<Owner, usize>,
     visited: &mut HashSet<Owner>,
 ) -> bool {
-    for owner in &unclaimed[at].owners {
+    for owner in &unclaimed[at].possible_owners {
         if !visited.insert(*owner) {
             continue;
         }

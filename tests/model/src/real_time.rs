@@ -93,18 +93,18 @@ fn check_response(
     seen: &SeenRevisions<'_>,
 ) -> Option<Violation> {
     let floor = seen.before(operation.call)?;
-    let least = floor.revision + i64::from(response.body.wrote());
-    if response.revision >= least {
+    let min_revision = floor.revision + i64::from(response.body.wrote());
+    if response.revision >= min_revision {
         return None;
     }
-    let earlier = match floor.operation {
+    let observer = match floor.operation {
         Some(earlier) => earlier.to_string(),
         None => format!("a watcher at or before {:.3} s", seconds(floor.time)),
     };
     let (revision, seen) = (response.revision, floor.revision);
     let message = format!(
-        "{operation} is at revision {revision}, but revision {seen} had been seen before its call \
-         by {earlier}"
+        "{operation} is at revision {revision}, but before its call, revision {seen} had been seen \
+         by {observer}"
     );
     Some(Violation::new(Rule::RealTime, message))
 }

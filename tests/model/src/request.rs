@@ -88,7 +88,7 @@ impl Request {
         })
     }
 
-    /// A put without lease and without previous value.
+    /// A put without a lease. It does not request the previous value.
     #[must_use]
     pub fn put(key: &str, value: &str) -> Request {
         Request::put_with_lease(key, value, 0)

@@ -14,8 +14,8 @@ pub enum Outcome {
         code: String,
         message: String,
     },
-    /// The request may have been applied, may be applied later, or never. Every error is of this
-    /// kind unless the request was certainly refused.
+    /// The request may have been applied, may be applied later, or may never be applied. Every error
+    /// is of this kind unless the request was certainly refused.
     Unknown {
         message: String,
     },

@@ -38,11 +38,11 @@ pub fn index_of_last_get(history: &History) -> usize {
 
 /// Index of the write whose response has `revision`.
 pub fn index_of_write(history: &History, revision: i64) -> usize {
-    let writes = |operation: &Operation| {
+    let wrote_revision = |operation: &Operation| {
         let response = operation.response();
         response.is_some_and(|response| response.revision == revision && response.body.wrote())
     };
-    history.operations.iter().position(writes).unwrap()
+    history.operations.iter().position(wrote_revision).unwrap()
 }
 
 pub fn timed_out() -> Outcome {
@@ -93,7 +93,7 @@ impl Store {
     }
 }
 
-/// Every kind of operation: 15 operations, 9 revisions.
+/// A correct history with every kind of operation: 15 operations, 9 revisions.
 pub fn good() -> History {
     let mut store = Store::default();
     store.run(Request::put("a", "v1"));
@@ -105,17 +105,17 @@ pub fn good() -> History {
     store.run(Request::LeaseGrant { id: LEASE, ttl: 2 });
     store.run(Request::put_with_lease("l", "v6", LEASE));
     store.run(Request::LeaseKeepAlive { id: LEASE });
-    let unanswered = Request::put("d", "v7");
-    store.apply(&unanswered);
-    store.record(unanswered, timed_out());
-    store.run(all(0, false));
+    let unanswered_put = Request::put("d", "v7");
+    store.apply(&unanswered_put);
+    store.record(unanswered_put, timed_out());
+    store.run(get_all(0, false));
     store.run(Request::Compact { revision: 4 });
     let (code, message) = ("OutOfRange".into(), "has been compacted".into());
-    store.record(all(3, false), Outcome::Failed { code, message });
+    store.record(get_all(3, false), Outcome::Failed { code, message });
     store.time += 3000 * MS;
-    let stale = store.apply(&all(0, true));
+    let stale_response = store.apply(&get_all(0, true));
     store.apply(&Request::LeaseRevoke { id: LEASE });
-    store.record(all(0, true), Outcome::Ok(stale));
+    store.record(get_all(0, true), Outcome::Ok(stale_response));
     store.run(Request::get("d"));
     finish(store)
 }
@@ -130,19 +130,19 @@ fn put(key: &str, value: &str, prev_kv: bool) -> Request {
 }
 
 fn cas(key: &str, version: i64, value: &str) -> Request {
-    let second = Request::put("c", &format!("{value}c"));
+    let second_put = Request::put("c", &format!("{value}c"));
     Request::Txn(Txn {
         compare: vec![Compare {
             key: key.into(),
             relation: Relation::Equal,
             target: Target::Version(version),
         }],
-        success: vec![Request::put(key, value), second],
+        success: vec![Request::put(key, value), second_put],
         failure: vec![Request::get(key)],
     })
 }
 
-fn all(revision: i64, serializable: bool) -> Request {
+fn get_all(revision: i64, serializable: bool) -> Request {
     Request::Range(Range {
         key: "\0".into(),
         range_end: "\0".into(),
@@ -152,8 +152,8 @@ fn all(revision: i64, serializable: bool) -> Request {
     })
 }
 
-/// Adds the logs of the members and four watchers: from the start, from a later revision, with a
-/// key range and with a filter.
+/// Adds the logs of the members, a fault and four watchers. The watchers are, in this order: one from the
+/// first revision, one from a later revision, one with a key range, and one with a filter.
 fn finish(store: Store) -> History {
     let mut history = store.history;
     history.end = store.time + 100 * MS;
@@ -169,7 +169,7 @@ fn finish(store: Store) -> History {
         start: 20 * MS,
         end: 40 * MS,
     });
-    let whole = Watcher {
+    let all_keys = Watcher {
         key: "\0".into(),
         range_end: "\0".into(),
         start_revision: 1,
@@ -177,29 +177,29 @@ fn finish(store: Store) -> History {
         ..Watcher::default()
     };
     let watchers = [
-        whole.clone(),
+        all_keys.clone(),
         Watcher {
             start_revision: 4,
             prev_kv: false,
-            ..whole.clone()
+            ..all_keys.clone()
         },
         Watcher {
             key: "a".into(),
             range_end: "c".into(),
-            ..whole.clone()
+            ..all_keys.clone()
         },
         Watcher {
             start_revision: 0,
             no_delete: true,
-            ..whole
+            ..all_keys
         },
     ];
-    let delivered = watchers.map(|watcher| deliver(watcher, &store.events, history.end));
-    history.watchers = delivered.into();
+    let watchers = watchers.map(|watcher| deliver(watcher, &store.events, history.end));
+    history.watchers = watchers.into();
     history
 }
 
-/// Adds the responses of a correct server to the watcher: the created response, one response per
+/// Adds the responses of a correct server to the watcher: the `created` response, one response per
 /// revision, and a progress response at the end.
 fn deliver(mut watcher: Watcher, events: &[Event], time: u64) -> Watcher {
     let reply = |revision, events| WatchReply {
@@ -215,8 +215,8 @@ fn deliver(mut watcher: Watcher, events: &[Event], time: u64) -> Watcher {
     let mut created = reply(start - 1, Vec::new());
     created.created = true;
     watcher.replies.push(created);
-    for revision in events.chunk_by(|one, next| one.revision() == next.revision()) {
-        let mut events = revision.to_vec();
+    for events_of_revision in events.chunk_by(|one, next| one.revision() == next.revision()) {
+        let mut events = events_of_revision.to_vec();
         events.retain(|event| {
             let filtered = watcher.no_delete && event.kind == EventKind::Delete;
             let in_range = in_range(&event.kv.key, &watcher.key, &watcher.range_end);
@@ -283,7 +283,7 @@ impl Random {
         match self.below(10) {
             0..=3 => put(&key, &value, self.below(2) == 0),
             4 | 5 => Request::get(&key),
-            6 => all(0, false),
+            6 => get_all(0, false),
             7 => Request::delete(&key, "", false),
             8 => Request::delete(&key, "l", true),
             _ => cas(&key, self.below(3) as i64, &value),

@@ -18,7 +18,7 @@ pub struct State {
     keys: BTreeMap<String, Arc<KeyValue>>,
 }
 
-/// What a request does when it is applied to this state.
+/// What a request does when it is applied to a state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Effect {
     pub body: Body,
@@ -37,8 +37,8 @@ impl Default for State {
 
 impl State {
     /// Evaluates the request without changing the state. The state contains no leases and no
-    /// compactions: grants return the requested values, keep-alives return 0, and a revoke deletes
-    /// the keys attached to the lease.
+    /// compactions. So a grant returns the requested id and TTL, a keep-alive returns a TTL of 0, and a
+    /// revoke deletes the keys that are attached to the lease.
     #[must_use]
     pub fn evaluate(&self, request: &Request) -> Effect {
         let mut scratch = Scratch {
@@ -204,7 +204,7 @@ impl Scratch<'_> {
     }
 }
 
-/// All numbers of a missing key are zero. A missing key never matches a comparison by value.
+/// Version, revisions and lease of a missing key are zero. A missing key never matches a comparison by value.
 fn matches_compare(compare: &Compare, state: &State) -> bool {
     let found = state.get(&compare.key);
     let number = |of: fn(&KeyValue) -> i64| found.map_or(0, of);

@@ -21,8 +21,8 @@ impl Timeline {
     /// Merges the logs of the members.
     ///
     /// # Errors
-    /// Returns violations of rule 1 if no log begins at the first revision, a log has a gap, the revisions
-    /// in a log decrease, two logs differ, or an event contradicts the events before it.
+    /// Returns violations of [`Rule::Timeline`] if no log begins at the first revision, a log has a gap, the
+    /// revisions in a log decrease, two logs differ, or an event contradicts the events before it.
     pub fn build(logs: &[MemberLog]) -> Result<Timeline, Vec<Violation>> {
         let base = logs
             .iter()
@@ -150,8 +150,8 @@ mod tests {
     use super::*;
     use crate::samples;
 
-    /// Fails unless the changed logs are refused with this reason.
-    fn refuses(reason: &str, mutate: impl FnOnce(&mut [MemberLog])) {
+    /// Changes valid logs with `mutate`, and asserts that they are refused with this reason.
+    fn assert_refused(reason: &str, mutate: impl FnOnce(&mut [MemberLog])) {
         let mut logs = samples::good().members;
         mutate(&mut logs);
         let violations = Timeline::build(&logs).unwrap_err();
@@ -171,27 +171,27 @@ mod tests {
 
     #[test]
     fn the_message_names_the_members_that_differ() {
-        refuses("disagree at revision 4: member", |logs| {
+        assert_refused("disagree at revision 4: member", |logs| {
             logs[1].events[2].kv.value = "other".into();
         });
     }
 
     #[test]
-    fn gaps_and_steps_back_are_found() {
-        refuses("no event at revision 6", |logs| {
+    fn gaps_decreasing_revisions_and_a_missing_start_are_found() {
+        assert_refused("no event at revision 6", |logs| {
             logs[2].events.remove(5);
         });
-        refuses("reports revision 2 after revision 3", |logs| {
+        assert_refused("reports revision 2 after revision 3", |logs| {
             logs[0].events.swap(0, 1);
         });
-        refuses("begins at revision 2", |logs| {
+        assert_refused("begins at revision 2", |logs| {
             logs.iter_mut().for_each(|log| log.from = 5);
         });
     }
 
     #[test]
     fn an_entry_applied_twice_is_found_even_if_all_members_agree() {
-        refuses("revision 3 has", |logs| {
+        assert_refused("revision 3 has", |logs| {
             for log in logs {
                 log.events[1].kv.version += 1;
             }

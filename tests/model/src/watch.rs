@@ -1,5 +1,5 @@
 //! Nine validators for etcd's guarantees about watches. Each checks one guarantee on one watcher
-//! and ignores violations of the others, so that the report names the broken guarantee.
+//! and ignores violations of the other guarantees, so that the report names the broken one.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -68,8 +68,8 @@ impl Context<'_> {
 
 /// A watcher receives only events of the requested range and kinds.
 fn filter(watcher: &Watcher, _: &Context<'_>) -> Option<String> {
-    let foreign = events(watcher).find(|(_, event)| !is_wanted(watcher, event))?;
-    Some(problem(foreign, "was not requested"))
+    let unwanted_event = events(watcher).find(|(_, event)| !is_wanted(watcher, event))?;
+    Some(problem(unwanted_event, "was not requested"))
 }
 
 /// Revisions never decrease.
@@ -107,7 +107,7 @@ fn atomic(watcher: &Watcher, _: &Context<'_>) -> Option<String> {
     None
 }
 
-/// After a progress response, no event follows whose revision is the reported one or older.
+/// After a progress response, every event has a higher revision than that response.
 fn bookmarkable(watcher: &Watcher, _: &Context<'_>) -> Option<String> {
     let mut bookmark = 0;
     for reply in &watcher.replies {
@@ -133,19 +133,20 @@ fn resumable(watcher: &Watcher, context: &Context<'_>) -> Option<String> {
         return None;
     }
     let expected = expected.map(Event::without_prev);
-    let reason = format!("is the first, but from revision {start} on the first is {expected:?}");
+    let reason =
+        format!("came first, but a watch from revision {start} must begin with {expected:?}");
     Some(problem(first, &reason))
 }
 
-/// Between its first event and its last event or progress, a watch has exactly the events of the
-/// timeline.
+/// A watch has exactly the events of the timeline, from its first event to its last event or
+/// progress response.
 fn reliable(watcher: &Watcher, context: &Context<'_>) -> Option<String> {
     let mut received: Vec<Event> = events(watcher)
         .map(|(_, event)| event.without_prev())
         .filter(|event| is_wanted(watcher, event))
         .collect();
     received.sort_by_key(Event::revision);
-    // `unique` reports repeated events.
+    // Repeated events are ignored, because `unique` reports them.
     let mut seen = HashSet::new();
     received.retain(|event| seen.insert((event.revision(), event.kv.key.clone())));
     let first = received.first().map(Event::revision);
@@ -206,15 +207,15 @@ fn problem((reply, event): Received<'_>, reason: &str) -> String {
 }
 
 fn is_wanted(watcher: &Watcher, event: &Event) -> bool {
-    let filtered = match event.kind {
+    let is_filtered_out = match event.kind {
         EventKind::Put => watcher.no_put,
         EventKind::Delete => watcher.no_delete,
     };
-    !filtered && in_range(&event.kv.key, &watcher.key, &watcher.range_end)
+    !is_filtered_out && in_range(&event.kv.key, &watcher.key, &watcher.range_end)
 }
 
-/// The first revision that the watcher may receive. Without a requested revision it is the one
-/// after the revision of the `created` response.
+/// The first revision that the watcher may receive. If the watcher requested no revision, this is
+/// the revision of the `created` response plus one.
 fn start(watcher: &Watcher) -> Option<i64> {
     if watcher.start_revision > 0 {
         return Some(watcher.start_revision);

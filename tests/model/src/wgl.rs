@@ -1,11 +1,12 @@
 //! The independent checker: searches for any order of the operations that explains the responses.
 //!
-//! This is the algorithm of Wing and Gong with the memoisation of Lowe. An operation can be the next one if no
-//! other remaining operation returned before its call. The search applies such an operation to the model and
-//! continues. If no operation fits, it backtracks. The search can take exponential time, so a run is cut into
-//! sections, the *windows*, and each window is searched separately. From the timeline the checker takes only the
-//! state at the start of a window and the revisions of writes without a response.
-//! It finds the order of all other operations itself.
+//! This is the algorithm of Wing and Gong with the memoisation of Lowe. An operation can be the next one if it
+//! was called before any other remaining operation returned. The search applies such an operation to the model and
+//! continues. If no operation fits, the search backtracks. It can take exponential time, so a run is cut into
+//! sections, the *windows*, and each window is searched separately.
+//!
+//! The [`Timeline`] has the events of every revision. The checker uses it only for the state at the start of a window
+//! and for the revisions of writes that got no response. The checker finds the order of all other operations itself.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -29,7 +30,7 @@ pub const MAX_VISITED: usize = 1_000_000;
 #[derive(Clone, Debug)]
 pub struct Window {
     pub start: State,
-    /// Sorted by call.
+    /// Sorted by the time of the call.
     pub steps: Vec<Step>,
 }
 
@@ -37,7 +38,7 @@ pub struct Window {
 #[derive(Clone, Debug)]
 pub struct Step {
     pub call: u64,
-    /// `u64::MAX` if it never returned.
+    /// The time at which the operation returned; `u64::MAX` if it never returned.
     pub ret: u64,
     pub request: Request,
     /// The revision in its response, if known.
@@ -79,11 +80,11 @@ pub fn windows(history: &History, timeline: &Timeline, ownership: &Ownership) ->
 /// be anywhere in the order.
 fn steps_with_response(history: &History) -> impl Iterator<Item = Step> {
     let answered = history.answered();
-    let current = answered.filter(|(operation, _)| match &operation.request {
+    let linearizable = answered.filter(|(operation, _)| match &operation.request {
         Request::Range(range) => range.revision <= 0 && !range.serializable,
         request => !request.may_be_stale(),
     });
-    current.map(|(operation, response)| Step {
+    linearizable.map(|(operation, response)| Step {
         call: operation.call,
         ret: operation.ret,
         request: operation.request.clone(),
@@ -92,7 +93,7 @@ fn steps_with_response(history: &History) -> impl Iterator<Item = Step> {
     })
 }
 
-/// The step for a write that got no response, but has a revision in the timeline, or for a lease expiry. Such
+/// The step for a lease expiry, or for a write that got no response but has a revision in the timeline. Such
 /// a write may take effect long after its client gave up, so the step has no return time: `ret` is `u64::MAX`.
 fn step_without_response(history: &History, revision: i64, owner: Owner) -> Option<Step> {
     let (call, request) = match owner {
@@ -169,7 +170,7 @@ impl Model {
         }
     }
 
-    /// The model after the step, or `None` if the response of the step does not fit here.
+    /// The model after the step, or `None` if the response of the step does not fit this model.
     fn apply(&self, step: &Step) -> Option<Model> {
         let mut next = self.clone();
         let effect = self.state.evaluate(&step.request);
@@ -241,7 +242,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The steps that may come next: each was called before any other remaining step returned.
+    /// A frame with the steps that may come next: each was called before any other remaining step returned.
     fn frame(&mut self, model: Model) -> Frame {
         let mut earliest_return = u64::MAX;
         let mut candidates = Vec::new();
@@ -269,8 +270,8 @@ impl<'a> Search<'a> {
         let next = next.iter().take(4).map(|&index| &self.window.steps[index]);
         let next: Vec<&Step> = next.collect();
         let message = format!(
-            "no order explains the {} operations after revision {}; the longest order has \
-             {length} and ends at revision {revision}, where none of these fits: {next:?}",
+            "no order explains the {} operations after revision {}; the longest order has {length} \
+             operations and ends at revision {revision}, where none of these steps fits: {next:?}",
             self.window.steps.len(),
             self.window.start.revision
         );

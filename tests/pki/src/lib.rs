@@ -111,9 +111,9 @@ impl Authority {
     }
 
     /// A certificate revocation list with these serial numbers, as PEM.
-    pub fn revoke(&self, serials: &[u64]) -> Result<String> {
+    pub fn revocation_list(&self, serials: &[u64]) -> Result<String> {
         let now = OffsetDateTime::now_utc();
-        let revoked = |serial: &u64| RevokedCertParams {
+        let entry = |serial: &u64| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
             revocation_time: now,
             reason_code: None,
@@ -124,7 +124,7 @@ impl Authority {
             next_update: now + Duration::days(1),
             crl_number: SerialNumber::from(1),
             issuing_distribution_point: None,
-            revoked_certs: serials.iter().map(revoked).collect(),
+            revoked_certs: serials.iter().map(entry).collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
         Ok(params.signed_by(&self.0)?.pem()?)
@@ -136,11 +136,11 @@ impl Authority {
 pub fn member_flags(ca: &Path, files: &CertFiles) -> Vec<String> {
     let (ca, cert, key) = (ca.display(), files.cert.display(), files.key.display());
     let mut flags = Vec::new();
-    for side in ["", "peer-"] {
-        flags.push(format!("--{side}cert-file={cert}"));
-        flags.push(format!("--{side}key-file={key}"));
-        flags.push(format!("--{side}trusted-ca-file={ca}"));
-        flags.push(format!("--{side}client-cert-auth=true"));
+    for prefix in ["", "peer-"] {
+        flags.push(format!("--{prefix}cert-file={cert}"));
+        flags.push(format!("--{prefix}key-file={key}"));
+        flags.push(format!("--{prefix}trusted-ca-file={ca}"));
+        flags.push(format!("--{prefix}client-cert-auth=true"));
     }
     flags
 }

@@ -2,9 +2,9 @@
 
 use crate::tree::Source;
 
-/// A longer file should probably be split.
+/// A file with more lines should probably be split.
 pub const FILE_LINES: usize = 500;
-/// A longer function probably does more than one thing, unless it is a table.
+/// A function with more lines probably does more than one thing, unless it is a table.
 pub const FUNCTION_LINES: usize = 70;
 
 /// A file or function that is longer than recommended.
@@ -31,17 +31,17 @@ pub fn long_file(source: &Source) -> Option<Oversized> {
 #[must_use]
 pub fn long_functions(source: &Source) -> Vec<Oversized> {
     let mut found = Vec::new();
-    let mut open: Option<(String, &str, usize)> = None;
+    let mut open_function: Option<(String, &str, usize)> = None;
     for (number, line) in source.text.lines().enumerate() {
         let code = line.trim_start();
         let indent = &line[..line.len() - code.len()];
-        match &open {
+        match &open_function {
             None => {
                 if let Some(name) = name_of_function(code)
                     && !code.ends_with(';')
                     && !code.ends_with('}')
                 {
-                    open = Some((name.to_owned(), indent, number));
+                    open_function = Some((name.to_owned(), indent, number));
                 }
             }
             Some((name, fn_indent, start)) => {
@@ -52,7 +52,7 @@ pub fn long_functions(source: &Source) -> Vec<Oversized> {
                         let location = format!("{}:{} {name}", source.path, start + 1);
                         found.push(Oversized { location, lines });
                     }
-                    open = None;
+                    open_function = None;
                 }
             }
         }

@@ -54,8 +54,8 @@ fn find<'a>(manifests: &'a [Manifest], folder: &str) -> Result<&'a Manifest> {
     found.with_context(|| format!("{folder} does not exist: update the rules in this test"))
 }
 
-/// Checks that every crate in `folder` has a rule and depends only on the crates that the rule allows, or that
-/// `always_allowed` contains. The crate names in a rule and in `always_allowed` are separated by spaces.
+/// Checks that every crate in `folder` has a rule. A crate may depend only on the workspace crates that its rule
+/// or `always_allowed` lists. Both lists are crate names separated by spaces.
 fn check_rules(folder: &str, rules: &[(&str, &str)], always_allowed: &str) -> Result<()> {
     let manifests = manifest::all()?;
     for (name, allowed) in rules {
@@ -81,7 +81,7 @@ fn check_rules(folder: &str, rules: &[(&str, &str)], always_allowed: &str) -> Re
     Ok(())
 }
 
-/// Checks that none of these crates in `folder` depends on one of the `forbidden` crates.
+/// Checks that no crate in `names` depends on a crate in `forbidden`. The names are subfolders of `folder`.
 fn forbid(folder: &str, names: &[&str], forbidden: &[&str]) -> Result<()> {
     let manifests = manifest::all()?;
     for name in names {

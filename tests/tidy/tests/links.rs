@@ -31,16 +31,16 @@ fn markdown_anchors_point_to_existing_headings() -> Result<()> {
         let path = root.join(&page.path);
         let folder = path.parent().context("the page has no parent folder")?;
         for target in targets(&page) {
-            let Some((file, wanted)) = target.split_once('#') else {
+            let Some((file, wanted_anchor)) = target.split_once('#') else {
                 continue;
             };
-            let linked = match file {
+            let linked_page = match file {
                 "" => path.clone(),
                 _ => folder.join(file),
             };
-            let text = fs::read_to_string(linked);
+            let text = fs::read_to_string(linked_page);
             let text = text.with_context(|| format!("cannot read {} -> {target}", page.path))?;
-            if !headings(&text).any(|heading| anchor(heading) == wanted) {
+            if !headings(&text).any(|heading| anchor(heading) == wanted_anchor) {
                 broken.push(format!("{} -> {target}", page.path));
             }
         }

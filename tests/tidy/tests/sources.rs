@@ -12,15 +12,15 @@ fn find(path: &str, text: &str, is_match: impl Fn(&str) -> bool) -> Vec<String> 
         .collect()
 }
 
-/// Fails if a file for which `applies` is true contains one of the words, and lists all matches. Comments and unit
-/// tests are not searched.
-fn forbid(words: &[&str], why: &str, applies: impl Fn(&str) -> bool) -> Result<()> {
+/// Searches for the words in Rust files. `applies_to` selects the files by their paths. If there are matches, fails
+/// and lists them all. Comments and unit tests are not searched.
+fn forbid(words: &[&str], why: &str, applies_to: impl Fn(&str) -> bool) -> Result<()> {
     let is_match = |line: &str| {
         !line.trim_start().starts_with("//") && words.iter().any(|word| line.contains(word))
     };
     let mut matches = Vec::new();
     for Source { path, text } in tree::sources(".rs")? {
-        if applies(&path) {
+        if applies_to(&path) {
             matches.extend(find(&path, &without_unit_tests(&text), is_match));
         }
     }

@@ -19,7 +19,7 @@ const RECOVERY_WAIT: Duration = Duration::from_secs(60);
 const LISTS: u64 = 20;
 
 /// Flags that kubeadm's manifest passes to etcd, besides names, URLs and certificates.
-const KUBEADM: [&str; 3] = [
+const KUBEADM_FLAGS: [&str; 3] = [
     "--feature-gates=InitialCorruptCheck=true",
     "--snapshot-count=10000",
     "--watch-progress-notify-interval=5s",
@@ -51,7 +51,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
     }
     cases.add_dependent(
         "all members still run",
-        |_, fixture: &mut Fixture| match fixture.cluster.exited_member() {
+        |_, fixture: &mut Fixture| match fixture.cluster.exit_report() {
             Some(exited) => bail!(exited),
             None => Ok(()),
         },
@@ -63,7 +63,9 @@ async fn start_server(options: &Options) -> Result<Fixture> {
     let tls = options.flags.tls;
     let mut plan = Plan::new(options.subject(), "subject", 3).tls(tls);
     if tls {
-        plan = KUBEADM.iter().fold(plan, |plan, flag| plan.flag(*flag));
+        plan = KUBEADM_FLAGS
+            .iter()
+            .fold(plan, |plan, flag| plan.flag(*flag));
         plan.metrics = true;
     }
     let cluster = Cluster::start(&plan).await?;
@@ -108,24 +110,24 @@ async fn check_lists(_: &Options, fixture: &mut Fixture) -> Result<()> {
     Ok(())
 }
 
-/// Creates objects, kills the leader after a third of them, and checks that every acknowledged
-/// object exists.
+/// Creates objects and kills the leader when a third of them are created. Then checks that
+/// every acknowledged object exists.
 async fn kill_leader(options: &Options, fixture: &mut Fixture) -> Result<()> {
-    let objects = options.flags.objects;
+    let object_count = options.flags.objects;
     let Fixture { plane, cluster } = fixture;
     let ids = Target::open(cluster).await?.ids;
     // The leader is the first member in `ids`.
     let leader = ids.lock().members.first().map(|member| member.1.clone());
     let mut members = cluster.members.iter();
-    let at = members.position(|peer| Some(&peer.name) == leader.as_ref());
-    let at = at.context("no leader")?;
-    let load = load::Load::start(plane, objects).await?;
-    load.wait_for_count(objects / 3).await?;
-    cluster.members[at].kill()?;
-    let killed = Instant::now();
+    let leader_index = members.position(|peer| Some(&peer.name) == leader.as_ref());
+    let leader_index = leader_index.context("no leader")?;
+    let load = load::Load::start(plane, object_count).await?;
+    load.wait_for_count(object_count / 3).await?;
+    cluster.members[leader_index].kill()?;
+    let killed_at = Instant::now();
     let progress = load.wait_for_progress().await;
     progress.context("no object was created after the kill")?;
-    let pause = killed.elapsed().as_secs_f64();
+    let pause = killed_at.elapsed().as_secs_f64();
     println!("      first create after the kill: {pause:.1} s");
     let acknowledged = load.finish().await?;
     plane.wait_until_ready(RECOVERY_WAIT).await?;
@@ -136,11 +138,11 @@ async fn kill_leader(options: &Options, fixture: &mut Fixture) -> Result<()> {
     ensure!(count == 0, "{count} objects lost or changed: {first:?}");
     let counts = (acknowledged.len(), found.len());
     ensure!(
-        counts == (objects, objects),
-        "objects that are acknowledged and listed: {counts:?}, expected {objects}"
+        counts == (object_count, object_count),
+        "the numbers of acknowledged and of listed objects are {counts:?}; both must be {object_count}"
     );
-    kubectl::check_count(plane, load::NAMESPACE, objects).await?;
-    cluster.members[at].start()?;
+    kubectl::check_count(plane, load::NAMESPACE, object_count).await?;
+    cluster.members[leader_index].start()?;
     cluster.wait_ready().await
 }
 

@@ -1,5 +1,5 @@
-//! Users, roles, tokens and permissions: the same calls by different callers go to etcd and to the
-//! subject. Both must allow or refuse them, with the same text.
+//! Users, roles, tokens and permissions: different callers send the same calls to etcd and to the subject.
+//! Both servers must allow the same calls, and must refuse the others with the same error text.
 
 mod advisories;
 mod backups;

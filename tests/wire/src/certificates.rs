@@ -7,7 +7,7 @@ use rustls::ClientConfig;
 
 use crate::tls::client;
 
-/// The certificates of one cluster, signed by one authority, and the TLS settings of its clients.
+/// The certificates of one cluster, signed by one CA, and the TLS settings of its clients.
 pub struct Certificates {
     pub ca: PathBuf,
     pub client: CertFiles,
@@ -59,7 +59,7 @@ impl Certificates {
         command_flags(&self.ca, &self.client)
     }
 
-    /// The authority that signed all certificates.
+    /// The CA that signed all certificates.
     pub fn authority(&self) -> &Authority {
         &self.authority
     }

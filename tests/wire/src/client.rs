@@ -60,8 +60,8 @@ impl Fixture<'_> {
 
     /// A client with the endpoint of one member.
     pub fn client_of(&self, member: usize) -> Result<Client> {
-        let peer = self.cluster.members.get(member).context("no such member")?;
-        Ok(Client::builder().endpoint(peer.client_url()).build()?)
+        let member = self.cluster.members.get(member).context("no such member")?;
+        Ok(Client::builder().endpoint(member.client_url()).build()?)
     }
 
     pub fn certificates(&self) -> Result<&Certificates> {
@@ -109,10 +109,10 @@ pub(crate) async fn poll<T>(
     wait_for(name, found).await?
 }
 
-/// Whether a write was possibly not executed, so that the caller must repeat it. Fails if the write was
-/// refused. Use it only for writes that are safe to execute twice.
-pub(crate) fn is_lost<T>(written: Result<T, Error>) -> Result<bool> {
-    match written {
+/// Whether the caller must repeat a write, because the write may not have been executed. Fails if the write
+/// was refused. Use this function only for writes that are safe to execute twice.
+pub(crate) fn needs_retry<T>(result: Result<T, Error>) -> Result<bool> {
+    match result {
         Ok(_) => Ok(false),
         Err(Error::OutcomeUnknown { .. } | Error::Unreachable { .. }) => Ok(true),
         Err(error) => Err(error.into()),
@@ -121,11 +121,11 @@ pub(crate) fn is_lost<T>(written: Result<T, Error>) -> Result<bool> {
 
 /// Repeats a put until it succeeds. Use it only for values that are safe to write twice.
 pub(crate) async fn put_with_retries(client: &Client, key: &str, value: &str) -> Result<()> {
-    while is_lost(client.put(key, value).await)? {}
+    while needs_retry(client.put(key, value).await)? {}
     Ok(())
 }
 
-/// Every case runs twice, each time on a new cluster: once of etcd, once of the subject.
+/// Every case runs twice: on a new cluster of etcd, and on a new cluster of the subject.
 pub fn cases(_flags: &Flags) -> Vec<Case> {
     let mut cases = Vec::new();
     macro_rules! case {
@@ -139,10 +139,10 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
                     let plan = $configure(Plan::new(&binary, label, 3));
                     let cluster = Cluster::start(&plan).await?;
                     let mut fixture = Fixture { options, cluster };
-                    let done = $steps(&mut fixture).await;
-                    match fixture.cluster.exited_member() {
-                        Some(exited) => bail!("{exited}\n{done:?}"),
-                        None => done,
+                    let result = $steps(&mut fixture).await;
+                    match fixture.cluster.exit_report() {
+                        Some(exited) => bail!("{exited}\n{result:?}"),
+                        None => result,
                     }
                 };
                 cases.push(case(format!("{} on {label}", $name), steps));
@@ -182,6 +182,7 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
     case!("fleet", fleet::recovers, plain);
     case!("examples", examples::all, plain);
     case!("examples over TLS, as users", examples::users, with_tls);
+    // The following cases create a network, so the test program must run as root.
     let first_with_root = cases.len();
     case!("disconnected members", partitions::run, Plan::network);
     let with_root = cases.split_off(first_with_root).into_iter();

@@ -29,7 +29,7 @@ pub struct Cluster {
     pub certificates: Option<Certificates>,
     /// Ports of the listeners for metrics and probes, if there are any.
     pub metrics_ports: Vec<u16>,
-    /// The network between the members, if each has its own network namespace. It is dropped after the members.
+    /// The network between the members, if each has its own network namespace. This field is dropped after `members`.
     pub network: Option<Network>,
     dir: TempDir,
 }
@@ -131,21 +131,26 @@ impl Cluster {
             ports.push((free_port()?, free_port()?));
         }
         let peers = ports.iter().enumerate();
-        let peers = peers.map(|(at, port)| format!("m{at}={}", url(at, port.1)));
+        let peers = peers.map(|(at, (_, peer_port))| format!("m{at}={}", url(at, *peer_port)));
         let initial_cluster = peers.collect::<Vec<_>>().join(",");
         let (mut members, mut metrics_ports) = (Vec::new(), Vec::new());
-        for (at, port) in ports.into_iter().enumerate() {
+        for (at, (client_port, peer_port)) in ports.into_iter().enumerate() {
             let name = format!("m{at}");
             let member = NewMember {
                 data_dir: data_dir(&name, dir.path()),
-                peer_url: url(at, port.1),
+                peer_url: url(at, peer_port),
                 initial_cluster: initial_cluster.clone(),
                 name: name.clone(),
             };
             prepare(&member).await?;
             let (data, peer_url) = (&member.data_dir, &member.peer_url);
-            let mut args =
-                new_cluster_flags(&name, data, &url(at, port.0), peer_url, &initial_cluster);
+            let mut args = new_cluster_flags(
+                &name,
+                data,
+                &url(at, client_port),
+                peer_url,
+                &initial_cluster,
+            );
             if plan.metrics {
                 let port = free_port()?;
                 args.push(format!("--listen-metrics-urls=http://127.0.0.1:{port}"));
@@ -159,12 +164,18 @@ impl Cluster {
                 args.extend(flags);
             }
             args.extend(plan.flags.iter().cloned());
-            let mut peer = Member::new(&plan.binary, name, port, args, dir.path());
+            let mut member = Member::new(
+                &plan.binary,
+                name,
+                (client_port, peer_port),
+                args,
+                dir.path(),
+            );
             if let Some(network) = &network {
-                peer.wrapper = network.wrapper(at);
+                member.wrapper = network.wrapper(at);
             }
-            peer.start()?;
-            members.push(peer);
+            member.start()?;
+            members.push(member);
         }
         let mut cluster = Self {
             label: plan.label,
@@ -182,16 +193,16 @@ impl Cluster {
     /// started again.
     pub async fn wait_ready(&mut self) -> Result<()> {
         let deadline = Instant::now() + READY_WAIT;
-        for peer in &mut self.members {
+        for member in &mut self.members {
             loop {
-                if is_ready(peer, self.certificates.as_ref()).await {
+                if is_ready(member, self.certificates.as_ref()).await {
                     break;
                 }
-                if let Some(report) = peer.exit_report() {
+                if let Some(report) = member.exit_report() {
                     bail!("{} {report}", self.label);
                 }
                 if Instant::now() > deadline {
-                    let (cluster, name, log) = (self.label, &peer.name, peer.log_tail(15));
+                    let (cluster, name, log) = (self.label, &member.name, member.log_tail(15));
                     bail!("{cluster} {name} not ready after {READY_WAIT:?}\n{log}");
                 }
                 tokio::time::sleep(READY_POLL).await;
@@ -213,7 +224,7 @@ impl Cluster {
     /// Connects to a member.
     pub async fn connect(&self, member: usize) -> Result<Connection> {
         match self.members.get(member) {
-            Some(peer) => Connection::open(peer, self.certificates.as_ref()).await,
+            Some(member) => Connection::open(member, self.certificates.as_ref()).await,
             None => bail!("there is no member {member}"),
         }
     }
@@ -222,8 +233,8 @@ impl Cluster {
     pub fn add_stopped_member(&mut self, binary: &Path, name: String, ports: (u16, u16)) {
         let data = data_dir(&name, self.dir.path());
         let args = vec![format!("--data-dir={}", data.display())];
-        let peer = Member::new(binary, name, ports, args, self.dir.path());
-        self.members.push(peer);
+        let member = Member::new(binary, name, ports, args, self.dir.path());
+        self.members.push(member);
     }
 
     pub fn dir(&self) -> &Path {
@@ -257,17 +268,17 @@ impl Cluster {
     }
 
     /// Reports the first member that has exited by itself, with the end of its log.
-    pub fn exited_member(&mut self) -> Option<String> {
+    pub fn exit_report(&mut self) -> Option<String> {
         let report = self.members.iter_mut().find_map(Member::exit_report)?;
         Some(format!("{} {report}", self.label))
     }
 }
 
-/// If `result` is an error, adds a report to it for each cluster in which a member has exited by itself: the
-/// name of the first such member and the end of its log.
+/// If `result` is an error, adds reports about members that have exited by themselves. There is at most one
+/// report for each cluster. It has the name of the first such member and the end of its log.
 pub fn with_exit_reports(result: Result<()>, clusters: &mut [Cluster]) -> Result<()> {
     result.map_err(|error| {
-        let exited = clusters.iter_mut().filter_map(Cluster::exited_member);
+        let exited = clusters.iter_mut().filter_map(Cluster::exit_report);
         let reports = exited.collect::<Vec<_>>().join("\n");
         anyhow!("{error:#}\n{reports}")
     })
@@ -290,17 +301,21 @@ pub async fn stop(member: &mut Member) -> Result<ExitStatus> {
     member.wait_exit(STOP_LIMIT, tokio::time::sleep).await
 }
 
-async fn is_ready(peer: &Member, certificates: Option<&Certificates>) -> bool {
+async fn is_ready(member: &Member, certificates: Option<&Certificates>) -> bool {
     let attempt = async {
-        let mut kv = Connection::open(peer, certificates).await.ok()?.kv;
+        let mut kv = Connection::open(member, certificates).await.ok()?.kv;
         let request = RangeRequest {
             key: "ready".into(),
             ..RangeRequest::default()
         };
         // With authentication, the member does the linearizable read before it checks the user. So the
         // error about the missing user also shows that the member is ready.
-        let has_read = |error: Status| error.message().contains("user name is empty");
-        Some(kv.range(request).await.map_or_else(has_read, |_| true))
+        let shows_readiness = |error: Status| error.message().contains("user name is empty");
+        Some(
+            kv.range(request)
+                .await
+                .map_or_else(shows_readiness, |_| true),
+        )
     };
     let answer = tokio::time::timeout(Duration::from_secs(2), attempt).await;
     matches!(answer, Ok(Some(true)))

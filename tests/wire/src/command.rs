@@ -14,7 +14,7 @@ pub const LIMIT: Duration = Duration::from_secs(300);
 
 /// Runs a command with `input` as its standard input. Kills it if it does not exit within `limit`.
 pub async fn run(command: &mut Command, input: &str, limit: Duration) -> Result<CommandOutput> {
-    let line = describe(command.as_std());
+    let command_line = describe(command.as_std());
     remove_etcd_variables(command.as_std_mut());
     let mut child = command
         .stdin(Stdio::piped())
@@ -22,21 +22,22 @@ pub async fn run(command: &mut Command, input: &str, limit: Duration) -> Result<
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
-        .with_context(|| format!("cannot run {line}"))?;
+        .with_context(|| format!("cannot run {command_line}"))?;
     let mut stdin = child.stdin.take().context("the program has no input")?;
-    let finished = async {
+    let write_and_wait = async {
         // Writing fails if the program exits early. Its exit status shows whether the early exit is an error.
         let _ = stdin.write_all(input.as_bytes()).await;
         drop(stdin);
         child.wait_with_output().await
     };
-    let done = timeout(limit, finished).await;
-    let done = done.with_context(|| format!("{line} did not exit within {limit:?}"))??;
-    Ok(done.into())
+    let output = timeout(limit, write_and_wait).await;
+    let output =
+        output.with_context(|| format!("{command_line} did not exit within {limit:?}"))??;
+    Ok(output.into())
 }
 
 /// Runs a command, which must succeed, and returns its standard output.
 pub async fn output(command: &mut Command) -> Result<String> {
-    let done = run(command, "", LIMIT).await?;
-    done.into_stdout(command.as_std())
+    let output = run(command, "", LIMIT).await?;
+    output.into_stdout(command.as_std())
 }

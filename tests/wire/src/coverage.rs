@@ -9,6 +9,7 @@ use crate::request::{Metadata, Op, Request};
 /// Counts which fields, values and errors the requests of a run covered.
 #[derive(Debug, Default)]
 pub struct Coverage {
+    /// The count for each covered name, such as `PutRequest.key` or `Compare EQUAL LEASE`.
     hits: BTreeMap<String, u64>,
 }
 
@@ -40,9 +41,9 @@ impl Coverage {
             let name = format!("{kind}.{}", field.name());
             let value = message.get_field(&field);
             let values = value.as_list().unwrap_or(slice::from_ref(&*value));
-            if let Kind::Enum(names) = field.kind() {
+            if let Kind::Enum(enum_type) = field.kind() {
                 for number in values.iter().filter_map(Value::as_enum_number) {
-                    let known = names.get_value(number);
+                    let known = enum_type.get_value(number);
                     let choice =
                         known.map_or("unknown".to_owned(), |known| known.name().to_owned());
                     self.hit(format!("{name}={choice}"));

@@ -2,10 +2,10 @@
 //! avoid it. "The generator" creates the random requests of the suite `diff`. Apart from these differences, the tests ignore
 //! only ids, terms, sizes and times (see `normalise`).
 //!
-//! - **Range with limit, a sort target other than KEY and sort order NONE**: etcd applies the limit in
+//! - **Range with a limit, sort order NONE and a sort target other than KEY**: etcd applies the limit in
 //!   key order before it sorts, so the result does not have the smallest values. The generator drops the
 //!   limit.
-//! - **RangeStream of more than ten records with a sort target other than KEY and sort order NONE**: etcd
+//! - **RangeStream of more than ten records with sort order NONE and a sort target other than KEY**: etcd
 //!   sorts each chunk and continues after its last record, so some records are repeated and others
 //!   missing. The generator drops the sort target, and the suite `script` sorts at most ten records.
 //! - **Txn nested more than 40 levels deep**: the protobuf library decodes at most 100 nested messages,
@@ -14,7 +14,7 @@
 //! - **The order of records with equal sort values**: etcd's sort is not stable, so the order of these
 //!   records is not defined. The tests sort them by key. If the limit may have removed some of these records, the tests
 //!   compare only the sort value.
-//! - **Compare with an unknown result or target**: etcd treats it as true and runs the success branch.
+//! - **A txn comparison with an unknown result or target**: etcd treats it as true and runs the success branch.
 //!   The generator does not send it.
 //! - **Alarm with an unknown action**: it crashes the etcd process that serves it. The generator does not
 //!   send it.

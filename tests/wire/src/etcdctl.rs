@@ -46,7 +46,7 @@ struct Output {
     err: String,
 }
 
-/// One case for each command. It runs etcdctl against two clusters of three members: etcd and the subject.
+/// One case for each command. Each case runs etcdctl against two clusters of three members: etcd and the subject.
 pub fn cases(flags: &Flags) -> Vec<case::Case> {
     let mut cases = SharedCases::new(start(start_sides));
     for (at, command) in CASES.iter().chain(auth::CASES).enumerate() {
@@ -101,7 +101,7 @@ impl Side {
         let words = case.line.split(' ');
         let args: Vec<String> = words.map(|word| self.replace_placeholders(word)).collect();
         let mut etcdctl = Command::new(etcdctl);
-        // Put the flag first: `etcdctl watch` treats everything after `--` as a command to run.
+        // Put `--endpoints` first: `etcdctl watch` treats everything after `--` as a command to run.
         if !args.iter().any(|arg| arg.starts_with("--endpoints")) {
             etcdctl.arg(format!("--endpoints={}", self.endpoints));
         }
@@ -131,8 +131,8 @@ impl Side {
         let mut text = text.to_owned();
         for (at, (_, name)) in self.ids.members.iter().enumerate() {
             for (before, after) in [(", ", ","), ("\"", "\""), ("│ ", " "), ("  ", " ")] {
-                let found = format!("{before}{name}{after}");
-                text = text.replace(&found, &format!("{before}name-{at}{after}"));
+                let pattern = format!("{before}{name}{after}");
+                text = text.replace(&pattern, &format!("{before}name-{at}{after}"));
             }
         }
         text
@@ -150,15 +150,15 @@ impl Side {
 }
 
 async fn run_to_exit(etcdctl: &mut Command, input: &str) -> Result<Output> {
-    let done = command::run(etcdctl, input, COMMAND_WAIT).await?;
+    let output = command::run(etcdctl, input, COMMAND_WAIT).await?;
     Ok(Output {
-        code: done.code(),
-        err: mask::errors(&done.stderr),
-        out: done.stdout,
+        code: output.code(),
+        err: mask::errors(&output.stderr),
+        out: output.stdout,
     })
 }
 
-/// Collects the output of a watch until, after the first output, nothing was printed for a while.
+/// Collects the output of a watch. After the first output, stops when etcdctl prints nothing for `QUIET_TIME`.
 async fn run_watch(etcdctl: &mut Command, input: &str) -> Result<Output> {
     remove_etcd_variables(etcdctl.as_std_mut());
     etcdctl.stdin(Stdio::piped()).stdout(Stdio::piped());

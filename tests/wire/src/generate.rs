@@ -19,9 +19,8 @@ const THREE_MEMBERS_EVERY: u64 = 5;
 /// In every n-th seed, the servers choose the ids of some leases. etcd and the subject choose
 /// different ids, which changes the hash of the keys, so such a seed requests no hash.
 const SERVER_LEASE_IDS_EVERY: u64 = 4;
-/// Number of operations at the start of a seed that are mostly puts, so that later requests find
-/// keys.
-const FILL: usize = 25;
+/// A seed begins with this many operations that are mostly puts, so that later requests find keys.
+const FILL_OPERATIONS: usize = 25;
 /// The generator deactivates an alarm after this many operations, because the servers refuse most writes
 /// while an alarm is active.
 const ALARM_OPERATIONS: usize = 8;
@@ -33,7 +32,7 @@ pub struct Generator {
     pub rng: StdRng,
     pub seed: u64,
     pub server_chooses_lease_ids: bool,
-    generated: usize,
+    operation_count: usize,
     alarm_since: usize,
 }
 
@@ -43,7 +42,7 @@ impl Generator {
             rng: StdRng::seed_from_u64(seed),
             seed,
             server_chooses_lease_ids: seed % SERVER_LEASE_IDS_EVERY == 3,
-            generated: 0,
+            operation_count: 0,
             alarm_since: 0,
         }
     }
@@ -57,7 +56,7 @@ impl Generator {
     }
 
     pub fn next(&mut self, state: &KnownState) -> Op {
-        self.generated += 1;
+        self.operation_count += 1;
         let member = self.rng.random_range(0..state.size);
         let request = self.request(state);
         let metadata = match self.rng.random_range(0..40) {
@@ -81,12 +80,12 @@ impl Generator {
     }
 
     fn request(&mut self, state: &KnownState) -> Request {
-        if self.generated <= FILL && self.rng.random_bool(0.7) {
+        if self.operation_count <= FILL_OPERATIONS && self.rng.random_bool(0.7) {
             return kv::simple_put(self);
         }
         if state.alarms.is_empty() {
-            self.alarm_since = self.generated;
-        } else if self.generated - self.alarm_since > ALARM_OPERATIONS {
+            self.alarm_since = self.operation_count;
+        } else if self.operation_count - self.alarm_since > ALARM_OPERATIONS {
             return maintenance::disarm(state);
         }
         match self.rng.random_range(0..100) {

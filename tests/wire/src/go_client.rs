@@ -55,10 +55,10 @@ async fn run_load(benchmark: &Path, cluster: &Cluster, load: &str, writes: &str)
         .args(load.split(' '))
         .args(["--conns=4", "--clients=16", "--endpoints"])
         .arg(cluster.endpoints());
-    let done = command::run(&mut command, "", LOAD_WAIT).await?;
-    let out = &done.stdout;
-    if !done.success() || out.contains("Error distribution") || !has_results(out) {
-        bail!("{}\n{out}\n{}", done.status, done.stderr);
+    let output = command::run(&mut command, "", LOAD_WAIT).await?;
+    let stdout = &output.stdout;
+    if !output.success() || stdout.contains("Error distribution") || !has_results(stdout) {
+        bail!("{}\n{stdout}\n{}", output.status, output.stderr);
     }
     let written = revision(cluster).await? - before;
     let is_expected = match writes {
@@ -70,8 +70,8 @@ async fn run_load(benchmark: &Path, cluster: &Cluster, load: &str, writes: &str)
 }
 
 /// Whether the last summary reports successful requests.
-fn has_results(out: &str) -> bool {
-    let rate = out
+fn has_results(stdout: &str) -> bool {
+    let rate = stdout
         .rsplit_once("Requests/sec:")
         .and_then(|(_, rest)| rest.split_whitespace().next()?.parse::<f64>().ok());
     rate.is_some_and(|rate| rate > 0.0)

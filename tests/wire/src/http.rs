@@ -16,7 +16,7 @@ use crate::options::{Flags, Options};
 use crate::plain_http::{HttpResponse, call, metric};
 use crate::raw;
 
-/// Paths that both servers must answer equally in every state of the cluster.
+/// Paths for which etcd and the subject must give the same response in every state of the cluster.
 const HEALTH_PATHS: &[&str] = &[
     "/health",
     "/health?serializable=true",
@@ -94,10 +94,10 @@ const QUORUM_LOSS_WAIT: Duration = Duration::from_secs(20);
 
 pub fn cases(_flags: &Flags) -> Vec<Case> {
     vec![
-        case("one member", states),
+        case("one member", alarm_states),
         case("metrics port", metrics_port),
-        case("separate URLs", split),
-        case("metrics of the mixin", mixin),
+        case("separate URLs", separate_urls),
+        case("metrics of the mixin", mixin_metrics),
         case("compression of metrics", metrics::compression),
         case("metric names", metrics::names),
         case("without quorum", no_quorum),
@@ -112,15 +112,15 @@ async fn start_both(options: &Options, size: usize) -> Result<[Cluster; 2]> {
     Ok(both.into())
 }
 
-/// The client port of the first member of both servers.
+/// The client port of the first member of each cluster.
 fn client_ports(clusters: &[Cluster; 2]) -> [u16; 2] {
     clusters
         .each_ref()
         .map(|cluster| cluster.members[0].client_port)
 }
 
-/// Compares every path without an alarm and with each kind of alarm.
-async fn states(options: &Options) -> Result<()> {
+/// Compares the responses for every health path: first without an alarm, then with each kind of alarm.
+async fn alarm_states(options: &Options) -> Result<()> {
     let clusters = start_both(options, 1).await?;
     let ports = client_ports(&clusters);
     wait_for_cluster_version(ports).await?;
@@ -204,27 +204,31 @@ async fn metrics_port(options: &Options) -> Result<()> {
         compare(ports, "GET", path, "on the metrics port").await?;
     }
     for port in ports {
-        let leader = metric(port, "etcd_server_has_leader ").await?;
-        ensure!(leader == Some(1.0), "metrics port {port}: {leader:?}");
+        let has_leader = metric(port, "etcd_server_has_leader ").await?;
+        ensure!(
+            has_leader == Some(1.0),
+            "metrics port {port}: etcd_server_has_leader is {has_leader:?}"
+        );
     }
     Ok(())
 }
 
 /// With separate URLs for HTTP, the gRPC port no longer answers HTTP requests.
-async fn split(options: &Options) -> Result<()> {
+async fn separate_urls(options: &Options) -> Result<()> {
     let (clusters, ports) = start_with_url(options, "--listen-client-http-urls").await?;
     wait_for_cluster_version(ports).await?;
     for path in ["/health", "/version", "/livez", "/nothing"] {
         compare(ports, "GET", path, "on the HTTP URL").await?;
     }
-    for (cluster, http) in clusters.iter().zip(ports) {
+    for (cluster, http_port) in clusters.iter().zip(ports) {
         let label = cluster.label;
-        // gRPC still works: the start of the cluster waited for a linearizable read.
+        // `Cluster::start` has waited for a linearizable read, which shows that gRPC still works on the client port.
         let response = call(cluster.members[0].client_port, "GET", "/health").await;
         if let Ok(response) = response {
             bail!("{label} answers HTTP on the gRPC port: {response:?}");
         }
-        let channel = Endpoint::from_shared(format!("http://127.0.0.1:{http}"))?.connect_lazy();
+        let channel =
+            Endpoint::from_shared(format!("http://127.0.0.1:{http_port}"))?.connect_lazy();
         let path = "/etcdserverpb.KV/Range";
         if let Ok(response) = raw::call(channel, path, bytes::Bytes::new()).await {
             bail!("{label} answers gRPC on the HTTP URL: {response:?}");
@@ -235,28 +239,28 @@ async fn split(options: &Options) -> Result<()> {
 
 /// All metrics of the mixin exist on every member of a cluster with three members. etcd needs most
 /// of a minute to show them all, so etcd is checked only with `--long`.
-async fn mixin(options: &Options) -> Result<()> {
+async fn mixin_metrics(options: &Options) -> Result<()> {
     let mut clusters = vec![Cluster::start(&Plan::new(options.subject(), "subject", 3)).await?];
     if options.flags.long {
         clusters.push(Cluster::start(&Plan::new(&options.etcd(), "etcd", 3)).await?);
     }
     for cluster in &clusters {
-        for peer in &cluster.members {
-            let mut client = Client::connect([peer.client_url()], None).await?;
+        for member in &cluster.members {
+            let mut client = Client::connect([member.client_url()], None).await?;
             client.put("k", "", None).await?;
         }
         let mut missing = Vec::new();
         let what = format!("{} has all metrics", cluster.label);
-        let waited = wait_async(&what, METRICS_WAIT, pause, async || {
+        let wait = wait_async(&what, METRICS_WAIT, pause, async || {
             missing.clear();
-            for peer in &cluster.members {
-                let page = call(peer.client_port, "GET", "/metrics").await?.body;
+            for member in &cluster.members {
+                let page = call(member.client_port, "GET", "/metrics").await?.body;
                 missing.extend(missing_metrics(&page));
             }
             Ok(missing.is_empty())
         });
-        let waited = waited.await;
-        waited.with_context(|| format!("missing: {missing:?}"))?;
+        let result = wait.await;
+        result.with_context(|| format!("missing: {missing:?}"))?;
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use crate::options::{Flags, Options};
 use etcd_data::replaced;
 use file_permissions::{another_user, read_only_root, unreadable_directory, volumes};
 use requests::{authority, headers, http1, unread};
-use restart::{changed_flags, join_by_host_name};
+use restart::{changed_flags, join_by_host_name, names_and_addresses};
 
 pub fn cases(flags: &Flags) -> Vec<Case> {
     let mut cases = vec![
@@ -99,7 +99,7 @@ fn cases_with_root() -> Vec<Case> {
             "file permissions: backup in a directory that cannot be listed",
             unreadable_directory,
         ),
-        case("first start: names and addresses", restart::names),
+        case("first start: names and addresses", names_and_addresses),
         case(
             "first start: a member joins with another address",
             join_by_host_name,

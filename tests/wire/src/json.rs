@@ -1,5 +1,5 @@
-//! Sends the same requests to the JSON gateways of both servers. Responses are parsed and compared
-//! as values, because etcd's spacing differs between builds.
+//! Sends the same requests to the JSON gateways of etcd and the subject. Responses are parsed and
+//! compared as values, because the whitespace in etcd's JSON differs between builds.
 
 pub mod access;
 pub mod body;
@@ -64,7 +64,7 @@ impl Gateways {
         })
     }
 
-    /// Calls `read` for both servers and returns the result, which must be equal.
+    /// Calls `read` for both servers and returns the result. Fails if the two results differ.
     pub async fn compare<T: Debug + PartialEq>(
         &self,
         context: &str,
@@ -113,8 +113,8 @@ impl Gateway {
         let mut value = serde_json::from_str(&response.body)
             .unwrap_or_else(|_| json!({"no json": response.body.trim()}));
         normalise::normalise(path, &mut value, &self.ids);
-        let compared = ["content-type", "grpc-metadata-content-type", "location"];
-        let headers = compared.iter().filter_map(|name| {
+        let compared_headers = ["content-type", "grpc-metadata-content-type", "location"];
+        let headers = compared_headers.iter().filter_map(|name| {
             let value = response.headers.get(*name)?;
             Some(((*name).to_owned(), value.clone()))
         });

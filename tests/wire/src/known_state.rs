@@ -28,7 +28,7 @@ pub struct KnownState {
     /// Member and type of each active alarm.
     pub alarms: BTreeSet<(u64, i32)>,
     pub watchers: Vec<Watcher>,
-    /// Streams with a watcher that a compaction cancelled (see `deviations`).
+    /// Streams on which a watcher was cancelled because of a compaction (see `deviations`).
     pub compacted_streams: BTreeSet<usize>,
 }
 
@@ -39,9 +39,9 @@ pub struct Watcher {
     pub id: i64,
     pub key: Bytes,
     pub end: Bytes,
-    /// The first revision that it watches.
+    /// The first revision whose events the watcher receives.
     pub first_revision: i64,
-    /// The requested start revision; 0 is the current revision.
+    /// The requested start revision; 0 means the current revision.
     pub start_revision: i64,
     pub no_put: bool,
     pub no_delete: bool,
@@ -127,8 +127,8 @@ impl KnownState {
 
     /// Whether the servers must answer a progress request on `stream`.
     pub fn answers_progress(&self, stream: usize) -> bool {
-        let here = self.watchers.iter().filter(|one| one.stream == stream);
-        let latest_start = here.map(|watcher| watcher.start_revision).max();
+        let stream_watchers = self.watchers.iter().filter(|one| one.stream == stream);
+        let latest_start = stream_watchers.map(|watcher| watcher.start_revision).max();
         !self.compacted_streams.contains(&stream)
             && latest_start.is_some_and(|start| start <= self.revision)
     }
@@ -149,16 +149,16 @@ impl Watcher {
     /// Whether this watcher receives an event of the history.
     pub fn receives(&self, event: &Event) -> bool {
         let Some(kv) = &event.kv else { return false };
-        let inside = match &self.end[..] {
+        let is_in_range = match &self.end[..] {
             b"" => kv.key == self.key,
             b"\0" => kv.key >= self.key,
             end => kv.key >= self.key && kv.key < end,
         };
-        let filtered = match event.r#type == EventType::Put as i32 {
+        let is_filtered_out = match event.r#type == EventType::Put as i32 {
             true => self.no_put,
             false => self.no_delete,
         };
-        inside && !filtered && kv.mod_revision >= self.first_revision
+        is_in_range && !is_filtered_out && kv.mod_revision >= self.first_revision
     }
 }
 

@@ -88,7 +88,7 @@ pub const SUITES: &[Suite] = &[
     },
     Suite {
         name: "go-client",
-        about: "every load of etcd's `benchmark`, which uses the Go client; only on the subject",
+        about: "every workload of etcd's `benchmark`, which uses the Go client; only on the subject",
         cases: go_client::cases,
     },
     Suite {

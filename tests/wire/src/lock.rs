@@ -1,5 +1,5 @@
-//! Locks and elections on both servers, by gRPC and through etcdctl, whose client library uses the
-//! same keys as the service.
+//! Tests locks and elections on etcd and on the subject, through the gRPC services and through etcdctl.
+//! The client library in etcdctl uses the same keys as these services.
 
 pub mod ctl;
 pub mod service;

@@ -22,32 +22,32 @@ use scenario::Scenario;
 pub fn cases(_flags: &Flags) -> Vec<Case> {
     let can_run_name_server = block_on(NameServer::can_run());
     vec![
-        compared("learner added, promoted and removed", 3, steps::learner),
-        compared("voters added to a single member", 1, steps::voters),
-        compared("member removed while it was down", 3, steps::while_down),
-        compared("leader removes itself", 3, steps::leader),
-        compared(
+        compared_case("learner added, promoted and removed", 3, steps::learner),
+        compared_case("voters added to a single member", 1, steps::voters),
+        compared_case("member removed while it was down", 3, steps::while_down),
+        compared_case("leader removes itself", 3, steps::leader),
+        compared_case(
             "member list before the first start of a member",
             1,
             steps::not_yet_up,
         ),
-        compared("joining without being added", 1, steps::not_added),
-        compared("member moves to another address", 3, steps::address),
-        compared("last member forms a new cluster", 3, steps::survivor),
+        compared_case("joining without being added", 1, steps::not_added),
+        compared_case("member moves to another address", 3, steps::address),
+        compared_case("last member forms a new cluster", 3, steps::survivor),
         case("intent: probes during a slow start", intent::slow_start),
         case(
             "intent: interrupted first start",
             intent::interrupted_first_start,
         ),
-        compared("discovery by another cluster", 1, discovery::registry),
-        compared(
+        compared_case("discovery through another cluster", 1, discovery::registry),
+        compared_case(
             "discovery over TLS with authentication",
             1,
             discovery::secure_registry,
         ),
-        compared("members found by SRV records", 1, records::plain)
+        compared_case("members found by SRV records", 1, records::plain)
             .needs("root", can_run_name_server),
-        compared(
+        compared_case(
             "members found by SRV records over TLS",
             1,
             records::over_tls,
@@ -56,8 +56,8 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
     ]
 }
 
-/// A case that starts clusters of this size.
-fn compared(
+/// A case that runs the steps on a cluster of each server and compares the output. Each cluster starts with `size` members.
+fn compared_case(
     name: &'static str,
     size: usize,
     steps: impl AsyncFn(&mut Scenario) -> Result<()> + Send + 'static,
@@ -67,7 +67,7 @@ fn compared(
     })
 }
 
-/// Runs the steps on both sides at the same time and compares their records.
+/// Runs the steps on both sides at the same time and compares the recorded output.
 async fn compare(
     options: &Options,
     size: usize,

@@ -36,9 +36,9 @@ impl NameServer {
         })
     }
 
-    /// The command line that starts a program with this server as its only name server: in a mount
-    /// namespace, where our file is mounted over `/etc/resolv.conf`. It execs the program, so the
-    /// process id stays the same.
+    /// The command line that starts a program with this server as its only name server. The program
+    /// runs in a mount namespace, where our file is mounted over `/etc/resolv.conf`. The command execs
+    /// the program, so the process id stays the same.
     pub fn wrapper(&self) -> Vec<String> {
         let resolv_conf = self.resolv_conf.display().to_string();
         let script = "mount --bind \"$0\" /etc/resolv.conf && exec \"$@\"";
@@ -46,7 +46,7 @@ impl NameServer {
         arguments.map(str::to_owned).to_vec()
     }
 
-    /// Whether this process may create the mount and listen on port 53. Usually only root may.
+    /// Whether this process may mount a file over `/etc/resolv.conf` and listen on port 53. Usually this needs root.
     pub async fn can_run() -> bool {
         let mut mount = Command::new("unshare");
         mount.args(["--mount", "mount", "--bind"]);
@@ -78,8 +78,8 @@ pub fn host(name: &str) -> Result<Record> {
 /// Listens on the first free address of a loopback range, so that several runs can work at the same
 /// time.
 async fn listen() -> Result<(UdpSocket, Ipv4Addr)> {
-    for last in 1..255 {
-        let address = Ipv4Addr::new(127, 53, 53, last);
+    for last_octet in 1..255 {
+        let address = Ipv4Addr::new(127, 53, 53, last_octet);
         if let Ok(socket) = UdpSocket::bind((address, PORT)).await {
             return Ok((socket, address));
         }

@@ -1,5 +1,5 @@
 //! Runs members in separate network namespaces, so that a member can be disconnected as if its
-//! cable were unplugged: packets are dropped, nothing is refused or reset. Only root can do that.
+//! cable were unplugged: packets are dropped, nothing is refused or reset. Only root can create the namespaces.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,17 +7,17 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use mainstay_harness::command;
 
-/// Prefix of the names of all interfaces and namespaces created here. The process id follows.
+/// Prefix of the names of all interfaces and namespaces that this module creates. The process id follows the prefix.
 const TAG: &str = "mw";
-/// The first two numbers of every IP address. Each test uses the first free network `10.94.N.0/24`.
+/// The first two octets of every IP address. Each test uses the first free network `10.94.N.0/24`.
 const NETWORKS: &str = "10.94";
 
 /// A bridge, and for each member a namespace that is connected to it.
 #[derive(Debug)]
 pub struct Network {
     tag: String,
-    /// The third number of the addresses.
-    third: u8,
+    /// The third octet of the addresses.
+    third_octet: u8,
     size: usize,
 }
 
@@ -29,14 +29,18 @@ impl Network {
 
     pub fn create(size: usize) -> Result<Network> {
         remove_leftovers()?;
-        let taken = output(&["-o", "address"])?;
-        let free = |third: &u8| !taken.contains(&format!("{NETWORKS}.{third}."));
-        let third = (0..=u8::MAX).find(free).context("no network is free")?;
+        let used_addresses = ip_output(&["-o", "address"])?;
+        let is_free = |octet: &u8| !used_addresses.contains(&format!("{NETWORKS}.{octet}."));
+        let third_octet = (0..=u8::MAX).find(is_free).context("no network is free")?;
         let tag = format!("{TAG}{}", std::process::id());
-        let network = Network { tag, third, size };
+        let network = Network {
+            tag,
+            third_octet,
+            size,
+        };
         let bridge = network.bridge();
         ip(&["link", "add", &bridge, "type", "bridge"])?;
-        let host_address = format!("{NETWORKS}.{third}.254/24");
+        let host_address = format!("{NETWORKS}.{third_octet}.254/24");
         ip(&["address", "add", &host_address, "dev", &bridge])?;
         ip(&["link", "set", &bridge, "up"])?;
         for at in 0..size {
@@ -47,12 +51,12 @@ impl Network {
             ])?;
             ip(&["link", "set", &link, "master", &bridge, "up"])?;
             let address = format!("{}/24", network.address(at));
-            for inside in [
+            for arguments in [
                 &["address", "add", &address, "dev", "eth0"][..],
                 &["link", "set", "eth0", "up"],
                 &["link", "set", "lo", "up"],
             ] {
-                ip(&[&["-n", &namespace][..], inside].concat())?;
+                ip(&[&["-n", &namespace][..], arguments].concat())?;
             }
         }
         Ok(network)
@@ -60,7 +64,7 @@ impl Network {
 
     /// The IP address of a member.
     pub fn address(&self, at: usize) -> String {
-        format!("{NETWORKS}.{}.{}", self.third, at + 1)
+        format!("{NETWORKS}.{}.{}", self.third_octet, at + 1)
     }
 
     /// The command that runs a program in the namespace of a member. It execs the program without a
@@ -95,23 +99,23 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        // Delete the links explicitly: a namespace, with its link, stays until its last process has
-        // exited.
+        // Delete the links explicitly: a namespace and its link exist until the last process in the
+        // namespace has exited.
         let links = (0..self.size).map(|at| self.link(at));
         for link in links.chain([self.bridge()]) {
             if Path::new("/sys/class/net").join(&link).exists() {
-                report(ip(&["link", "delete", &link]));
+                report_removal_error(ip(&["link", "delete", &link]));
             }
         }
         for namespace in (0..self.size).map(|at| self.namespace(at)) {
             if Path::new("/run/netns").join(&namespace).exists() {
-                report(ip(&["netns", "delete", &namespace]));
+                report_removal_error(ip(&["netns", "delete", &namespace]));
             }
         }
     }
 }
 
-fn report(result: Result<()>) {
+fn report_removal_error(result: Result<()>) {
     if let Err(error) = result {
         eprintln!("cannot remove a part of the test network: {error:#}");
     }
@@ -123,16 +127,16 @@ fn remove_leftovers() -> Result<()> {
         let rest = name.strip_prefix(TAG).unwrap_or_default();
         let pid: String = rest.chars().take_while(char::is_ascii_digit).collect();
         let kind = rest.trim_start_matches(|letter: char| letter.is_ascii_digit());
-        let ours = !pid.is_empty() && kind.starts_with(['b', 'n']);
-        ours && !Path::new("/proc").join(pid).exists()
+        let is_ours = !pid.is_empty() && kind.starts_with(['b', 'n']);
+        is_ours && !Path::new("/proc").join(pid).exists()
     };
-    let names = output(&["netns", "list"])?;
+    let names = ip_output(&["netns", "list"])?;
     for name in names.lines().filter_map(|line| line.split(' ').next()) {
         if is_leftover(name) {
             ip(&["netns", "delete", name])?;
         }
     }
-    let links = output(&["-o", "link", "show", "type", "bridge"])?;
+    let links = ip_output(&["-o", "link", "show", "type", "bridge"])?;
     for name in links.lines().filter_map(|line| line.split(": ").nth(1)) {
         if is_leftover(name) {
             ip(&["link", "delete", name])?;
@@ -142,9 +146,9 @@ fn remove_leftovers() -> Result<()> {
 }
 
 fn ip(arguments: &[&str]) -> Result<()> {
-    output(arguments).map(drop)
+    ip_output(arguments).map(drop)
 }
 
-fn output(arguments: &[&str]) -> Result<String> {
+fn ip_output(arguments: &[&str]) -> Result<String> {
     command::output(Command::new("ip").args(arguments))
 }

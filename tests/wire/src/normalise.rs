@@ -15,7 +15,7 @@ pub const FIRST_LEASE: i64 = 0x6D00_0000_0000_0000;
 #[derive(Clone, Debug, Default)]
 pub struct Ids {
     pub cluster: u64,
-    /// Real id and name of each member. Its position determines the canonical id.
+    /// Real id and name of each member. The position in this list determines the canonical id.
     pub members: Vec<(u64, String)>,
     /// Real and canonical form of each URL.
     pub urls: Vec<(String, String)>,
@@ -35,6 +35,7 @@ impl Ids {
         self.leases.get(&canonical).copied().unwrap_or(canonical)
     }
 
+    /// The canonical id of a lease.
     pub fn lease(&self, real: i64) -> i64 {
         let found = self.leases.iter().find(|(_, known)| **known == real);
         found.map_or(real, |(canonical, _)| *canonical)
@@ -59,6 +60,7 @@ impl Ids {
         urls.iter().map(real).collect()
     }
 
+    /// The canonical id of a member.
     pub fn member(&self, real: u64) -> u64 {
         let at = self.members.iter().position(|member| member.0 == real);
         at.map_or(real, |at| FIRST_MEMBER + at as u64)
@@ -71,7 +73,7 @@ impl Ids {
         Some(format!("member-{at}"))
     }
 
-    /// Replaces ids, decimal and hexadecimal, and URLs in a text.
+    /// Replaces the ids and URLs in a text with canonical ones. The ids can be decimal or hexadecimal.
     pub fn text(&self, text: &str) -> String {
         let mut text = text.to_owned();
         for (at, (real, _)) in self.members.iter().enumerate() {
@@ -94,14 +96,14 @@ impl Ids {
     }
 }
 
-/// A response with parts that may differ between servers. Normalising makes those equal; the rest
-/// is compared.
+/// A response with parts that may differ between servers. Normalising makes these parts equal, so
+/// that only the other parts can cause a difference.
 pub trait Normalise: std::fmt::Debug {
     fn normalise(&mut self, ids: &mut Ids);
 
     fn header(&self) -> Option<&pb::ResponseHeader>;
 
-    /// Takes the numbers that depend on time out of the response. They may differ slightly.
+    /// Takes the remaining TTLs out of the response. They depend on time, so they may differ slightly between servers.
     fn take_remaining_ttls(&mut self) -> Vec<i64> {
         Vec::new()
     }
@@ -164,8 +166,8 @@ normalise! {
     LeaseGrantResponse |it, ids| { it.id = ids.lease(it.id); }
     LeaseRevokeResponse |_it, _ids| {}
     LeaseKeepAliveResponse |it, ids| { it.id = ids.lease(it.id); }
-    // The list is ordered by remaining time, which differs slightly between servers. So it is
-    // compared as a set here; a script with very different TTLs checks the order.
+    // The list is ordered by remaining time, which differs slightly between servers. So the list is
+    // compared as a set here. A script checks the order, with leases whose TTLs are very different.
     LeaseLeasesResponse |it, ids| {
         it.leases.iter_mut().for_each(|lease| lease.id = ids.lease(lease.id));
         it.leases.sort_by_key(|lease| lease.id);
@@ -189,8 +191,8 @@ normalise! {
     DowngradeResponse |_it, _ids| {}
     WatchResponse |it, ids| { it.cancel_reason = ids.text(&it.cancel_reason); }
     StatusResponse |it, ids| {
-        // Both must report a version 3.7.x. The storage version appears only some seconds after the
-        // start.
+        // Both servers must report a version 3.7.x. The storage version is not compared, because it is
+        // missing in the first seconds after the start.
         if it.version.starts_with("3.7.") {
             it.version = "3.7".to_owned();
         }

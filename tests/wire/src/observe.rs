@@ -1,4 +1,4 @@
-//! Compares traces, log files and the limits of a connection with those of etcd.
+//! Compares the subject's traces, log files and connection limits with those of etcd.
 
 pub mod frames;
 mod limits;

@@ -11,7 +11,7 @@ use xtask::{clients, peers, server, setup};
 pub struct Flags {
     /// Compare etcd with itself
     #[arg(long = "self")]
-    pub itself: bool,
+    pub etcd_as_subject: bool,
     /// Use TLS with client certificates on both servers (diff, script, json, lock, auth, apiserver)
     #[arg(long)]
     pub tls: bool,
@@ -70,20 +70,20 @@ pub struct Options {
 }
 
 impl Options {
-    /// Finds the programs that the suites need. Builds a program unless an environment variable
-    /// specifies it.
+    /// Finds the programs that the suites need. Builds each program, unless an environment variable
+    /// gives its path.
     pub fn prepare(flags: Flags, suites: &[&str]) -> Result<Options> {
-        let given = |name: &str| env::var_os(name).map(PathBuf::from);
+        let env_path = |name: &str| env::var_os(name).map(PathBuf::from);
         let needs = |names: &[&str]| suites.iter().any(|suite| names.contains(suite));
-        if given("MAINSTAY_BIN").is_none() || given("MAINSTAY_PEERS").is_none() {
+        if env_path("MAINSTAY_BIN").is_none() || env_path("MAINSTAY_PEERS").is_none() {
             setup::check_tools()?;
         }
-        let peers = match given("MAINSTAY_PEERS") {
+        let peers = match env_path("MAINSTAY_PEERS") {
             Some(folder) => folder,
             None if needs(&["apiserver"]) => peers::ensure(peers::STORE)?,
             None => peers::ensure(peers::ETCD)?,
         };
-        let clients = match given("MAINSTAY_CLIENTS") {
+        let clients = match env_path("MAINSTAY_CLIENTS") {
             None if needs(&["clients"]) => {
                 clients::check_tools()?;
                 clients::ensure(&[])?
@@ -91,14 +91,14 @@ impl Options {
             None if needs(&["installations"]) => clients::ensure(&["go"])?,
             folder => folder.unwrap_or_default(),
         };
-        let examples = match given("MAINSTAY_EXAMPLES") {
+        let examples = match env_path("MAINSTAY_EXAMPLES") {
             None if needs(&["client"]) => {
                 server::test_program("mainstay-fleet")?;
                 server::examples()?
             }
             folder => folder.unwrap_or_default(),
         };
-        let subject = match flags.itself {
+        let subject = match flags.etcd_as_subject {
             true => peers.join("etcd"),
             false => server::dev_build()?,
         };
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn seed_runs_only_that_seed() {
+    fn the_flags_select_one_seed_or_a_range() {
         let seeds = |line: &str| CommandLine::parse_from(line.split(' ')).flags.seeds();
         assert_eq!(seeds("wire --seed 9"), 9..10);
         assert_eq!(seeds("wire --start-seed 21 --seeds 10"), 21..31);

@@ -3,31 +3,31 @@ use tonic::{Code, Status};
 use crate::normalise::{Ids, Normalise};
 
 /// Maximum difference between the remaining times of the same lease on two servers, in seconds.
-const CLOCK_TOLERANCE: i64 = 2;
+const TTL_TOLERANCE: i64 = 2;
 
 /// The result of a request, in a form that can be compared between two servers.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
     /// The normalised response, or code and text of the error.
     pub text: String,
-    /// Numbers that depend on time and may differ by [`CLOCK_TOLERANCE`].
-    pub clocks: Vec<i64>,
+    /// The remaining TTLs of the leases in the response. They may differ by [`TTL_TOLERANCE`].
+    pub remaining_ttls: Vec<i64>,
     /// Revision of the response header, 0 without a header.
     pub revision: i64,
     /// Code and text of the error, if the request failed.
     pub error: Option<(Code, String)>,
-    /// Canonical id of a granted lease.
+    /// Canonical id of a granted lease, see [`Ids`].
     pub lease: i64,
 }
 
 impl Outcome {
     pub fn response<T: Normalise>(mut response: T, ids: &mut Ids) -> Self {
         response.normalise(ids);
-        let clocks = response.take_remaining_ttls();
+        let remaining_ttls = response.take_remaining_ttls();
         Self {
             revision: response.header().map_or(0, |header| header.revision),
             text: format!("{response:?}"),
-            clocks,
+            remaining_ttls,
             ..Self::default()
         }
     }
@@ -58,10 +58,11 @@ impl Outcome {
     }
 
     pub fn equals(&self, other: &Self) -> bool {
-        let near = |(a, b): (&i64, &i64)| a.abs_diff(*b) <= CLOCK_TOLERANCE as u64;
+        let is_near = |(a, b): (&i64, &i64)| a.abs_diff(*b) <= TTL_TOLERANCE as u64;
+        let mut ttl_pairs = self.remaining_ttls.iter().zip(&other.remaining_ttls);
         self.text == other.text
-            && self.clocks.len() == other.clocks.len()
-            && self.clocks.iter().zip(&other.clocks).all(near)
+            && self.remaining_ttls.len() == other.remaining_ttls.len()
+            && ttl_pairs.all(is_near)
     }
 }
 
@@ -72,12 +73,12 @@ pub fn excerpt(text: &str, other: &str) -> String {
     if text.len() <= LENGTH {
         return text.to_owned();
     }
-    let equal = text
+    let equal_bytes = text
         .bytes()
         .zip(other.bytes())
         .take_while(|(a, b)| a == b)
         .count();
-    let start = equal.saturating_sub(BEFORE);
+    let start = equal_bytes.saturating_sub(BEFORE);
     let cut = text.bytes().skip(start).take(LENGTH).collect::<Vec<_>>();
     format!(
         "({} bytes, from {start}) …{}…",
@@ -91,10 +92,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_times_may_differ_slightly() {
-        let outcome = |text: &str, clock| Outcome {
+    fn only_remaining_ttls_may_differ_slightly() {
+        let outcome = |text: &str, ttl| Outcome {
             text: text.to_owned(),
-            clocks: vec![clock],
+            remaining_ttls: vec![ttl],
             ..Outcome::default()
         };
         assert!(outcome("a", 100).equals(&outcome("a", 102)));

@@ -21,7 +21,7 @@ use crate::{raw, sort_ties};
 /// How long to wait for a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A connection that adds the metadata to each request.
+/// A connection that adds the given [`Metadata`] to each request.
 type MemberChannel = InterceptedService<Channel, Metadata>;
 
 impl Interceptor for Metadata {
@@ -39,7 +39,7 @@ impl Interceptor for Metadata {
     }
 }
 
-/// Sends a request and normalises the response. It cannot send watch requests, which need a stream.
+/// Sends a request and normalises the response. Watch requests are not supported: they need a stream.
 pub async fn perform(target: &Target, op: &Op) -> Outcome {
     // Requests to a target are sent one after another, so nothing else changes the ids.
     let mut ids = target.ids.lock().clone();
@@ -139,6 +139,7 @@ async fn send_management_request(
     }
 }
 
+/// Converts a response or an error to an outcome.
 fn finish<T: Normalise>(response: Result<Response<T>, Status>, ids: &mut Ids) -> Outcome {
     match response {
         Ok(response) => Outcome::response(response.into_inner(), ids),
@@ -148,36 +149,36 @@ fn finish<T: Normalise>(response: Result<Response<T>, Status>, ids: &mut Ids) ->
 
 type Stream<T> = Result<Response<tonic::Streaming<T>>, Status>;
 
-/// All messages of a stream in order, and how it ended.
+/// Combines all messages of a stream, in order, and the end of the stream into one outcome.
 async fn collect<T: Normalise>(response: Stream<T>, ids: &mut Ids) -> Outcome {
     let mut stream = match response {
         Ok(stream) => stream.into_inner(),
         Err(status) => return Outcome::status(&status, ids),
     };
-    let mut all = Outcome::default();
+    let mut combined = Outcome::default();
     while let Some(next) = stream.next().await {
         match next {
             Ok(message) => {
-                let one = Outcome::response(message, ids);
-                all.text.push_str(&one.text);
-                all.text.push('\n');
-                all.clocks.extend(one.clocks);
-                all.revision = one.revision;
+                let part = Outcome::response(message, ids);
+                combined.text.push_str(&part.text);
+                combined.text.push('\n');
+                combined.remaining_ttls.extend(part.remaining_ttls);
+                combined.revision = part.revision;
             }
             Err(status) => {
                 let end = Outcome::status(&status, ids);
-                all.text.push_str(&end.text);
-                all.error = end.error;
-                return all;
+                combined.text.push_str(&end.text);
+                combined.error = end.error;
+                return combined;
             }
         }
     }
-    all.text.push_str("end");
-    all
+    combined.text.push_str("end");
+    combined
 }
 
-/// Joins the messages as a client does. The server may choose how many keys are in one message, but
-/// only the last message may contain header, count and `more`.
+/// Joins the messages of a `RangeStream` call, as a client does. The server may choose how many keys are in one
+/// message, but only the last message may set the fields `header`, `count` and `more`.
 async fn range_stream(response: Stream<pb::RangeStreamResponse>, ids: &mut Ids) -> Outcome {
     let mut stream = match response {
         Ok(stream) => stream.into_inner(),
@@ -194,7 +195,7 @@ async fn range_stream(response: Stream<pb::RangeStreamResponse>, ids: &mut Ids) 
             violations.push_str(" [a message after the one with the header]");
         }
         if part.header.is_none() && (part.more || part.count != 0 || part.kvs.is_empty()) {
-            violations.push_str(" [a message without a header has a count, `more` or no keys]");
+            violations.push_str(" [a headerless message sets count or `more`, or has no keys]");
         }
         whole.kvs.extend(part.kvs);
         whole.header = part.header;

@@ -24,7 +24,7 @@ pub async fn call(at: impl Into<HttpEndpoint>, method: &str, path: &str) -> Resu
     send(at, method, path, "").await
 }
 
-/// Reads a sample of a member's metrics. `sample` is its name, with its labels.
+/// Reads one value from a member's metrics. `sample` is the name of the metric, with its labels.
 pub async fn metric(at: impl Into<HttpEndpoint>, sample: &str) -> Result<Option<f64>> {
     let page = call(at, "GET", "/metrics").await?.body;
     let mut values = page.lines().filter_map(|line| line.strip_prefix(sample));
@@ -67,7 +67,7 @@ pub async fn send_with_headers(
     send_with_exact_headers(at, method, path, &headers, body).await
 }
 
-/// Sends a request with exactly these headers.
+/// Sends a request with these headers. Adds only `Connection: close`.
 pub async fn send_with_exact_headers(
     at: impl Into<HttpEndpoint>,
     method: &str,
@@ -131,13 +131,13 @@ fn parse(bytes: &[u8]) -> Result<HttpResponse> {
 fn unchunk(mut rest: &[u8]) -> Result<Vec<u8>> {
     let mut body = Vec::new();
     loop {
-        let line = rest
+        let line_end = rest
             .windows(2)
             .position(|two| two == b"\r\n")
             .context("a chunk has no size")?;
-        let size = std::str::from_utf8(&rest[..line])?;
+        let size = std::str::from_utf8(&rest[..line_end])?;
         let size = usize::from_str_radix(size.split(';').next().unwrap_or_default(), 16)?;
-        rest = &rest[line + 2..];
+        rest = &rest[line_end + 2..];
         if size == 0 {
             return Ok(body);
         }

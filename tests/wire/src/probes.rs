@@ -12,13 +12,13 @@ const WAIT: Duration = Duration::from_secs(30);
 /// Waits until `/readyz` fails with a text that contains `reason`. Then checks that `/livez` succeeds.
 pub async fn wait_until_not_ready(port: u16, reason: &str) -> Result<()> {
     let mut response = None;
-    let waited = wait_async("not ready", WAIT, tokio::time::sleep, async || {
+    let wait = wait_async("not ready", WAIT, tokio::time::sleep, async || {
         // The member does not listen immediately.
         response = plain_http::call(port, "GET", "/readyz").await.ok();
         Ok(matches!(&response, Some(found) if found.status == 503 && found.body.contains(reason)))
     });
-    let waited = waited.await;
-    waited.with_context(|| format!("expected {reason:?}, but /readyz returned {response:?}"))?;
+    let result = wait.await;
+    result.with_context(|| format!("expected {reason:?}, but /readyz returned {response:?}"))?;
     let live = plain_http::call(port, "GET", "/livez").await?;
     ensure!(live.status == 200, "the member is not alive: {live:?}");
     Ok(())

@@ -7,7 +7,7 @@ use crate::reflect::reflect;
 /// Maximum length of a request's description in a report, in bytes.
 const MAX_DESCRIPTION: usize = 1500;
 
-/// One request to both servers. Lease and member ids are canonical.
+/// One request to both servers. Lease and member ids are canonical: `normalise::Ids` maps them to the real ids.
 #[derive(Clone, Debug)]
 pub enum Request {
     Range(pb::RangeRequest),
@@ -82,8 +82,8 @@ impl Request {
         }
     }
 
-    /// The message with the names and types of its fields. For several messages on a stream, it is the
-    /// first one. For raw bytes, returns `None`.
+    /// Returns the protobuf message, with the names and types of its fields. If the request has several
+    /// messages, returns the first one. For raw bytes, returns `None`.
     pub fn message(&self) -> Option<DynamicMessage> {
         Some(match self {
             Self::Range(range) | Self::RangeStream(range) => reflect("RangeRequest", range),
@@ -131,9 +131,9 @@ impl Request {
             while !text.is_char_boundary(end) {
                 end -= 1;
             }
-            let whole = text.len();
+            let length = text.len();
             text.truncate(end);
-            text.push_str(&format!("… ({whole} bytes)"));
+            text.push_str(&format!("… ({length} bytes)"));
         }
         text
     }

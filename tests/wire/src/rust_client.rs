@@ -35,7 +35,7 @@ impl Results {
 
     /// Adds the error of a call that must fail.
     fn add_error<T>(&mut self, response: Result<T, Error>) -> Result<()> {
-        let error = response.err().context("no error")?;
+        let error = response.err().context("the call must fail")?;
         self.0.push(error.to_string());
         Ok(())
     }
@@ -83,7 +83,7 @@ async fn compare(part: &str, [reference, subject]: &mut [Side; 2]) -> Result<()>
     Ok(())
 }
 
-/// Runs one part. It expects an empty store or the data of the parts before it.
+/// Runs one part. The store must be empty, or contain only the data of the earlier parts.
 pub async fn run_part(part: &str, client: &mut Client) -> Output {
     match part {
         "kv" => kv(client).await,
@@ -94,7 +94,7 @@ pub async fn run_part(part: &str, client: &mut Client) -> Output {
     }
 }
 
-fn record(kv: &KeyValue) -> String {
+fn format_kv(kv: &KeyValue) -> String {
     format!(
         "{:?}={:?} created {} modified {} version {} leased {}",
         String::from_utf8_lossy(kv.key()),
@@ -106,8 +106,8 @@ fn record(kv: &KeyValue) -> String {
     )
 }
 
-fn records(kvs: &[KeyValue]) -> Vec<String> {
-    kvs.iter().map(record).collect()
+fn format_kvs(kvs: &[KeyValue]) -> Vec<String> {
+    kvs.iter().map(format_kv).collect()
 }
 
 fn revision_of(header: Option<&ResponseHeader>) -> i64 {
@@ -119,7 +119,7 @@ async fn kv(client: &mut Client) -> Output {
     for (key, value) in [("a", "1"), ("b", "2"), ("a", "3"), ("c", "")] {
         let options = PutOptions::new().with_prev_key();
         let put = client.put(key, value, Some(options)).await?;
-        results.add((revision_of(put.header()), put.prev_key().map(record)));
+        results.add((revision_of(put.header()), put.prev_key().map(format_kv)));
     }
     for options in [
         GetOptions::new().with_all_keys(),
@@ -137,15 +137,15 @@ async fn kv(client: &mut Client) -> Output {
         GetOptions::new().with_prefix().with_min_mod_revision(4),
     ] {
         let got = client.get("a", Some(options)).await?;
-        results.add((got.count(), got.more(), records(got.kvs())));
+        results.add((got.count(), got.more(), format_kvs(got.kvs())));
     }
     results.add_error(client.get("", None).await)?;
-    let future = GetOptions::new().with_revision(99);
-    results.add_error(client.get("a", Some(future)).await)?;
+    let future_revision = GetOptions::new().with_revision(99);
+    results.add_error(client.get("a", Some(future_revision)).await)?;
     let options = DeleteOptions::new().with_range("c").with_prev_key();
     let deleted = client.delete("a", Some(options)).await?;
     let revision = revision_of(deleted.header());
-    results.add((revision, deleted.deleted(), records(deleted.prev_kvs())));
+    results.add((revision, deleted.deleted(), format_kvs(deleted.prev_kvs())));
     results.add(revision_of(client.compact(5, None).await?.header()));
     results.add_error(client.compact(5, None).await)?;
     Ok(results.0)
@@ -176,8 +176,8 @@ async fn txn(client: &mut Client) -> Output {
             }
         }
     }
-    let twice = vec![TxnOp::put("d", "1", None), TxnOp::put("d", "2", None)];
-    results.add_error(client.txn(Txn::new().and_then(twice)).await)?;
+    let duplicate_puts = vec![TxnOp::put("d", "1", None), TxnOp::put("d", "2", None)];
+    results.add_error(client.txn(Txn::new().and_then(duplicate_puts)).await)?;
     Ok(results.0)
 }
 
@@ -195,8 +195,8 @@ async fn lease(client: &mut Client) -> Output {
         results.add((response.id() == id, response.ttl()));
     }
     let options = LeaseTimeToLiveOptions::new().with_keys();
-    let left = client.lease_time_to_live(id, Some(options)).await?;
-    results.add((left.granted_ttl(), left.keys(), left.ttl() > 590));
+    let info = client.lease_time_to_live(id, Some(options)).await?;
+    results.add((info.granted_ttl(), info.keys(), info.ttl() > 590));
     results.add(client.leases().await?.leases().len());
     results.add(revision_of(client.lease_revoke(id).await?.header()));
     results.add(client.get("leased", None).await?.count());
@@ -218,11 +218,11 @@ async fn watch(client: &mut Client) -> Output {
     let last = revision_of(client.delete("w/1", None).await?.header());
     let mut newest = 0;
     while newest < last {
-        for event in next(&mut stream).await?.events() {
+        for event in next_response(&mut stream).await?.events() {
             let kv = event.kv().context("an event without a key")?;
             newest = kv.mod_revision();
-            let before = event.prev_kv().map(record);
-            results.add((event.event_type(), record(kv), before));
+            let before = event.prev_kv().map(format_kv);
+            results.add((event.event_type(), format_kv(kv), before));
         }
     }
     let filtered = WatchOptions::new()
@@ -231,17 +231,17 @@ async fn watch(client: &mut Client) -> Output {
         .with_filters(vec![WatchFilterType::NoPut]);
     stream.watch("w/1", Some(filtered)).await?;
     for _ in 0..2 {
-        let message = next(&mut stream).await?;
+        let message = next_response(&mut stream).await?;
         let events = message.events().len();
         results.add((message.watch_id(), message.created(), events));
     }
     stream.cancel(7).await?;
-    let message = next(&mut stream).await?;
+    let message = next_response(&mut stream).await?;
     results.add((message.watch_id(), message.canceled()));
     Ok(results.0)
 }
 
-async fn next(stream: &mut WatchStream) -> Result<WatchResponse> {
+async fn next_response(stream: &mut WatchStream) -> Result<WatchResponse> {
     let message = tokio::time::timeout(WATCH_WAIT, stream.message()).await;
     message.context("no response")??.context("the stream ended")
 }
@@ -249,8 +249,8 @@ async fn next(stream: &mut WatchStream) -> Result<WatchResponse> {
 async fn maintenance(client: &mut Client) -> Output {
     let mut results = Results::default();
     let status = client.status().await?;
-    let is_current = status.version().starts_with("3.7.");
-    results.add((is_current, status.leader() != 0, status.is_learner()));
+    let is_3_7 = status.version().starts_with("3.7.");
+    results.add((is_3_7, status.leader() != 0, status.is_learner()));
     results.add(client.hash_kv(0).await?.compact_version());
     client.defragment().await?;
     results.add(client.member_list().await?.members().len());

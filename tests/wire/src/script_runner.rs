@@ -22,12 +22,12 @@ const INTERNAL_CHANGE_POLL: Duration = Duration::from_millis(100);
 pub struct ScriptRunner {
     pub pair: ServerPair,
     step: usize,
-    /// The current request, for reports.
-    current: String,
+    /// Describes the current request or wait, for reports.
+    current_action: String,
 }
 
 pub type StepResult<T = ()> = Result<T, Difference>;
-/// The body of a script, as a value for a table.
+/// The body of a script. It is a function pointer, so that a constant table of scripts can hold it.
 pub type Body = for<'a> fn(&'a mut ScriptRunner) -> Pin<Box<dyn Future<Output = StepResult> + 'a>>;
 
 impl ScriptRunner {
@@ -35,20 +35,20 @@ impl ScriptRunner {
         Self {
             pair,
             step: 0,
-            current: String::new(),
+            current_action: String::new(),
         }
     }
 
     /// The step at which the script stopped.
     pub fn position(&self) -> String {
-        format!("  step {}: {}", self.step, self.current)
+        format!("  step {}: {}", self.step, self.current_action)
     }
 
-    /// Sends a request to both servers, whose responses must be equal.
+    /// Sends a request to both servers. Their responses must be equal.
     pub async fn send(&mut self, request: impl Into<Op>) -> StepResult<Outcome> {
         let op = request.into();
         self.step += 1;
-        self.current = op.describe();
+        self.current_action = op.describe();
         self.pair.run(&op).await
     }
 
@@ -93,15 +93,15 @@ impl ScriptRunner {
     /// Waits until the servers have reached `revision` by themselves, for example because a lease expired.
     pub async fn wait_for_revision(&mut self, revision: i64) -> StepResult {
         let read = Op::new(get("none"));
-        let reached = async |side: &Side| perform(&side.target, &read).await.revision;
-        self.wait_for("revision", revision, reached).await?;
+        let revision_of = async |side: &Side| perform(&side.target, &read).await.revision;
+        self.wait_for("revision", revision, revision_of).await?;
         self.pair.state.revision = self.pair.state.revision.max(revision);
         Ok(())
     }
 
     /// Waits until both servers report `version` as their storage version.
     pub async fn wait_for_storage_version(&mut self, version: &str) -> StepResult {
-        let reported = async |side: &Side| {
+        let version_of = async |side: &Side| {
             let mut maintenance = side.target.at(0).maintenance.clone();
             let status = maintenance.status(pb::StatusRequest {}).await;
             status.map_or_else(
@@ -110,7 +110,7 @@ impl ScriptRunner {
             )
         };
         let version = version.to_owned();
-        self.wait_for("storage version", version, reported).await
+        self.wait_for("storage version", version, version_of).await
     }
 
     /// Waits until both servers know the cluster version. Before that, they refuse to validate a downgrade.
@@ -133,7 +133,7 @@ impl ScriptRunner {
         expected: T,
         read: impl AsyncFn(&Side) -> T,
     ) -> StepResult {
-        self.current = format!("waiting for the {name} {expected:?}");
+        self.current_action = format!("waiting for the {name} {expected:?}");
         let deadline = Instant::now() + INTERNAL_CHANGE_WAIT;
         let read_until_expected = async |side: &Side| {
             loop {
@@ -153,7 +153,7 @@ impl ScriptRunner {
     }
 
     pub async fn sleep(&mut self, time: Duration) {
-        self.current = format!("waiting {time:?}");
+        self.current_action = format!("waiting {time:?}");
         sleep(time).await;
     }
 }

@@ -19,8 +19,8 @@ use crate::target::Target;
 const EVENT_WAIT: Duration = Duration::from_secs(15);
 /// How long to wait for a response that must not arrive.
 const SILENCE: Duration = Duration::from_millis(150);
-/// Every 100 ms, etcd sends old events to the watchers that are behind. If no progress response can show
-/// that a watcher has caught up, the suite waits this long.
+/// How long to wait for a watcher to catch up, if its stream does not answer progress requests. Every
+/// 100 ms, etcd sends old events to the watchers that are behind.
 const CATCH_UP: Duration = Duration::from_millis(500);
 /// etcd ignores a progress request while a watcher catches up, so the request is repeated after
 /// this time.
@@ -68,14 +68,14 @@ impl Side {
         skip: impl Fn(&pb::WatchResponse) -> bool,
     ) -> Option<pb::WatchResponse> {
         let mut found = None;
-        let look = |log: &mut Log| {
+        let take_control = |log: &mut Log| {
             while log.controls.front().is_some_and(&skip) {
                 log.controls.pop_front();
             }
             found = log.controls.pop_front();
             found.is_some() || log.end_reason.is_some()
         };
-        self.streams[stream].wait_until(wait, look).await;
+        self.streams[stream].wait_until(wait, take_control).await;
         let mut response = found?;
         response.normalise(&mut self.target.ids.lock());
         Some(response)
@@ -145,7 +145,7 @@ impl ServerPair {
         Ok(pair)
     }
 
-    /// Calls `read` for both servers at the same time and returns the result, which must be equal.
+    /// Calls `read` for both servers at the same time. Returns the result if it is the same for both.
     pub async fn compare<T: fmt::Debug + PartialEq>(
         &self,
         context: &str,
@@ -156,8 +156,8 @@ impl ServerPair {
         equal(context, reference, subject)
     }
 
-    /// Sends one request to both servers. Returns the outcome of the reference if both are equal,
-    /// otherwise the difference.
+    /// Sends one request to both servers. If the two outcomes are equal, returns the outcome of the
+    /// reference. Otherwise returns the difference.
     pub async fn run(&mut self, op: &Op) -> Result<Outcome, Difference> {
         match &op.request {
             Request::WatchCreate { stream, create } => {
@@ -177,7 +177,7 @@ impl ServerPair {
     }
 
     async fn send_unary(&mut self, op: &Op) -> Result<Outcome, Difference> {
-        // If a watcher is still catching up, it depends on timing whether a compaction cancels it. So all
+        // Depending on timing, a compaction may cancel a watcher that is still catching up. So all
         // watchers must catch up first.
         if matches!(op.request, Request::Compact(_)) {
             self.catch_up().await?;
@@ -190,9 +190,9 @@ impl ServerPair {
             tokio::join!(perform(&reference.target, op), perform(&subject.target, op));
         self.state.update(op, &expected);
         if !expected.equals(&found) {
-            let text = |outcome: &Outcome| match outcome.clocks.is_empty() {
+            let text = |outcome: &Outcome| match outcome.remaining_ttls.is_empty() {
                 true => outcome.text.clone(),
-                false => format!("{} clocks {:?}", outcome.text, outcome.clocks),
+                false => format!("{} TTLs {:?}", outcome.text, outcome.remaining_ttls),
             };
             return Err(Difference {
                 context: "response".to_owned(),
@@ -274,8 +274,8 @@ impl ServerPair {
         kind: &str,
     ) -> Result<pb::WatchResponse, Difference> {
         let context = format!("{kind} on stream {stream}");
-        let next = async |side: &Side| side.next_control(stream, EVENT_WAIT, is_progress).await;
-        let response = self.compare(&context, next).await?;
+        let receive = async |side: &Side| side.next_control(stream, EVENT_WAIT, is_progress).await;
+        let response = self.compare(&context, receive).await?;
         response.ok_or_else(|| Difference::unexpected(context, "no response"))
     }
 
@@ -283,14 +283,14 @@ impl ServerPair {
     /// event.
     async fn catch_up(&mut self) -> Result<(), Difference> {
         self.settle().await?;
-        let mut behind = Vec::new();
+        let mut lagging_streams = Vec::new();
         for watcher in &mut self.state.watchers {
             if std::mem::take(&mut watcher.may_lag) {
-                behind.push(watcher.stream);
+                lagging_streams.push(watcher.stream);
             }
         }
-        behind.dedup();
-        for stream in behind {
+        lagging_streams.dedup();
+        for stream in lagging_streams {
             if self.state.answers_progress(stream) {
                 self.compare_progress(stream).await?;
             } else {
@@ -310,11 +310,12 @@ impl ServerPair {
         };
         let receive = async |side: &Side| {
             let witness = &side.streams[0];
-            let done = |log: &mut Log| is_complete(log) || log.end_reason.is_some();
-            witness.wait_until(EVENT_WAIT, done).await;
+            let is_done = |log: &mut Log| is_complete(log) || log.end_reason.is_some();
+            witness.wait_until(EVENT_WAIT, is_done).await;
             witness.with_log(|log| (is_complete(log), log.end_reason.clone()))
         };
-        let context = format!("the witness has revision {revision}; end of its stream");
+        let context =
+            format!("witness (has it reached revision {revision}? why did its stream end?)");
         let found = self.compare(&context, receive).await?;
         if found != (true, None) {
             return Err(Difference::unexpected(context, found));
@@ -323,9 +324,9 @@ impl ServerPair {
     }
 
     /// Waits until every watcher of both servers has received all events up to the current
-    /// revision, and compares them. The expected events follow from the history of the witness.
+    /// revision. Then compares the events. The expected events follow from the history of the witness.
     pub async fn settle(&mut self) -> Result<(), Difference> {
-        // The list is empty only after `stop_comparing_events`. Before that, it has at least the witness.
+        // `watchers` is empty only after `stop_comparing_events`. Before that call, the witness is always in the list.
         if self.state.watchers.is_empty() {
             return Ok(());
         }
@@ -349,7 +350,8 @@ impl ServerPair {
                 })
             };
             let received = self.compare(&context, receive).await?;
-            if received.2.len() != count || !received.0.is_empty() {
+            let (violations, _, events) = &received;
+            if events.len() != count || !violations.is_empty() {
                 let context = format!("{context}: expected {count} events and no violation");
                 return Err(Difference::unexpected(context, received));
             }

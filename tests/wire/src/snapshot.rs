@@ -25,7 +25,7 @@ use tools::Tools;
 
 /// Number of keys for the round trip; with `--long` ten times as many.
 const MANY_KEYS: usize = 20_000;
-/// By how much some restores increase the revision, and the flags for this.
+/// Some restores increase the revision by this number. They use the flags in `BUMP_FLAGS`.
 const REVISION_BUMP: i64 = 1_000_000;
 const BUMP_FLAGS: [&str; 2] = ["--bump-revision=1000000", "--mark-compacted"];
 
@@ -35,16 +35,16 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         true => 10 * MANY_KEYS,
         false => MANY_KEYS,
     };
-    let restored = |name, from, to, members| {
+    let restore_case = |name, from, to, members| {
         with_tools(name, async move |tools| {
             restore_and_compare(tools, from, to, members).await
         })
     };
     vec![
         with_tools("stream", stream::run),
-        restored("to-etcd", Product::Mainstay, Product::Etcd, 1),
-        restored("from-etcd", Product::Etcd, Product::Mainstay, 1),
-        restored("three-members", Product::Etcd, Product::Mainstay, 3),
+        restore_case("to-etcd", Product::Mainstay, Product::Etcd, 1),
+        restore_case("from-etcd", Product::Etcd, Product::Mainstay, 1),
+        restore_case("three-members", Product::Etcd, Product::Mainstay, 3),
         with_tools("bumped-revision", bumped_revision),
         with_tools("restore-by-intent", restore_intent::run),
         with_tools("restore-on-small-volume", restore_intent::on_small_volume)
@@ -120,18 +120,18 @@ async fn restore_and_compare(
     to: Product,
     members: usize,
 ) -> Result<()> {
-    let (first, file) = start_with_backup(tools, from).await?;
-    let expected = Contents::read(&first).await?;
+    let (source, file) = start_with_backup(tools, from).await?;
+    let expected = Contents::read(&source).await?;
     tools.compare_status(&file, &expected).await?;
-    let mut second = start_restored(tools, to, members, &file, &[]).await?;
-    expected.compare_with(&second, "restored").await?;
+    let mut restored = start_restored(tools, to, members, &file, &[]).await?;
+    expected.compare_with(&restored, "restored").await?;
     // The restored cluster must accept the same writes.
-    fill::write_more(&first).await?;
-    fill::write_more(&second).await?;
-    let latest = Contents::read(&first).await?;
-    latest.compare_with(&second, "after further writes").await?;
-    restart(&mut second).await?;
-    latest.compare_with(&second, "after a crash").await
+    fill::write_more(&source).await?;
+    fill::write_more(&restored).await?;
+    let latest = Contents::read(&source).await?;
+    latest.compare_with(&restored, "after more writes").await?;
+    restart(&mut restored).await?;
+    latest.compare_with(&restored, "after a crash").await
 }
 
 /// Starts a cluster whose members are all restored from the backup.
@@ -149,12 +149,15 @@ async fn start_restored(
 /// After a restore with an increased revision, both servers must have the same revision and
 /// contents.
 async fn bumped_revision(tools: &Tools) -> Result<()> {
-    let (_first, file) = start_with_backup(tools, Product::Etcd).await?;
+    let (_source, file) = start_with_backup(tools, Product::Etcd).await?;
     let etcd = start_restored(tools, Product::Etcd, 1, &file, &BUMP_FLAGS).await?;
     let mainstay = start_restored(tools, Product::Mainstay, 1, &file, &BUMP_FLAGS).await?;
     let expected = Contents::read(&etcd).await?;
     let revision = expected.revision;
-    ensure!(revision > REVISION_BUMP, "revision {revision}");
+    ensure!(
+        revision > REVISION_BUMP,
+        "etcd's restore did not increase the revision: it is {revision}"
+    );
     expected.compare_with(&mainstay, "restored").await?;
     fill::write_more(&etcd).await?;
     fill::write_more(&mainstay).await?;
@@ -166,20 +169,20 @@ async fn bumped_revision(tools: &Tools) -> Result<()> {
 /// lost.
 async fn import(tools: &Tools) -> Result<()> {
     // With these flags etcd does not commit to its database after the start.
-    let lagging = Product::Etcd.plan(tools, 1);
-    let lagging = lagging.flag("--backend-batch-interval=1h");
-    let mut first = Cluster::start(&lagging.flag("--backend-batch-limit=1000000")).await?;
-    let old_dir = first.data_dir(0);
+    let etcd_plan = Product::Etcd.plan(tools, 1);
+    let etcd_plan = etcd_plan.flag("--backend-batch-interval=1h");
+    let mut source = Cluster::start(&etcd_plan.flag("--backend-batch-limit=1000000")).await?;
+    let old_dir = source.data_dir(0);
     let plan = Product::Mainstay.plan(tools, 1);
-    let refusal = tools.refused_import(&old_dir, first.dir()).await?;
+    let refusal = tools.expect_import_to_fail(&old_dir, source.dir()).await?;
     ensure!(refusal.contains("stop etcd first"), "{refusal}");
-    fill::write_all_kinds(&first).await?;
-    let before = Contents::read(&first).await?;
-    fill::write_more(&first).await?;
-    let after = Contents::read(&first).await?;
-    ensure!(after.revision > before.revision, "nothing was added");
-    first.kill_all()?;
+    fill::write_all_kinds(&source).await?;
+    let before = Contents::read(&source).await?;
+    fill::write_more(&source).await?;
+    let after = Contents::read(&source).await?;
+    ensure!(after.revision > before.revision, "no new revision");
+    source.kill_all()?;
     let import = async |member: &NewMember| tools.import(&old_dir, member).await;
-    let second = Cluster::start_prepared(&plan, import).await?;
-    after.compare_with(&second, "imported").await
+    let imported = Cluster::start_prepared(&plan, import).await?;
+    after.compare_with(&imported, "imported").await
 }

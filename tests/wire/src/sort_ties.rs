@@ -1,13 +1,16 @@
+//! Normalises sorted range responses, so that the order of records with the same sort value does not matter.
+
 use mainstay_proto::etcdserverpb::{
     self as pb, request_op::Request as OpRequest, response_op::Response as OpResponse,
 };
 use mainstay_proto::mvccpb::KeyValue;
 use pb::range_request::SortTarget;
 
-/// If several records have the same sort value, sorts them by key. etcd's sort is not stable, so their
-/// order is not defined. If the limit removes some of these records, it is also not defined which ones
-/// remain. So if the limit has cut the result, this function clears all fields except the sort value in
-/// the last group of records.
+/// Records with the same sort value form a group. This function sorts each group by key. etcd's sort is not
+/// stable, so etcd can return the records of a group in any order.
+///
+/// The limit of the request can cut a group, and it is not defined which records of the group remain. So if the
+/// limit has cut the result, the records of the last group keep only their sort value.
 pub fn sort_range(request: &pb::RangeRequest, response: &mut pb::RangeResponse) {
     if request.sort_target == SortTarget::Key as i32 {
         return;
@@ -17,8 +20,8 @@ pub fn sort_range(request: &pb::RangeRequest, response: &mut pb::RangeResponse) 
     let mut start = 0;
     while start < kvs.len() {
         let value = sort_value_only(&kvs[start], target);
-        let same = |kv: &KeyValue| sort_value_only(kv, target) == value;
-        let length = kvs[start..].iter().take_while(|kv| same(kv)).count();
+        let is_in_group = |kv: &KeyValue| sort_value_only(kv, target) == value;
+        let length = kvs[start..].iter().take_while(|kv| is_in_group(kv)).count();
         let group = &mut kvs[start..start + length];
         group.sort_by(|a, b| a.key.cmp(&b.key));
         if more && start + length == kvs.len() {

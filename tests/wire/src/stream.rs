@@ -38,8 +38,8 @@ pub struct Log {
 
 impl Log {
     fn add(&mut self, mut response: WatchResponse, ids: &Ids) {
-        for one in &mut response.events {
-            normalise_event(one, ids);
+        for event in &mut response.events {
+            normalise_event(event, ids);
         }
         if response.created || response.canceled || response.events.is_empty() {
             self.add_control(response);
@@ -74,11 +74,11 @@ impl Log {
     /// Checks the revisions of a watcher: they increase, they are not above the header's revision,
     /// and the events of one revision are in one response, unless the server sends fragments.
     fn check_order(&mut self, id: i64, response: &WatchResponse) {
-        let mut broken = Vec::new();
+        let mut violations = Vec::new();
         let header = header_revision(response);
         let newest = self.newest_header.entry(id).or_insert(0);
         if header < *newest {
-            broken.push(format!("header revision {header} after {newest}"));
+            violations.push(format!("header revision {header} after {newest}"));
         }
         *newest = header.max(*newest);
         let last = self.events.get(&id).and_then(|events| events.last());
@@ -86,23 +86,23 @@ impl Log {
         for (at, event) in response.events.iter().enumerate() {
             let revision = event_revision(event);
             if revision < last {
-                broken.push(format!("revision {revision} after {last}"));
+                violations.push(format!("revision {revision} after {last}"));
             }
             if at == 0 && revision == last && !self.in_fragment.contains(&id) {
-                broken.push(format!("revision {revision} in two responses"));
+                violations.push(format!("revision {revision} in two responses"));
             }
             if revision > header {
-                broken.push(format!("event {revision} above its header {header}"));
+                violations.push(format!("event {revision} above its header {header}"));
             }
             last = revision;
         }
-        let broken = broken.into_iter();
+        let violations = violations.into_iter();
         self.violations
-            .extend(broken.map(|rule| format!("watch {id}: {rule}")));
+            .extend(violations.map(|rule| format!("watch {id}: {rule}")));
     }
 }
 
-/// The revision of an event, 0 without a key.
+/// The revision of an event, or 0 if the event has no `kv`.
 pub fn event_revision(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
@@ -117,8 +117,8 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// Opens a stream. `ids` is used to normalise the events. It is shared, so the stream also sees lease
-    /// ids that are added later.
+    /// Opens a stream. The stream normalises its events with `ids`. The caller shares `ids` with the
+    /// stream, so the stream also sees lease ids that are added later.
     pub fn open(connection: &Connection, ids: Arc<Mutex<Ids>>) -> Self {
         let (requests, queue) = mpsc::channel(QUEUE);
         let log = Arc::new(Mutex::new(Log::default()));
@@ -157,9 +157,13 @@ impl Stream {
         let _ = self.requests.send(request).await;
     }
 
-    /// Waits until `done` returns true for the log. Returns false after `wait`.
-    pub async fn wait_until(&self, wait: Duration, mut done: impl FnMut(&mut Log) -> bool) -> bool {
-        let deadline = tokio::time::Instant::now() + wait;
+    /// Waits until `done` returns true for the log. Returns false if that does not happen within `timeout`.
+    pub async fn wait_until(
+        &self,
+        timeout: Duration,
+        mut done: impl FnMut(&mut Log) -> bool,
+    ) -> bool {
+        let deadline = tokio::time::Instant::now() + timeout;
         loop {
             let change = self.changed.notified();
             tokio::pin!(change);
@@ -245,7 +249,7 @@ mod tests {
             response(0, 3, &[4]),
             response(0, 9, &[2]),
         ]);
-        let all = log.violations.join("\n");
+        let violations = log.violations.join("\n");
         for expected in [
             "before its created",
             "in two responses",
@@ -253,7 +257,10 @@ mod tests {
             "revision 2 after 4",
             "header revision 3 after 4",
         ] {
-            assert!(all.contains(expected), "{expected} is missing in {all}");
+            assert!(
+                violations.contains(expected),
+                "{expected} is missing in {violations}"
+            );
         }
     }
 }

@@ -79,7 +79,7 @@ pub struct Target {
 
 impl Target {
     pub async fn open(cluster: &Cluster) -> Result<Self> {
-        let mut reached = Vec::new();
+        let mut members = Vec::new();
         for (at, peer) in cluster.members.iter().enumerate() {
             let connection = cluster.connect(at).await?;
             let status = connection
@@ -89,13 +89,14 @@ impl Target {
                 .await;
             let status = status.context("status")?.into_inner();
             let header = status.header.unwrap_or_default();
-            reached.push((header.member_id != status.leader, header, peer, connection));
+            let is_follower = header.member_id != status.leader;
+            members.push((is_follower, header, peer, connection));
         }
         // Put the leader first. The sort is stable, so the followers keep the order of their names.
-        reached.sort_by_key(|member| member.0);
+        members.sort_by_key(|member| member.0);
         let mut connections = Vec::new();
         let mut ids = Ids::default();
-        for (at, (_, header, peer, connection)) in reached.into_iter().enumerate() {
+        for (at, (_, header, peer, connection)) in members.into_iter().enumerate() {
             ids.cluster = header.cluster_id;
             ids.members.push((header.member_id, peer.name.clone()));
             ids.urls.push((peer.peer_url(), format!("peer-url-{at}")));

@@ -31,11 +31,11 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
     cases.add("2,000 idle connections", step(idle::run));
     cases.add(
         "rotation of certificates and revocation list under load",
-        step(rotation::certificates),
+        step(rotation::replace_certificates),
     );
-    cases.add("rotation of the CA under load", step(rotation::authority));
+    cases.add("rotation of the CA under load", step(rotation::replace_ca));
     let mut cases = cases.into_cases();
-    cases.push(case("--auto-tls and --peer-auto-tls", automatic));
+    cases.push(case("--auto-tls and --peer-auto-tls", check_auto_tls));
     cases
 }
 
@@ -75,7 +75,7 @@ async fn check_backup(options: &Options, cluster: &mut TlsCluster) -> Result<()>
         (&[endpoint, cert, key], "unknown authority"),
     ] {
         match run_command(mainstay, flags, &line).await {
-            Ok(out) => bail!("{flags:?}: {out}"),
+            Ok(out) => bail!("expected a failure with {flags:?}, got: {out}"),
             Err(error) if format!("{error:#}").contains(reason) => {}
             Err(error) => bail!("expected {reason}: {error:#}"),
         }
@@ -89,7 +89,7 @@ async fn run_command(binary: &Path, flags: &[&str], line: &str) -> Result<String
 }
 
 /// Members that create their own certificates.
-async fn automatic(options: &Options) -> Result<()> {
+async fn check_auto_tls(options: &Options) -> Result<()> {
     let etcdctl = options.program("etcdctl")?;
     let cluster = TlsCluster::start_with_auto_tls(options.subject()).await?;
     let endpoints = format!("--endpoints={}", cluster.endpoints());

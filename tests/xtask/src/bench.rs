@@ -21,8 +21,9 @@ pub fn run(arguments: &[String]) -> Result<()> {
     tasks::run_command(command.env("MAINSTAY_BIN", program))
 }
 
-/// Only the benchmark `client` measures code that runs inside `mainstay-bench`. The other benchmarks
-/// measure the servers, so they do not need a second release build of many crates.
+/// Uses a release build of `mainstay-bench` only for the benchmark `client`, which measures code inside that program.
+/// The other benchmarks measure the servers, so a development build of `mainstay-bench` is enough for them. This avoids
+/// compiling many crates again.
 fn bench_command(arguments: &[String]) -> Result<Command> {
     const NAME: &str = "mainstay-bench";
     let mut command = match arguments.iter().any(|argument| argument == "client") {

@@ -1,5 +1,5 @@
-//! `cargo xtask charts render`: updates the generated files of the Helm chart, such as its copy of `crds/`, and the
-//! kustomize base, which is generated from the chart.
+//! `cargo xtask charts render`: updates the generated files of the Helm chart, such as its copy of `crds/`.
+//! It also generates the kustomize base from the chart.
 
 use std::process::Command;
 

@@ -69,8 +69,8 @@ const CLIENTS: &[Client] = &[
     },
 ];
 
-/// Checks the tools of all clients. If the user is root, installs missing tools. Other users get an
-/// error that lists them.
+/// Checks the tools of all clients. If the user is root, installs the missing tools. Otherwise returns an
+/// error that lists the missing tools.
 pub fn check_tools() -> Result<()> {
     setup::install_missing(CLIENTS.iter().flat_map(|client| client.tools).collect())
 }
@@ -79,7 +79,7 @@ pub fn check_tools() -> Result<()> {
 /// a folder with one link for each client.
 ///
 /// The name of a client's folder contains a hash of its files. So a second run does nothing, and a
-/// change reinstalls only that client. The folder is renamed into place when it is complete.
+/// change reinstalls only that client. The folder gets its final name only when it is complete.
 pub fn ensure(names: &[&str]) -> Result<PathBuf> {
     let known: Vec<&str> = CLIENTS.iter().map(|client| client.name).collect();
     tasks::check_names("client", names, &known)?;

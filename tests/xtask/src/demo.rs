@@ -47,7 +47,7 @@ pub fn run(workers: usize) -> Result<()> {
     }
     let etcdctl = format!("{} --endpoints {endpoints}", etcdctl.display());
     let spec = format!(r#"{{"workers":{workers},"job":"paint"}}"#);
-    put(&etcdctl, &spec)?;
+    put_first_key(&etcdctl, &spec)?;
     print_example_commands(&etcdctl, &controllers, &cluster);
     let result = show_table(&fleet, &endpoints);
     println!("\nstopping the controllers, the workers and the members");
@@ -56,11 +56,11 @@ pub fn run(workers: usize) -> Result<()> {
         let has_exited = || Ok(controller.child.try_wait()?.is_some());
         process::wait_uninterrupted("a controller exits", STOP_LIMIT, has_exited)?;
     }
-    let stopped = Command::new(&fleet)
+    let stop_result = Command::new(&fleet)
         .args(["stop", "--endpoints", &endpoints])
         .status();
     cluster.stop(None)?;
-    stopped.context("cannot stop the workers")?;
+    stop_result.context("cannot stop the workers")?;
     result
 }
 
@@ -83,7 +83,7 @@ fn show_table(fleet: &Path, endpoints: &str) -> Result<()> {
 }
 
 /// Writes the first key with etcdctl, to show that users need no special client.
-fn put(etcdctl: &str, value: &str) -> Result<()> {
+fn put_first_key(etcdctl: &str, value: &str) -> Result<()> {
     let mut arguments = etcdctl.split(' ');
     let program = arguments.next().context("no etcdctl")?;
     let mut put = Command::new(program);

@@ -1,8 +1,7 @@
 //! `cargo xtask dist`: builds and publishes a release.
 //!
-//! `build` compiles the programs for one architecture, `pack` makes images, archives and checksums of everything
-//! that was built, `push` uploads the images and the chart to a registry. `.github/workflows/release.yml` runs all
-//! three.
+//! `build` compiles the programs for one architecture. `pack` makes images, archives and checksums of everything that
+//! was built. `push` uploads the images and the chart to a registry. `.github/workflows/release.yml` runs all three.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -75,8 +74,8 @@ fn folder() -> Result<PathBuf> {
 
 /// Compiles the named programs, or all, and copies them to `dist/<architecture>`.
 pub fn build(architecture: &str, names: &[String]) -> Result<()> {
-    let known = ARCHITECTURES.iter().find(|row| row.0 == architecture);
-    let (_, target, compiler) = known.context("unknown architecture")?;
+    let row = ARCHITECTURES.iter().find(|row| row.0 == architecture);
+    let (_, target, compiler) = row.context("unknown architecture")?;
     tasks::check_names("program", names, &PROGRAMS.map(|(name, _)| name))?;
     let output = folder()?.join(architecture);
     fs::create_dir_all(&output).with_context(|| format!("cannot create {}", output.display()))?;
@@ -114,11 +113,11 @@ fn compile(name: &str, package: &str, target: &str, compiler: &str) -> Result<()
     tasks::run_command(&mut command)
 }
 
-/// Packs images and archives of the built programs, the chart, a list of dependencies (SBOM) for each program, and
-/// the checksums of all files.
+/// Fills `dist/release`. Packs the built programs as images and archives, and packs the chart. Then writes the lists of
+/// dependencies (SBOM) of the server and the operator, and the checksums of all files.
 fn pack() -> Result<()> {
     let folder = folder()?;
-    let built = |name: &str| {
+    let builds_of = |name: &str| {
         let paths = ARCHITECTURES
             .iter()
             .map(|(architecture, ..)| (*architecture, folder.join(architecture).join(name)));
@@ -133,7 +132,7 @@ fn pack() -> Result<()> {
         let mut command = Command::new(server::test_program("mainstay-kubernetes")?);
         command.arg("release-image").arg(image_path(&release, name));
         command.arg(name);
-        let programs = built(name);
+        let programs = builds_of(name);
         if programs.is_empty() {
             bail!("{name} is not built; run `cargo xtask dist build` for each architecture");
         }
@@ -143,7 +142,7 @@ fn pack() -> Result<()> {
         tasks::run_command(&mut command)?;
     }
     for name in ARCHIVES {
-        for (architecture, path) in built(name) {
+        for (architecture, path) in builds_of(name) {
             let archive = format!("{name}-{VERSION}-linux-{architecture}.tar.gz");
             let mut command = Command::new("tar");
             command.arg("-czf").arg(release.join(archive)).arg("-C");
@@ -160,7 +159,7 @@ fn pack() -> Result<()> {
     Ok(())
 }
 
-/// Writes the dependencies of each released program in the CycloneDX format.
+/// Writes the dependencies of the server and the operator in the CycloneDX format.
 fn write_sboms(release: &Path) -> Result<()> {
     // cargo-cyclonedx writes a file next to the Cargo.toml of every package in the workspace.
     const FILE: &str = "sbom.cdx";

@@ -17,7 +17,7 @@ pub fn run(names: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Builds the named images, or all, and returns the paths of their archives.
+/// Builds the named images, or all images if `names` is empty. Returns the paths of their archives.
 pub fn ensure(names: &[&str]) -> Result<Vec<PathBuf>> {
     tasks::check_names("image", names, PROGRAMS)?;
     let wanted = if names.is_empty() { PROGRAMS } else { names };

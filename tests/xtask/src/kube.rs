@@ -92,34 +92,34 @@ fn start_node(command: &str, flags: &[String], images: &[&str]) -> Result<()> {
     let archives = image::ensure(images)?;
     // `--flag value` and `--flag=value` are the same.
     let words = || flags.iter().flat_map(|flag| flag.split('='));
-    let has = |wanted: &str| words().any(|word| word == wanted);
-    if has("--platform") && has("arm64") {
+    let has_word = |wanted: &str| words().any(|word| word == wanted);
+    if has_word("--platform") && has_word("arm64") {
         setup::install_missing(vec![&QEMU])?;
         dist::build("arm64", &["mainstay".to_owned()])?;
     }
-    let mut names = peers::NODE.to_vec();
+    let mut peer_names = peers::NODE.to_vec();
     if command == "operator"
         && !["--core", "--cert-manager", "--platform"]
             .into_iter()
-            .any(has)
+            .any(has_word)
     {
-        names.extend(peers::S3);
+        peer_names.extend(peers::S3);
     }
-    if has("--cert-manager") || has("--long") {
-        names.extend(peers::CERT_MANAGER);
+    if has_word("--cert-manager") || has_word("--long") {
+        peer_names.extend(peers::CERT_MANAGER);
     }
     let mut program = program(command)?;
     program.args(flags).args(archives);
-    program.env("MAINSTAY_PEERS", peers::ensure(&names)?);
+    program.env("MAINSTAY_PEERS", peers::ensure(&peer_names)?);
     tasks::run_command(program.env("MAINSTAY_BIN", server::dev_build()?))
 }
 
-/// `mainstay-kubernetes` with this command as its first argument.
+/// Builds `mainstay-pause` and `mainstay-kubernetes`. Returns a call of `mainstay-kubernetes <command>`.
 fn program(command: &str) -> Result<Command> {
     server::test_program("mainstay-pause")?;
     let mut program = Command::new(server::test_program("mainstay-kubernetes")?);
     program.arg(command);
-    // Ctrl-C signals both processes: the child cleans up, and this one waits for it.
+    // Ctrl-C signals both processes: `mainstay-kubernetes` cleans up, and xtask waits for it.
     interrupt::listen()?;
     Ok(program)
 }

@@ -1,5 +1,4 @@
-//! Code that `cargo xtask` shares with the other test programs: it finds and builds the programs that
-//! they need.
+//! Finds and builds the programs that the tests need. `cargo xtask` shares this code with the other test programs.
 //!
 //! This crate must not depend on a crate of `store/`. Read next: `paths.rs`.
 

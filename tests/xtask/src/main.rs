@@ -52,7 +52,7 @@ enum Task {
     #[command(disable_help_flag = true)]
     Bench(Arguments),
     /// Build etcd, Kubernetes and other tools in the versions of tests/peers
-    Peers(Programs),
+    Peers(ProgramOptions),
     /// Run a real Kubernetes node
     #[command(subcommand)]
     Kube(kube::Task),
@@ -67,7 +67,7 @@ enum Task {
     #[command(subcommand)]
     Dist(dist::Task),
     /// Install the client programs of tests/wire/clients
-    Clients(Programs),
+    Clients(ProgramOptions),
     /// Build the server and print its path
     Server {
         /// With planted faults, which the tests must detect
@@ -92,7 +92,7 @@ struct Arguments {
 }
 
 #[derive(clap::Args)]
-struct Programs {
+struct ProgramOptions {
     /// Only these programs
     names: Vec<String>,
     /// Print the path of the programs' folder on standard output
@@ -100,7 +100,7 @@ struct Programs {
     path: bool,
 }
 
-impl Programs {
+impl ProgramOptions {
     /// Builds the programs with `ensure`, which returns their folder.
     fn build(&self, ensure: fn(&[&str]) -> anyhow::Result<PathBuf>) -> anyhow::Result<()> {
         let names: Vec<&str> = self.names.iter().map(String::as_str).collect();
@@ -129,14 +129,14 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Demo { workers } => demo::run(workers),
         Task::Test { only } => test::run(&only),
         Task::Bench(arguments) => bench::run(&arguments.arguments),
-        Task::Peers(programs) => programs.build(peers::ensure),
+        Task::Peers(options) => options.build(peers::ensure),
         Task::Kube(task) => kube::run(&task),
         Task::Charts { .. } => charts::render(),
         Task::Image { names } => image::run(&names),
         Task::Dist(task) => dist::run(&task),
-        Task::Clients(programs) => {
+        Task::Clients(options) => {
             clients::check_tools()?;
-            programs.build(clients::ensure)
+            options.build(clients::ensure)
         }
         Task::Server { planted, release } => {
             let program = match (planted, release) {

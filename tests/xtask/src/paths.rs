@@ -62,7 +62,7 @@ pub fn built(profile: &str, program: &str) -> Result<PathBuf> {
 }
 
 /// The path of a program of the development build. Returns an error if it has not been built.
-pub fn existing(name: &str) -> Result<PathBuf> {
+pub fn debug_program(name: &str) -> Result<PathBuf> {
     check_exists(built("debug", name)?, "cargo build --workspace --bins")
 }
 

@@ -132,17 +132,20 @@ pub fn ensure(names: &[&str]) -> Result<PathBuf> {
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     for module in MODULES {
         let source = sources.join(module.name);
-        let built = format!("{}-{}", module.name, hash_of(&sources, &[module.name])?);
+        let module_folder = format!("{}-{}", module.name, hash_of(&sources, &[module.name])?);
         for (name, package) in module.programs {
             // A program that is already built gets a link even if `names` does not contain it. So `current` has
             // all built programs.
-            if !root.join(&built).join(name).exists() {
+            if !root.join(&module_folder).join(name).exists() {
                 if !names.is_empty() && !names.contains(name) {
                     continue;
                 }
-                build(name, package, &source, &root.join(&built))?;
+                build(name, package, &source, &root.join(&module_folder))?;
             }
-            replace_link(&folder.join(name), &Path::new("..").join(&built).join(name))?;
+            replace_link(
+                &folder.join(name),
+                &Path::new("..").join(&module_folder).join(name),
+            )?;
         }
     }
     // The link is relative, so the cache can be moved.
@@ -150,12 +153,12 @@ pub fn ensure(names: &[&str]) -> Result<PathBuf> {
     Ok(folder)
 }
 
-/// The hash of `go.mod`, `go.sum` and, if it exists, `main.go` of the named modules.
-fn hash_of(modules: &Path, names: &[&str]) -> Result<String> {
+/// Hashes the files `go.mod`, `go.sum` and `main.go` (if it exists) of the named modules.
+fn hash_of(sources: &Path, names: &[&str]) -> Result<String> {
     let mut bytes = Vec::new();
     for module in names {
         for file in ["go.mod", "go.sum", "main.go"] {
-            let path = modules.join(module).join(file);
+            let path = sources.join(module).join(file);
             if file == "main.go" && !path.exists() {
                 continue;
             }
@@ -185,7 +188,7 @@ fn build(name: &str, package: &str, module: &Path, folder: &Path) -> Result<()> 
             "-ldflags",
             &linker_flags(package),
         ])
-        // Without this tag, promtool includes the clients of all cloud providers. Other programs ignore it.
+        // Without this tag, promtool includes the clients of all cloud providers. Other programs ignore the tag.
         .args(["-tags", "remove_all_sd", "-o"])
         .arg(&partial_path)
         .arg(package)

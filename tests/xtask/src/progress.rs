@@ -18,7 +18,7 @@ use crate::paths;
 
 /// If the output is not a terminal: how often the state of cargo's progress bar is printed.
 const INTERVAL: Duration = Duration::from_secs(20);
-/// The beginning of the name of the folder in which `store/rocksdb/build.rs` compiles RocksDB.
+/// Name prefix of the folder in which `store/rocksdb/build.rs` compiles RocksDB.
 const ROCKSDB_WORK_FOLDER: &str = "compiling-";
 
 /// Runs the command, which must be `cargo build`.
@@ -64,7 +64,7 @@ pub fn run(command: &mut Command) -> Result<ExitStatus> {
         }
         let parts = rocksdb_parts(&rocksdb);
         if let Some(message) = rocksdb_message(last_parts, parts) {
-            // On a terminal, this replaces cargo's progress bar, which cargo draws again when it changes.
+            // On a terminal, the message replaces cargo's progress bar. Cargo draws the bar again when the bar changes.
             let clear = if is_terminal { "\r\x1b[K" } else { "" };
             eprintln!("{clear}{message}");
         }
@@ -124,17 +124,17 @@ fn rocksdb_parts(cache: &Path) -> Option<(usize, usize)> {
             .filter(|path| path.extension().is_some_and(|found| found == extension))
             .count()
     };
-    let (compiled, all) = (count("o"), count("cc"));
-    (all > 0).then_some((compiled, all))
+    let (compiled, total) = (count("o"), count("cc"));
+    (total > 0).then_some((compiled, total))
 }
 
-/// The message to print if more parts of RocksDB are compiled than `before`. At the end, `store/rocksdb/build.rs` deletes the
-/// parts, so `now` can also have fewer than `before`.
+/// The message to print if the number of compiled parts of RocksDB has grown. This number can also fall, because
+/// `store/rocksdb/build.rs` deletes the parts at the end.
 fn rocksdb_message(before: Option<(usize, usize)>, now: Option<(usize, usize)>) -> Option<String> {
     let (compiled_before, _) = before.unwrap_or_default();
-    let (compiled, all) = now?;
+    let (compiled, total) = now?;
     let has_grown = compiled > compiled_before;
-    has_grown.then(|| format!("RocksDB: {compiled} of {all} parts are compiled"))
+    has_grown.then(|| format!("RocksDB: {compiled} of {total} parts are compiled"))
 }
 
 #[cfg(test)]

@@ -54,15 +54,15 @@ pub fn examples() -> Result<PathBuf> {
 /// server to another name, and then restores the development build. Only the crates of the
 /// workspace are compiled twice.
 pub fn planted_build() -> Result<PathBuf> {
-    let built = paths::built("debug", "mainstay")?;
-    let planted = paths::built("debug", "mainstay-planted")?;
-    let partial = planted.with_extension("new");
+    let cargo_output = paths::built("debug", "mainstay")?;
+    let planted_path = paths::built("debug", "mainstay-planted")?;
+    let temp_path = planted_path.with_extension("new");
     eprintln!("building mainstay with planted faults");
     build(&[DEV_BUILD, &["--features", "mainstay-server/planted-faults"]].concat())?;
-    fs::copy(&built, &partial).context("cannot copy the server with planted faults")?;
-    fs::rename(&partial, &planted).context("cannot move the server with planted faults")?;
+    fs::copy(&cargo_output, &temp_path).context("cannot copy the server with planted faults")?;
+    fs::rename(&temp_path, &planted_path).context("cannot move the server with planted faults")?;
     build(DEV_BUILD)?;
-    Ok(planted)
+    Ok(planted_path)
 }
 
 /// Builds the server with the release profile and returns its path.

@@ -10,7 +10,7 @@
 //! - protoc: the Rust etcd client that the tests use; our own crates do not need it
 //! - openssl: keys for the API server in tests
 //! - Lua: tests of the health checks for Argo CD
-//! - Go: the peers (`peers.rs`)
+//! - Go: etcd, Kubernetes and the other programs of `peers.rs`
 
 use std::env;
 use std::fs;
@@ -127,8 +127,8 @@ pub fn ensure_cargo_cyclonedx() -> Result<PathBuf> {
 
 /// The path of a cargo tool. The first call compiles it into the cache.
 ///
-/// It is built without optimisation, which halves the build time, and in its own target directory,
-/// so that it does not wait for the build of the workspace.
+/// The tool is built without optimisation, which halves the build time. The build has its own target
+/// directory, so it does not wait for the build of the workspace.
 fn ensure_cargo_tool(name: &str, version: &str) -> Result<PathBuf> {
     let tools = paths::cache()?.join("tools");
     let root = tools.join(format!("{name}-{version}"));
@@ -189,7 +189,8 @@ fn has_compiler() -> bool {
     output_of(&compiler, &["--version"]).is_some()
 }
 
-/// Only root needs `mkfs`: the tests of power cuts and full disks create file systems.
+/// The tests of power cuts and full disks create file systems with `mkfs`. Only root can run these tests, so other users
+/// do not need `mkfs`.
 fn has_mkfs() -> bool {
     let paths = ["/sbin/mkfs.ext4", "/usr/sbin/mkfs.ext4"];
     !is_root() || paths.iter().any(|path| Path::new(path).exists())

@@ -68,7 +68,7 @@ pub fn table(endpoints: &[String], members: &[Status]) -> String {
         };
         let role = member.role();
         let id = format!("{:x}", member.member_id);
-        let size = bytes(member.db_size);
+        let size = format_size(member.db_size);
         lines.push(format!(
             "{endpoint:<24} {id:<17} {role:<9} {:>6} {:>10} {size:>10}",
             member.term, member.revision
@@ -78,16 +78,16 @@ pub fn table(endpoints: &[String], members: &[Status]) -> String {
 }
 
 /// Formats a size with a binary unit, such as `20.0 KiB`.
-pub fn bytes(count: u64) -> String {
+pub fn format_size(bytes: u64) -> String {
     const UNITS: [&str; 4] = ["B", "KiB", "MiB", "GiB"];
-    let mut value = count as f64;
+    let mut value = bytes as f64;
     let mut unit = 0;
     while value >= 1024.0 && unit + 1 < UNITS.len() {
         value /= 1024.0;
         unit += 1;
     }
     match unit {
-        0 => format!("{count} B"),
+        0 => format!("{bytes} B"),
         _ => format!("{value:.1} {}", UNITS[unit]),
     }
 }
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unreachable_member_has_a_line() {
+    fn the_table_has_a_line_for_an_unreachable_member() {
         let endpoints = ["127.0.0.1:2379", "127.0.0.1:1"].map(str::to_owned);
         let text = table(&endpoints, &[leader()]);
         assert!(text.contains("leader"), "{text}");
@@ -129,8 +129,8 @@ mod tests {
 
     #[test]
     fn sizes_have_units() {
-        assert_eq!(bytes(20), "20 B");
-        assert_eq!(bytes(20480), "20.0 KiB");
-        assert_eq!(bytes(3 << 30), "3.0 GiB");
+        assert_eq!(format_size(20), "20 B");
+        assert_eq!(format_size(20480), "20.0 KiB");
+        assert_eq!(format_size(3 << 30), "3.0 GiB");
     }
 }

@@ -32,8 +32,8 @@ pub struct ExternalPrograms {
     pub cargo_deny: Option<PathBuf>,
 }
 
-/// Runs the steps of a suite, writes their output to a log file and prints its last lines. Returns
-/// true if all steps passed.
+/// Runs the steps of a suite, writes their output to a log file and prints the last lines of the log.
+/// Returns true if all steps passed.
 ///
 /// Each `println!` prints a complete block, because other suites may run at the same time.
 pub fn run(suite: &Suite, external: Option<&ExternalPrograms>) -> Result<bool> {
@@ -94,10 +94,10 @@ fn run_step(command: &mut Command, log: &Path, deadline: Instant) -> Result<Opti
 fn stop_group(child: &mut Child) -> Result<()> {
     process::terminate_group(child.id());
     let has_exited = || Ok(child.try_wait()?.is_some());
-    let cleaned_up = process::wait_uninterrupted("the clean-up", CLEANUP_LIMIT, has_exited);
+    let wait_result = process::wait_uninterrupted("the clean-up", CLEANUP_LIMIT, has_exited);
     process::kill_group(child.id());
     child.wait()?;
-    if let Err(error) = cleaned_up {
+    if let Err(error) = wait_result {
         println!("a step was killed, so its mounts and files may remain: {error:#}");
     }
     Ok(())

@@ -30,13 +30,13 @@ pub struct Suite {
     pub without_root: WithoutRoot,
     /// Runs only if `--only` names it, because it takes long.
     pub by_name_only: bool,
-    /// No other suite runs at the same time, because this one uses both cores or measures time.
+    /// No other suite runs at the same time, because this suite needs two cores or measures time.
     pub runs_alone: bool,
 }
 
-/// All suites in the order in which they start. Suites that fail fast come first. Suites that need the
-/// peers come later, because the peers are built in the meantime. In a group of suites that run in
-/// parallel, the longest comes first.
+/// All suites in the order in which they start. Suites that find errors quickly come first. Suites
+/// that need the peers come later, because the peers are built while the first suites run. In a group of
+/// suites that run in parallel, the longest comes first.
 pub const SUITES: &[Suite] = &[
     local("fmt", 1, "cargo fmt --all --check -- --color never"),
     // The first build also compiles RocksDB and all other dependencies.
@@ -54,6 +54,7 @@ pub const SUITES: &[Suite] = &[
          cargo run --quiet --package mainstay-tidy",
     ),
     // This suite must run after the suite `tests`, because `tests` overwrites the server with a build that is not optimised.
+    //
     // The second step builds the examples for the suite `client`. That step uses the profile `test`, so it reuses the work of
     // the suite `build`. The two steps must be separate: with `--examples`, cargo would also build the server with the
     // features that only tests need.
@@ -160,7 +161,7 @@ pub const SUITES: &[Suite] = &[
     Suite {
         more_peers: peers::NODE,
         without_root: WithoutRoot::Skipped,
-        // Without `--core` it takes eight minutes more: see tests/kubernetes/README.md.
+        // Without `--core`, the suite would take eight minutes more: see tests/kubernetes/README.md.
         ..exclusive("operator", 12, "cargo xtask kube test operator --core")
     },
     Suite {

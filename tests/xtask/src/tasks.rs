@@ -38,14 +38,14 @@ pub fn run_command(command: &mut Command) -> Result<()> {
 /// fails, the error contains this output. Otherwise the file is deleted.
 pub fn run_build(what: &str, command: &mut Command, log: &Path) -> Result<()> {
     let begin = Instant::now();
-    let mut next_line = PROGRESS_INTERVAL;
+    let mut next_report_at = PROGRESS_INTERVAL;
     // If this function returns early, the process is dropped, which kills it.
     let mut build = Background::start(command, log)?;
     wait_until(&format!("building {what}"), BUILD_LIMIT, || {
         let elapsed = begin.elapsed();
-        if elapsed > next_line {
+        if elapsed > next_report_at {
             eprintln!("building {what}, {} s so far", elapsed.as_secs());
-            next_line += PROGRESS_INTERVAL;
+            next_report_at += PROGRESS_INTERVAL;
         }
         Ok(build.child.try_wait()?.is_some())
     })?;

@@ -11,8 +11,8 @@ use xtask::{clients, peers, setup, tasks};
 use crate::steps::{self, ExternalPrograms};
 use crate::suites::{BUILDS, PROGRAMS, SUITES, Suite, WithoutRoot};
 
-/// How many suites run in parallel. They mostly wait for servers, so three of them use about half of
-/// the CPU time of a machine with two cores.
+/// How many suites run in parallel. Suites mostly wait for servers, so three suites use only about half
+/// of the CPU time of a machine with two cores.
 const PARALLEL_SUITES: usize = 3;
 
 /// How a suite ended.
@@ -44,14 +44,14 @@ pub fn run(only: &[String]) -> Result<()> {
     }
     let needs_external = chosen.iter().any(|suite| suite.needs_external);
     let needs_cargo_deny = chosen.iter().any(|suite| suite.runs_cargo_deny());
-    let mut building =
+    let mut build_thread =
         needs_external.then(|| build_external(peers, needs_clients, needs_cargo_deny));
     let mut external: Option<ExternalPrograms> = None;
     let begin = Instant::now();
     let mut results = Vec::new();
     for group in chosen.chunk_by(|one, next| !one.runs_alone && !next.runs_alone) {
         if external.is_none() && group.iter().any(|suite| suite.needs_external) {
-            let handle = building
+            let handle = build_thread
                 .take()
                 .context("the external programs are not being built")?;
             external = Some(join(handle)?);
@@ -64,7 +64,7 @@ pub fn run(only: &[String]) -> Result<()> {
             break;
         }
     }
-    if let Some(handle) = building.take() {
+    if let Some(handle) = build_thread.take() {
         // The build of the workspace failed, so no suite will use the external programs.
         interrupt::request();
         if let Err(error) = join(handle) {
@@ -79,10 +79,10 @@ fn run_in_parallel(
     suites: &[&'static Suite],
     external: Option<&ExternalPrograms>,
 ) -> Result<Vec<SuiteResult>> {
-    let next = AtomicUsize::new(0);
+    let next_index = AtomicUsize::new(0);
     let worker = || -> Result<Vec<SuiteResult>> {
         let mut results = Vec::new();
-        while let Some(suite) = suites.get(next.fetch_add(1, Ordering::Relaxed)) {
+        while let Some(suite) = suites.get(next_index.fetch_add(1, Ordering::Relaxed)) {
             results.push(run_one(suite, external)?);
         }
         Ok(results)
@@ -91,8 +91,8 @@ fn run_in_parallel(
     thread::scope(|scope| -> Result<()> {
         let workers: Vec<_> = (0..PARALLEL_SUITES).map(|_| scope.spawn(worker)).collect();
         for worker in workers {
-            let finished = worker.join();
-            results.extend(finished.map_err(|_| anyhow!("a thread that runs suites panicked"))??);
+            let result = worker.join();
+            results.extend(result.map_err(|_| anyhow!("a thread that runs suites panicked"))??);
         }
         Ok(())
     })?;
@@ -122,8 +122,8 @@ fn run_one(suite: &'static Suite, external: Option<&ExternalPrograms>) -> Result
     })
 }
 
-/// All suites that every change must pass, or those that `only` names. If a named suite runs programs of the
-/// workspace, adds the suite that builds them, so that no old programs are tested.
+/// Returns the suites in `only`. If `only` is empty, returns all suites that every change must pass. If a suite in
+/// `only` runs programs of the workspace, the result also has the suite that builds them. So no old programs are tested.
 fn choose(only: &[String]) -> Result<Vec<&'static Suite>> {
     if only.is_empty() {
         return Ok(SUITES.iter().filter(|suite| !suite.by_name_only).collect());

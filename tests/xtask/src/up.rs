@@ -94,9 +94,9 @@ fn ports(options: &Options) -> Result<Vec<(u16, u16)>> {
         .collect()
 }
 
-/// Looks for an installed `etcdctl`, then for one that `cargo xtask peers` has built. Builds it if both are missing and
-/// `build` is true.
-fn find_etcdctl(build: bool) -> Result<Option<PathBuf>> {
+/// Looks for an installed `etcdctl`, then for one that `cargo xtask peers` has built. If neither exists and `may_build`
+/// is true, builds `etcdctl`.
+fn find_etcdctl(may_build: bool) -> Result<Option<PathBuf>> {
     if setup::output_of("etcdctl", &["version"]).is_some() {
         return Ok(Some("etcdctl".into()));
     }
@@ -104,7 +104,7 @@ fn find_etcdctl(build: bool) -> Result<Option<PathBuf>> {
     if built.exists() {
         return Ok(Some(built));
     }
-    match build {
+    match may_build {
         true => Ok(Some(peers::ensure(&["etcdctl"])?.join("etcdctl"))),
         false => Ok(None),
     }
@@ -121,7 +121,7 @@ fn print_example_commands(etcdctl: Option<&Path>, endpoints: &[String]) {
         ] {
             println!("  curl http://{first}/v3/{path} -d '{body}'");
         }
-        println!("  (keys and values are in base64: here greeting and hello)");
+        println!("  (keys and values are in base64; the key is 'greeting', the value is 'hello')");
     }
     let Some(etcdctl) = etcdctl else {
         println!("`cargo xtask up --etcdctl` also builds etcdctl, with Go\n");
@@ -143,14 +143,14 @@ fn print_example_commands(etcdctl: Option<&Path>, endpoints: &[String]) {
 }
 
 /// Shows the status table until the user stops the program. On a terminal the table is updated in
-/// place every few seconds, and Enter prints a new one below. Otherwise it is printed once.
+/// place every few seconds, and Enter prints a new one below. Without a terminal, the table is printed once.
 fn run_until_stopped(cluster: &mut Cluster) -> Result<()> {
     let endpoints = cluster.endpoints();
     let is_terminal = std::io::stdout().is_terminal();
     let enter_presses = is_terminal.then(watch_enter_key);
     let mut printed_at: Option<Instant> = None;
     while !interrupt::requested() {
-        if report_exited(cluster)? {
+        if remove_exited_members(cluster)? {
             printed_at = None;
         }
         let enter_pressed = enter_presses
@@ -180,7 +180,7 @@ fn run_until_stopped(cluster: &mut Cluster) -> Result<()> {
 ///
 /// # Errors
 /// When no member is running any more.
-fn report_exited(cluster: &mut Cluster) -> Result<bool> {
+fn remove_exited_members(cluster: &mut Cluster) -> Result<bool> {
     let before = cluster.members.len();
     let mut running = Vec::new();
     for mut member in cluster.members.drain(..) {
@@ -196,7 +196,7 @@ fn report_exited(cluster: &mut Cluster) -> Result<bool> {
     Ok(cluster.members.len() < before)
 }
 
-/// Sends a message each time the user presses Enter. Its thread runs until the program ends.
+/// Starts a thread that sends a message each time the user presses Enter. The thread runs until the program ends.
 fn watch_enter_key() -> Receiver<()> {
     let (sender, receiver) = channel();
     std::thread::spawn(move || {
@@ -213,7 +213,7 @@ fn watch_enter_key() -> Receiver<()> {
 fn stop(cluster: &mut Cluster) -> Result<()> {
     let members = status::fetch(&cluster.endpoints());
     let leader = members.iter().find(|member| member.role() == "leader");
-    println!("\nstopping, the leader last");
+    println!("\nstopping the followers, then the leader");
     cluster.stop(leader.map(|member| member.endpoint.as_str()))?;
     println!("stopped; the next `cargo xtask up` continues with this data");
     Ok(())

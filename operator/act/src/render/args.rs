@@ -26,15 +26,15 @@ pub fn of(info: &ClusterInfo<'_>) -> Vec<String> {
         format!("--initial-advertise-peer-urls=https://{host}:{PEER_PORT}"),
         format!("--listen-metrics-urls=http://0.0.0.0:{METRICS_PORT}"),
     ];
-    for (side, folder) in [("", CLIENT_TLS), ("peer-", PEER_TLS)] {
-        args.push(format!("--{side}cert-file={folder}/tls.crt"));
-        args.push(format!("--{side}key-file={folder}/tls.key"));
-        args.push(format!("--{side}trusted-ca-file={folder}/ca.crt"));
-        args.push(format!("--{side}client-cert-auth=true"));
+    for (flag_prefix, folder) in [("", CLIENT_TLS), ("peer-", PEER_TLS)] {
+        args.push(format!("--{flag_prefix}cert-file={folder}/tls.crt"));
+        args.push(format!("--{flag_prefix}key-file={folder}/tls.key"));
+        args.push(format!("--{flag_prefix}trusted-ca-file={folder}/ca.crt"));
+        args.push(format!("--{flag_prefix}client-cert-auth=true"));
     }
-    // The CA may also sign certificates for clients or for other clusters. Only the members of this cluster have a
-    // certificate with this name. They all use the same certificate, which covers the names of all members, so it is
-    // enough to check the name of the first member.
+    // The CA may also sign certificates for clients or for other clusters. So a peer must have a certificate with the DNS
+    // name of a member, which only the members of this cluster have. They all use the same certificate, and it covers the
+    // names of all members. So it is enough to check the name of the first member.
     args.push(format!("--peer-cert-allowed-hostname={}", info.host(0)));
     // Do not check that a name in the peer's certificate resolves to the address of its connection, because DNS is updated
     // late for new pods.

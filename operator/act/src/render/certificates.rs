@@ -1,5 +1,5 @@
 //! The `Certificate` resources for cert-manager. cert-manager writes the certificates into separate Secrets. When all
-//! members trust the CA of the certificates, the operator copies them into the Secrets that the members use.
+//! members trust the issuing CA, the operator copies the certificates into the Secrets that the members use.
 
 use kube::api::ApiResource;
 use mainstay_operator_api::tls::{CertManagerSpec, IssuerKind, IssuerRef};
@@ -10,7 +10,7 @@ use super::ClusterInfo;
 use crate::apply::DesiredObject;
 use crate::tls::{self, CertificateNames, CertificateRequest, Purpose};
 
-/// One `Certificate` for each Secret. Empty if the spec has no issuers.
+/// One `Certificate` for each Secret that cert-manager fills. Empty if the spec has no issuers.
 pub fn render(info: &ClusterInfo<'_>) -> Vec<DesiredObject> {
     let Some(CertManagerSpec {
         client_issuer,

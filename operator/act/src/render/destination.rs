@@ -37,7 +37,7 @@ pub fn volume(destination: &Destination, read_only: bool) -> Option<Volume> {
     })
 }
 
-/// The agent's mount for the result of [`volume`]. Secrets are always read-only.
+/// How the agent mounts the volume that [`volume`] returns. Secrets are always read-only.
 pub fn mount(destination: &Destination, read_only: bool) -> Option<VolumeMount> {
     let (path, read_only) = match destination.credentials() {
         Some(Credentials::Secret { .. }) => (CREDENTIALS, true),

@@ -66,7 +66,7 @@ fn pod(info: &ClusterInfo<'_>, restore: Option<&SnapshotRef>) -> PodSpec {
             .then(|| scheduling.node_selector.clone()),
         priority_class_name: scheduling.priority_class_name.clone(),
         image_pull_secrets: non_empty(pull_secrets),
-        // Other service accounts may have no access to the bucket, so use that of the destination during the restore.
+        // During a restore, use the service account of the backup location. Other accounts may have no access to the bucket.
         service_account_name: restore
             .and_then(|snapshot| snapshot.at.service_account_name.clone())
             .or_else(|| template.service_account_name.clone()),
@@ -150,8 +150,8 @@ fn container(info: &ClusterInfo<'_>) -> Container {
         ]),
         resources: info.spec.resources.clone(),
         volume_mounts: Some(mounts()),
-        // There is no startup probe, because it would delay the first readiness probe by a second. It is not needed: `/livez`
-        // succeeds during a slow start. `/livez` also succeeds without a quorum, because a restart would not help.
+        // There is no startup probe, because it would delay the first readiness probe by a second. A slow start needs no such
+        // probe: `/livez` succeeds during the start. `/livez` also succeeds without a quorum, because a restart would not help.
         liveness_probe: Some(probe("/livez", 10, 6)),
         // A rolling update waits for this probe at each pod, so it has the shortest possible period.
         readiness_probe: Some(probe("/readyz", 1, 2)),

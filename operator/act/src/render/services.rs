@@ -35,7 +35,7 @@ pub fn client(info: &ClusterInfo<'_>) -> Service {
     service(info, "client", &info.spec.services.client, selector)
 }
 
-/// Selects the leader by its role label. A write to another member needs one more network hop.
+/// Selects the leader by its role label. This saves one network hop, because other members forward writes to the leader.
 pub fn leader(info: &ClusterInfo<'_>) -> Service {
     let mut selector = labels::of(info.name);
     selector.insert(ROLE.to_owned(), "leader".to_owned());

@@ -100,7 +100,7 @@ fn the_default_quota_fits_on_the_volume() {
     };
     assert_eq!(quota(json!({ "size": "1Gi" })), Some(512 << 20));
     assert_eq!(quota(json!({ "size": "4Gi" })), None);
-    // The volumes grow before they are full.
+    // With `maxSize` the volumes can grow, so the quota depends on `maxSize` instead of `size`.
     assert_eq!(
         quota(json!({ "size": "1Gi", "maxSize": "3Gi" })),
         Some(1536 << 20)
@@ -135,7 +135,7 @@ fn an_init_container_fetches_the_snapshot() {
     let (no_annotations, mut settings) = (BTreeMap::new(), Settings::default());
     settings.operator_image = Some("registry.example/operator:1".into());
     let info = info(&spec, &no_annotations, &settings);
-    let restored = |at: serde_json::Value| {
+    let pod_for_restore = |at: serde_json::Value| {
         let from = json!({"at": at, "path": "nightly.db"});
         let state = WorkloadState {
             restore: Some(serde_json::from_value(from).unwrap()),
@@ -144,10 +144,10 @@ fn an_init_container_fetches_the_snapshot() {
         let template = workload::render(&info, &state).spec.unwrap().template;
         template.spec.unwrap()
     };
-    let volume = restored(json!({"volume": {"claimName": "backups"}}));
+    let volume_pod = pod_for_restore(json!({"volume": {"claimName": "backups"}}));
     let secret = json!({"name": "bucket"});
-    let bucket = restored(json!({"s3": {"bucket": "all", "credentialsSecret": secret}}));
-    for (pod, path) in [(&volume, "/backup"), (&bucket, "/credentials")] {
+    let bucket_pod = pod_for_restore(json!({"s3": {"bucket": "all", "credentialsSecret": secret}}));
+    for (pod, path) in [(&volume_pod, "/backup"), (&bucket_pod, "/credentials")] {
         let init_container = &pod.init_containers.as_ref().unwrap()[0];
         let mounts = init_container.volume_mounts.as_ref().unwrap();
         let mount = mounts.iter().find(|mount| mount.mount_path == path);
@@ -157,12 +157,12 @@ fn an_init_container_fetches_the_snapshot() {
         let member_mounts = pod.containers[0].volume_mounts.as_ref().unwrap();
         assert!(member_mounts.iter().all(|mount| mount.mount_path != path));
     }
-    let volumes = volume.volumes.clone().unwrap();
+    let volumes = volume_pod.volumes.clone().unwrap();
     let claim = volumes
         .iter()
         .find_map(|item| item.persistent_volume_claim.as_ref());
     assert_eq!(claim.unwrap().read_only, Some(true));
-    assert_golden("restore", &volume.init_containers.unwrap());
+    assert_golden("restore", &volume_pod.init_containers.unwrap());
 }
 
 #[test]
@@ -203,9 +203,9 @@ fn members_use_the_service_account_of_the_destination_during_a_restore() {
     );
     let labels = with_identity.metadata.unwrap().labels.unwrap();
     assert_eq!(labels["azure.workload.identity/use"], "true");
-    let afterwards = template(None);
-    assert_eq!(afterwards.spec.unwrap().service_account_name, None);
-    let labels = afterwards.metadata.unwrap().labels.unwrap();
+    let after_restore = template(None);
+    assert_eq!(after_restore.spec.unwrap().service_account_name, None);
+    let labels = after_restore.metadata.unwrap().labels.unwrap();
     assert!(!labels.contains_key("azure.workload.identity/use"));
 }
 

@@ -20,8 +20,9 @@ use crate::labels;
 /// Name of the claim template. The claims are called `data-<pod>`.
 pub const CLAIM: &str = "data";
 
-/// The values of a StatefulSet that do not come from the spec. The API server allows no change of the claim template,
-/// so `storage_size`, `storage_class`, `claim_labels` and `claim_annotations` must be those of the existing StatefulSet.
+/// The values of a StatefulSet that do not come from the cluster's spec. The API server
+/// allows no change of the claim template, so `storage_size`, `storage_class`, `claim_labels` and
+/// `claim_annotations` must be those of the existing StatefulSet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WorkloadState {
     pub replicas: u32,
@@ -70,10 +71,9 @@ pub fn retention_policy() -> StatefulSetPersistentVolumeClaimRetentionPolicy {
     }
 }
 
-/// Annotations that keep Argo CD from deleting the volumes. The claims of a StatefulSet have its labels but no owner.
-/// If an application in Argo CD has the same name as the cluster and tracks objects by the label
-/// `app.kubernetes.io/instance`, it would treat the claims as its own and prune them (as in
-/// ricsanfre/pi-cluster#216).
+/// Annotations that keep Argo CD from deleting the volumes. The claims have the labels of the StatefulSet, but no owner.
+/// Argo CD can track the objects of an application by the label `app.kubernetes.io/instance`. An application with the same
+/// name as the cluster would then treat the claims as its own and prune them (as in ricsanfre/pi-cluster#216).
 pub fn claim_annotations() -> BTreeMap<String, String> {
     let pairs = [
         ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),

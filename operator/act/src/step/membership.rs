@@ -108,8 +108,8 @@ impl Executor<'_> {
     }
 }
 
-/// Members reject membership changes until all of them have been connected for some seconds. Returns [`Error::Changed`] for
-/// this rejection, so that the next reconcile tries again.
+/// A member rejects membership changes until all members have been connected for some seconds. Returns [`Error::Changed`]
+/// for this rejection, so that the next reconcile tries again.
 fn map_unhealthy_error(outcome: Result<(), mainstay_operator_member::Error>) -> Result<(), Error> {
     match outcome {
         Err(error) if error.contains(UNHEALTHY_CLUSTER) => Err(Error::Changed(

@@ -1,4 +1,4 @@
-//! Steps that write rendered objects, and the operator's record.
+//! Steps that write the rendered objects or the operator's record.
 
 use std::collections::BTreeMap;
 
@@ -36,21 +36,21 @@ impl Executor<'_> {
             Part::DisruptionBudget => self.apply_budget().await?,
             other => {
                 for object in parts::static_objects(&self.info, other)? {
-                    self.put(&object).await?;
+                    self.apply_object(&object).await?;
                 }
             }
         }
         Ok(())
     }
 
-    async fn put(&self, desired: &DesiredObject) -> Result<(), Error> {
+    async fn apply_object(&self, desired: &DesiredObject) -> Result<(), Error> {
         let what = format!("{} {}", desired.resource.kind, desired.name);
         let found = desired
             .api(self.client)
             .get_metadata_opt(&desired.name)
             .await;
         let found = found.map_err(Error::api(what.as_str()))?;
-        let uid = self.owned_uid(found.as_ref().map(|found| &found.metadata), &what)?;
+        let uid = self.check_ownership(found.as_ref().map(|found| &found.metadata), &what)?;
         let guarded = desired.clone().with_preconditions(uid.as_deref(), None);
         let applied = guarded.apply(self.client).await.map_err(Error::api(what))?;
         let key = desired.key();
@@ -62,13 +62,14 @@ impl Executor<'_> {
     async fn apply_budget(&self) -> Result<(), Error> {
         if let Some(min_available) = parts::min_available(self.observed) {
             let budget = budget::render(&self.info, min_available);
-            return self.put(&DesiredObject::of(&budget)?).await;
+            return self.apply_object(&DesiredObject::of(&budget)?).await;
         }
         let (api, name) = (self.api::<PodDisruptionBudget>(), self.info.name);
         let what = format!("PodDisruptionBudget {name}");
         let found = api.get_metadata_opt(name).await;
         let found = found.map_err(Error::api(what.as_str()))?;
-        let Some(uid) = self.owned_uid(found.as_ref().map(|found| &found.metadata), &what)? else {
+        let Some(uid) = self.check_ownership(found.as_ref().map(|found| &found.metadata), &what)?
+        else {
             return Ok(());
         };
         ignore_missing(
@@ -90,7 +91,7 @@ impl Executor<'_> {
         let desired = DesiredObject::of(&workload::render(&self.info, &state))?;
         let what = format!("StatefulSet {name}");
         let meta = live.as_ref().map(|live| &live.metadata);
-        self.owned_uid(meta, &what)?;
+        self.check_ownership(meta, &what)?;
         // Fail if the StatefulSet has changed since `state` was read from it.
         let guarded = desired.clone().with_preconditions(
             meta.and_then(|meta| meta.uid.as_deref()),
@@ -103,8 +104,8 @@ impl Executor<'_> {
         Ok(())
     }
 
-    /// The UID of an existing object, or `None`. Fails if the object does not belong to the cluster.
-    pub(super) fn owned_uid(
+    /// Fails if the object exists and does not belong to the cluster. Returns the UID of the object, if the object exists.
+    pub(super) fn check_ownership(
         &self,
         found: Option<&ObjectMeta>,
         what: &str,
@@ -118,8 +119,9 @@ impl Executor<'_> {
         }
     }
 
-    /// Changes the number of pods. Applies the whole StatefulSet, so that the operator stays the field manager of `replicas`. If
-    /// the API server refuses the pod template, changes only the number: the pods must still be able to stop and to start.
+    /// Changes the number of pods. Applies the whole StatefulSet, so that the operator stays the field manager of `replicas`.
+    /// If the API server refuses the pod template, this function patches only `replicas`, because the operator must still be
+    /// able to stop and start pods.
     pub(super) async fn scale(&self, replicas: u32) -> Result<(), Error> {
         let applied = self.apply_workload(Some(replicas)).await;
         let Some(workload) = &self.observed.workload else {
@@ -150,9 +152,9 @@ impl Executor<'_> {
         ignore_missing(patched.map(drop), "StatefulSet")
     }
 
-    /// Deletes the StatefulSet but neither its pods nor its volumes. `Orphan` removes the owner references to the
-    /// StatefulSet from the volumes. Older versions of the operator let Kubernetes add these references, and without `Orphan`
-    /// Kubernetes would delete these volumes.
+    /// Deletes the StatefulSet but neither its pods nor its volumes. Older versions of the operator let Kubernetes add an
+    /// owner reference to each volume, with the StatefulSet as the owner. The propagation policy `Orphan` removes these
+    /// references. Without this policy, Kubernetes would delete such volumes.
     pub(super) async fn delete_workload(&self, uid: &str) -> Result<(), Error> {
         let params = DeleteParams {
             propagation_policy: Some(PropagationPolicy::Orphan),
@@ -187,7 +189,7 @@ impl Executor<'_> {
             None => {
                 let found = api.get_metadata_opt(&name).await;
                 let found = found.map_err(Error::api(what.as_str()))?;
-                self.owned_uid(found.as_ref().map(|found| &found.metadata), &what)?;
+                self.check_ownership(found.as_ref().map(|found| &found.metadata), &what)?;
                 match found {
                     None => api.create(&params, &map).await,
                     // Somebody has removed the record from the ConfigMap.

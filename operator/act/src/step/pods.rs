@@ -134,7 +134,7 @@ fn preconditions_if_unbound(uid: &str, claim: &PersistentVolumeClaim) -> Option<
     })
 }
 
-/// Deletes an object only if it has this UID.
+/// Parameters for a deletion that succeeds only if the object has this UID.
 pub(super) fn delete_params(uid: &str) -> DeleteParams {
     DeleteParams {
         preconditions: Some(Preconditions {

@@ -26,7 +26,7 @@ const NEXT_KEY: &str = "next.key";
 type Data = BTreeMap<String, ByteString>;
 
 impl Executor<'_> {
-    /// [`TlsStep`] describes what each of these functions does.
+    /// The variants of [`TlsStep`] describe what the called functions do.
     pub(super) async fn change_tls(&self, step: TlsStep) -> Result<(), Error> {
         match step {
             TlsStep::CreateCa(plane) => self.create_ca(plane).await,
@@ -42,7 +42,7 @@ impl Executor<'_> {
         }
     }
 
-    /// Creates both CAs at the same time, and then the certificates of each. Returns the first error.
+    /// Creates the client CA and the peer CA at the same time, and then the certificates of each. Returns the first error.
     pub(super) async fn create_certificates(&self) -> Result<(), Error> {
         let planes = Plane::ALL.map(|plane| self.create_ca_and_leaves(plane));
         join_all(planes).await.into_iter().collect()
@@ -69,14 +69,14 @@ impl Executor<'_> {
         if found.as_ref().is_some_and(|found| found.data.is_some()) {
             return Ok(());
         }
-        let created = self.new_ca(plane)?;
+        let new_ca = self.new_ca(plane)?;
         // The Secret of an older CA may be lost while its certificates are still in use. Keep trusting that CA.
-        let used = self.cas_in_use(plane).await?;
-        let trusted = tls::bundle(&[&created.certificate, &used]);
+        let used_cas = self.cas_in_use(plane).await?;
+        let trusted = tls::bundle(&[&new_ca.certificate, &used_cas]);
         let data = BTreeMap::from([
             (BUNDLE.to_owned(), bytes(&trusted)),
-            (CERTIFICATE.to_owned(), bytes(&created.certificate)),
-            (KEY.to_owned(), bytes(&created.key)),
+            (CERTIFICATE.to_owned(), bytes(&new_ca.certificate)),
+            (KEY.to_owned(), bytes(&new_ca.key)),
         ]);
         self.store(&name, found.as_ref(), "Opaque", data).await
     }
@@ -87,12 +87,12 @@ impl Executor<'_> {
         if data.contains_key(NEXT_CERTIFICATE) {
             return Ok(());
         }
-        let created = self.new_ca(plane)?;
-        let signing = text(&name, &data, CERTIFICATE)?;
-        let bundle = tls::bundle(&[&signing, &created.certificate]);
+        let next_ca = self.new_ca(plane)?;
+        let signing_ca = text(&name, &data, CERTIFICATE)?;
+        let bundle = tls::bundle(&[&signing_ca, &next_ca.certificate]);
         data.insert(BUNDLE.to_owned(), bytes(&bundle));
-        data.insert(NEXT_CERTIFICATE.to_owned(), bytes(&created.certificate));
-        data.insert(NEXT_KEY.to_owned(), bytes(&created.key));
+        data.insert(NEXT_CERTIFICATE.to_owned(), bytes(&next_ca.certificate));
+        data.insert(NEXT_KEY.to_owned(), bytes(&next_ca.key));
         self.store(&name, Some(&found), "Opaque", data).await
     }
 
@@ -111,22 +111,22 @@ impl Executor<'_> {
     async fn drop_ca(&self, plane: Plane) -> Result<(), Error> {
         let (name, found) = self.ca(plane).await?;
         let mut data = found.data.clone().unwrap_or_default();
-        let signing = text(&name, &data, CERTIFICATE)?;
-        data.insert(BUNDLE.to_owned(), bytes(&tls::bundle(&[&signing])));
+        let signing_ca = text(&name, &data, CERTIFICATE)?;
+        data.insert(BUNDLE.to_owned(), bytes(&tls::bundle(&[&signing_ca])));
         self.store(&name, Some(&found), "Opaque", data).await
     }
 
     async fn issue_leaf(&self, leaf: Leaf) -> Result<(), Error> {
         let (ca_name, ca) = self.ca(leaf.plane()).await?;
         let data = ca.data.unwrap_or_default();
-        let authority = CertificateWithKey {
+        let signing_ca = CertificateWithKey {
             certificate: text(&ca_name, &data, CERTIFICATE)?,
             key: text(&ca_name, &data, KEY)?,
         };
-        let created = tls::issue_leaf(&authority, &self.request(leaf), SystemTime::now())?;
+        let new_leaf = tls::issue_leaf(&signing_ca, &self.request(leaf), SystemTime::now())?;
         let new_data = BTreeMap::from([
-            (CERTIFICATE.to_owned(), bytes(&created.certificate)),
-            (KEY.to_owned(), bytes(&created.key)),
+            (CERTIFICATE.to_owned(), bytes(&new_leaf.certificate)),
+            (KEY.to_owned(), bytes(&new_leaf.key)),
             (BUNDLE.to_owned(), bytes(&text(&ca_name, &data, BUNDLE)?)),
         ]);
         let name = self.leaf_name(leaf);
@@ -147,11 +147,11 @@ impl Executor<'_> {
             .await
     }
 
-    /// The CAs in `ca.crt` of the Secrets with the certificates in use.
+    /// The CAs that are trusted now: those in `ca.crt` of the Secrets that contain the certificates in use.
     async fn cas_in_use(&self, plane: Plane) -> Result<String, Error> {
         let leaves = Leaf::ALL.into_iter().filter(|leaf| leaf.plane() == plane);
         let names: Vec<String> = leaves.map(|leaf| self.leaf_name(leaf)).collect();
-        self.trust_of(&names).await
+        self.cas_in_secrets(&names).await
     }
 
     /// The CAs in the Secrets that cert-manager or the user fills.
@@ -159,10 +159,10 @@ impl Executor<'_> {
         let issued = tls::issued_secrets(self.info.name, &self.info.spec.tls).into_iter();
         let names = issued.filter(|(leaf, _)| leaf.plane() == plane);
         let names: Vec<String> = names.map(|(_, name)| name).collect();
-        self.trust_of(&names).await
+        self.cas_in_secrets(&names).await
     }
 
-    async fn trust_of(&self, secrets: &[String]) -> Result<String, Error> {
+    async fn cas_in_secrets(&self, secrets: &[String]) -> Result<String, Error> {
         let mut trusted = Vec::new();
         for name in secrets {
             let found = self.secret(name).await?;
@@ -176,8 +176,11 @@ impl Executor<'_> {
     async fn trust_cas_in_use(&self, plane: Plane) -> Result<(), Error> {
         let (name, found) = self.ca(plane).await?;
         let mut data = found.data.clone().unwrap_or_default();
-        let (old, used) = (text(&name, &data, BUNDLE)?, self.cas_in_use(plane).await?);
-        data.insert(BUNDLE.to_owned(), bytes(&tls::bundle(&[&old, &used])));
+        let (old_cas, used_cas) = (text(&name, &data, BUNDLE)?, self.cas_in_use(plane).await?);
+        data.insert(
+            BUNDLE.to_owned(),
+            bytes(&tls::bundle(&[&old_cas, &used_cas])),
+        );
         self.store(&name, Some(&found), "Opaque", data).await
     }
 
@@ -233,7 +236,7 @@ impl Executor<'_> {
         let mut data = found.data.clone().unwrap_or_default();
         if keep_old_cas {
             trusted = tls::bundle(&[&trusted, &text(&name, &data, BUNDLE)?]);
-        } else if !self.uses_issued(leaf, &data).await? {
+        } else if !self.uses_latest_certificate(leaf, &data).await? {
             return Err(Error::Changed(name));
         }
         data.insert(BUNDLE.to_owned(), bytes(&trusted));
@@ -242,18 +245,18 @@ impl Executor<'_> {
     }
 
     /// Whether the certificate in use is the latest one that cert-manager or the user has issued.
-    async fn uses_issued(&self, leaf: Leaf, used_data: &Data) -> Result<bool, Error> {
+    async fn uses_latest_certificate(&self, leaf: Leaf, used_data: &Data) -> Result<bool, Error> {
         let issued = tls::issued_secrets(self.info.name, &self.info.spec.tls);
         let Some(name) = issued.get(&leaf) else {
             return Ok(false);
         };
         let found = self.secret(name).await?;
         let data = found.and_then(|found| found.data).unwrap_or_default();
-        let first = |data: &Data| {
+        let first_certificate = |data: &Data| {
             let pem = data.get(CERTIFICATE)?;
             tls::read_certificates(&pem.0).into_iter().next()
         };
-        Ok(first(&data) == first(used_data))
+        Ok(first_certificate(&data) == first_certificate(used_data))
     }
 
     fn request(&self, leaf: Leaf) -> CertificateRequest {
@@ -267,14 +270,14 @@ impl Executor<'_> {
         };
         // Each CA needs a unique name: clients find the issuer of a certificate by name.
         let now = SystemTime::now();
-        let since = now
+        let since_epoch = now
             .duration_since(SystemTime::UNIX_EPOCH)
             .unwrap_or_default();
         let (name, namespace) = (self.info.name, self.info.namespace);
-        let text = format!("{kind} of {namespace}/{name} {}", since.as_secs());
+        let text = format!("{kind} of {namespace}/{name} {}", since_epoch.as_secs());
         // A common name has at most 64 characters (RFC 5280, ub-common-name). The end of the text is the unique part.
-        let short: String = text.chars().rev().take(64).collect();
-        let common_name: String = short.chars().rev().collect();
+        let reversed_end: String = text.chars().rev().take(64).collect();
+        let common_name: String = reversed_end.chars().rev().collect();
         let days = Duration::days(self.info.spec.tls.ca_days.into());
         Ok(tls::new_ca(&common_name, days, now)?)
     }
@@ -295,8 +298,8 @@ impl Executor<'_> {
         }
     }
 
-    /// Reads a Secret. If a backup tool has restored one of the operator's own Secrets, returns it without its data. A restored
-    /// Secret has no owner, so anybody could have created it. Its CAs must not be trusted.
+    /// Reads a Secret. If it is one of the operator's own Secrets and a backup tool has restored it, the result has no data.
+    /// A restored Secret has no owner, so anybody could have created it. The operator must not trust the CAs in such a Secret.
     async fn secret(&self, name: &str) -> Result<Option<Secret>, Error> {
         let found = self.api::<Secret>().get_opt(name).await;
         let mut found = found.map_err(Error::api(format!("Secret {name}")))?;
@@ -318,7 +321,7 @@ impl Executor<'_> {
         data: Data,
     ) -> Result<(), Error> {
         let what = format!("Secret {name}");
-        self.owned_uid(found.map(|found| &found.metadata), &what)?;
+        self.check_ownership(found.map(|found| &found.metadata), &what)?;
         let mut secret = Secret {
             metadata: self.info.owned_metadata(name),
             type_: Some(kind.to_owned()),
@@ -343,7 +346,7 @@ impl Executor<'_> {
 /// The fingerprints of the certificates in a PEM text. Comparing the texts is not enough: their line breaks can differ.
 fn fingerprints(pem: &str) -> BTreeSet<String> {
     let certificates = tls::read_certificates(pem.as_bytes()).into_iter();
-    certificates.map(|known| known.fingerprint).collect()
+    certificates.map(|cert| cert.fingerprint).collect()
 }
 
 fn bytes(text: &str) -> ByteString {

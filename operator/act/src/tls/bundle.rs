@@ -20,30 +20,31 @@ pub struct CertificateInfo {
 
 /// The certificates of a PEM text, in order. Invalid ones are skipped.
 pub fn read_certificates(pem: &[u8]) -> Vec<CertificateInfo> {
-    let certificates = CertificateDer::pem_slice_iter(pem).filter_map(Result::ok);
-    let read = certificates.filter_map(|der| Certificate::read(&der));
-    read.map(|certificate| {
-        let addresses = certificate.addresses.iter().map(ToString::to_string);
-        let mut names = certificate.dns_names.to_vec();
-        names.extend(addresses);
-        names.sort();
-        CertificateInfo {
-            fingerprint: certificate.fingerprint,
-            not_after: certificate.not_after,
-            common_name: certificate.common_name.unwrap_or_default(),
-            names,
-        }
-    })
-    .collect()
+    let ders = CertificateDer::pem_slice_iter(pem).filter_map(Result::ok);
+    let certificates = ders.filter_map(|der| Certificate::read(&der));
+    certificates
+        .map(|certificate| {
+            let addresses = certificate.addresses.iter().map(ToString::to_string);
+            let mut names = certificate.dns_names.to_vec();
+            names.extend(addresses);
+            names.sort();
+            CertificateInfo {
+                fingerprint: certificate.fingerprint,
+                not_after: certificate.not_after,
+                common_name: certificate.common_name.unwrap_or_default(),
+                names,
+            }
+        })
+        .collect()
 }
 
-/// Whether the first certificate in `authority` has signed the first certificate in `leaf`. Both are PEM texts.
+/// Whether the first certificate in `authority` has signed the first certificate in `leaf`. Both arguments are PEM texts.
 pub fn is_signed_by(leaf: &[u8], authority: &[u8]) -> bool {
-    let first = |pem: &[u8]| {
+    let first_der = |pem: &[u8]| {
         let mut ders = CertificateDer::pem_slice_iter(pem);
         ders.next().and_then(Result::ok)
     };
-    let (Some(leaf), Some(authority)) = (first(leaf), first(authority)) else {
+    let (Some(leaf), Some(authority)) = (first_der(leaf), first_der(authority)) else {
         return false;
     };
     let (Ok((_, leaf)), Ok((_, authority))) = (

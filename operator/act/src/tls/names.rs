@@ -23,7 +23,7 @@ impl CertificateNames<'_> {
         names.extend(["localhost", "127.0.0.1", "::1"].map(str::to_owned));
         for name in extra_names {
             // A certificate stores an IP address as bytes, so its notation is lost. Use the notation that `read_certificates`
-            // returns, so that the two can be compared.
+            // returns, so that these names can be compared with the names in an existing certificate.
             let address = name.parse::<IpAddr>().map(|address| address.to_string());
             let name = address.unwrap_or_else(|_| name.clone());
             if !names.contains(&name) {
@@ -42,9 +42,9 @@ impl CertificateNames<'_> {
     fn members(&self) -> Vec<String> {
         let service = format!("{}-peer", self.cluster);
         let names = self.service_names(&service);
-        // TLS libraries reject a wildcard with only one label after it.
-        let dotted = names.iter().skip(1);
-        dotted.map(|name| format!("*.{name}")).collect()
+        // Skip the shortest name: TLS libraries reject a wildcard with only one label after it.
+        let longer_names = names.iter().skip(1);
+        longer_names.map(|name| format!("*.{name}")).collect()
     }
 
     /// The DNS names of a Service, from the shortest to the complete one.

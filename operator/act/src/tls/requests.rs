@@ -91,8 +91,8 @@ pub fn issued_secrets(cluster: &str, spec: &TlsSpec) -> BTreeMap<Leaf, String> {
     match (spec.source, &spec.secrets) {
         (TlsSource::CertManager, _) => {
             let leaves = Leaf::ALL.into_iter();
-            let named = leaves.map(|leaf| (leaf, format!("{cluster}-{}-issued", suffix(leaf))));
-            named.collect()
+            let names = leaves.map(|leaf| (leaf, format!("{cluster}-{}-issued", suffix(leaf))));
+            names.collect()
         }
         (TlsSource::Secrets, Some(secrets)) => BTreeMap::from([
             (Leaf::Server, secrets.server.clone()),

@@ -1,6 +1,6 @@
 //! Checks that the TLS code of members and of the operator accepts the created certificates.
 
-use std::time::{Duration as Seconds, SystemTime};
+use std::time::{Duration as StdDuration, SystemTime};
 
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_plan::observed::Leaf;
@@ -23,17 +23,19 @@ fn request(purpose: Purpose) -> CertificateRequest {
 }
 
 #[test]
-fn a_certificate_has_the_requested_content_and_is_signed_by_its_ca() {
+fn a_certificate_has_the_requested_content_and_a_client_can_load_it() {
     let now = SystemTime::now();
     let authority = new_ca("a", Duration::days(3650), now).unwrap();
     let leaf = issue_leaf(&authority, &request(Purpose::Member), now).unwrap();
-    let [read] = &read_certificates(leaf.certificate.as_bytes())[..] else {
-        panic!("one certificate");
+    let [parsed] = &read_certificates(leaf.certificate.as_bytes())[..] else {
+        panic!("expected exactly one certificate");
     };
-    assert_eq!(read.common_name, "root");
-    assert_eq!(read.names, ["*.a-peer.n.svc", "127.0.0.1"]);
-    let left = read.not_after.duration_since(now).unwrap();
-    assert!(left <= Seconds::from_secs(90 * 86400) && left > Seconds::from_secs(89 * 86400));
+    assert_eq!(parsed.common_name, "root");
+    assert_eq!(parsed.names, ["*.a-peer.n.svc", "127.0.0.1"]);
+    let left = parsed.not_after.duration_since(now).unwrap();
+    assert!(
+        left <= StdDuration::from_secs(90 * 86400) && left > StdDuration::from_secs(89 * 86400)
+    );
     let (ca, cert) = (
         authority.certificate.as_bytes(),
         leaf.certificate.as_bytes(),
@@ -65,9 +67,9 @@ fn a_certificate_has_all_names_of_its_request() {
     let now = SystemTime::now();
     let authority = new_ca("a", Duration::days(1), now).unwrap();
     let leaf = issue_leaf(&authority, &request, now).unwrap();
-    let read = read_certificates(leaf.certificate.as_bytes());
+    let parsed = read_certificates(leaf.certificate.as_bytes());
     for name in &request.names {
-        assert!(read[0].names.contains(name), "{name}");
+        assert!(parsed[0].names.contains(name), "{name}");
     }
 }
 
@@ -79,23 +81,23 @@ fn certificates_have_the_key_usages_of_their_purpose() {
         let leaf = issue_leaf(&authority, &request(purpose), now).unwrap();
         let (_, pem) = x509_parser::pem::parse_x509_pem(leaf.certificate.as_bytes()).unwrap();
         let (_, ca) = x509_parser::pem::parse_x509_pem(authority.certificate.as_bytes()).unwrap();
-        let (_, read) = X509Certificate::from_der(&pem.contents).unwrap();
+        let (_, parsed) = X509Certificate::from_der(&pem.contents).unwrap();
         let (_, ca) = X509Certificate::from_der(&ca.contents).unwrap();
-        let usage = read.extended_key_usage().unwrap().unwrap().value;
+        let usage = parsed.extended_key_usage().unwrap().unwrap().value;
         assert_eq!(
             (usage.server_auth, usage.client_auth),
             (has_server_auth, true)
         );
-        assert!(!read.is_ca() && ca.is_ca());
-        assert_eq!(read.issuer(), ca.subject());
+        assert!(!parsed.is_ca() && ca.is_ca());
+        assert_eq!(parsed.issuer(), ca.subject());
     }
 }
 
 #[test]
 fn a_bundle_contains_each_certificate_once() {
     let now = SystemTime::now();
-    let make = |name| new_ca(name, Duration::days(1), now).unwrap().certificate;
-    let (old, new) = (make("old"), make("new"));
+    let ca_pem = |name| new_ca(name, Duration::days(1), now).unwrap().certificate;
+    let (old, new) = (ca_pem("old"), ca_pem("new"));
     let both = bundle(&[&old, &new, &old.replace('\n', "\r\n"), "junk"]);
     let names: Vec<_> = read_certificates(both.as_bytes())
         .into_iter()
@@ -120,8 +122,8 @@ fn two_cas_with_the_same_name_are_distinguished() {
     assert!(!is_signed_by(b"junk", one.certificate.as_bytes()));
 }
 
-/// Whether members of the cluster `db` in `prod` accept a connection with this certificate on their peer port, if the
-/// same CA has signed all certificates.
+/// Whether members of the cluster `db` in `prod` accept a connection on their peer port. The arguments say which certificate
+/// of which cluster the client presents. The same CA signs all certificates.
 async fn is_accepted_on_the_peer_port(leaf: Leaf, (name, namespace): (&str, &str)) -> bool {
     let (spec, annotations) = (MainstayClusterSpec::default(), Default::default());
     let settings = Settings::default();
@@ -135,10 +137,9 @@ async fn is_accepted_on_the_peer_port(leaf: Leaf, (name, namespace): (&str, &str
     };
     let now = SystemTime::now();
     let shared_ca = new_ca("shared", Duration::days(1), now).unwrap();
-    let signed =
-        |request: &CertificateRequest| super::issue_leaf(&shared_ca, request, now).unwrap();
+    let issue = |request: &CertificateRequest| super::issue_leaf(&shared_ca, request, now).unwrap();
     let member = info("db", "prod");
-    let member_certificate = signed(&super::request(&member, Leaf::Peer));
+    let member_certificate = issue(&super::request(&member, Leaf::Peer));
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
         let path = folder.path().join(name);
@@ -152,16 +153,16 @@ async fn is_accepted_on_the_peer_port(leaf: Leaf, (name, namespace): (&str, &str
         ..MemberTlsFiles::default()
     };
     let args = args::of(&member);
-    let allowed = args
+    let allowed_hostnames = args
         .iter()
         .filter_map(|arg| arg.strip_prefix("--peer-cert-allowed-hostname="));
     let policy = TlsPolicy {
         client_cert_auth: true,
-        allowed_hostnames: allowed.map(str::to_owned).collect(),
+        allowed_hostnames: allowed_hostnames.map(str::to_owned).collect(),
         ..TlsPolicy::default()
     };
     let tls = Tls::open(Side::Peer, files, policy, Resolver::system().unwrap()).unwrap();
-    let presented = signed(&super::request(&info(name, namespace), leaf));
+    let presented = issue(&super::request(&info(name, namespace), leaf));
     let pair = (presented.certificate.as_bytes(), presented.key.as_bytes());
     let client = ClientTls::from_pem(shared_ca.certificate.as_bytes(), pair, &[]).unwrap();
     let (server_stream, client_stream) = tokio::io::duplex(1 << 16);

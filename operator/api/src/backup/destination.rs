@@ -1,4 +1,4 @@
-//! Where snapshots are stored, and the credentials for it.
+//! Where snapshots are stored, and the credentials to access them.
 
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -110,8 +110,8 @@ pub struct AzureDestination {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 8, max = 512), regex(pattern = "^https?://"))]
     pub endpoint: Option<String>,
-    /// Secret with the key `accessKey`, an access key of the storage account, or `sasToken`, a shared access
-    /// signature. If left out, the pod uses its own identity: Microsoft Entra Workload ID or the managed identity
+    /// Secret with the key `accessKey` (an access key of the storage account) or `sasToken` (a shared access
+    /// signature). If left out, the pod uses its own identity: Microsoft Entra Workload ID or the managed identity
     /// of the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials_secret: Option<BucketSecret>,

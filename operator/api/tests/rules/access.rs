@@ -48,28 +48,32 @@ fn cluster_and_name_of_users_and_roles_cannot_change() {
         }
         spec
     };
-    let changed = |old: Value, new: Value| violations("MainstayUser", &user(new), Some(&user(old)));
-    let named = spec("db", Some("a"));
-    assert_eq!(changed(named.clone(), named.clone()), Vec::<String>::new());
+    let on_update =
+        |old: Value, new: Value| violations("MainstayUser", &user(new), Some(&user(old)));
+    let original = spec("db", Some("a"));
+    assert_eq!(
+        on_update(original.clone(), original.clone()),
+        Vec::<String>::new()
+    );
     for other in [
         spec("other", Some("a")),
         spec("db", Some("b")),
         spec("db", None),
     ] {
-        assert_rejected(changed(named.clone(), other), "cannot be changed");
+        assert_rejected(on_update(original.clone(), other), "cannot be changed");
     }
     let spec = |cluster: &str, name: &str| json!({ "cluster": cluster, "roleName": name });
-    let changed = |new: Value| {
+    let on_update = |new: Value| {
         let old = role(spec("db", "a"));
         violations("MainstayRole", &role(new), Some(&old))
     };
-    assert_eq!(changed(spec("db", "a")), Vec::<String>::new());
-    assert_rejected(changed(spec("db", "b")), "cannot be changed");
-    assert_rejected(changed(spec("other", "a")), "cannot be changed");
+    assert_eq!(on_update(spec("db", "a")), Vec::<String>::new());
+    assert_rejected(on_update(spec("db", "b")), "cannot be changed");
+    assert_rejected(on_update(spec("other", "a")), "cannot be changed");
 }
 
 #[test]
-fn a_permission_has_one_range() {
+fn a_permission_has_one_range_and_a_role_cannot_be_root() {
     let violations = |mut permission: Value| {
         permission["access"] = json!("Read");
         let spec = json!({ "cluster": "db", "permissions": [permission] });
@@ -89,12 +93,15 @@ fn a_permission_has_one_range() {
         json!({ "key": "a", "prefix": "a" }),
         json!({ "key": "a", "all": true }),
     ] {
-        assert_rejected(violations(bad), "exactly one of key, prefix, from and all");
+        assert_rejected(
+            violations(bad),
+            "exactly one of the fields `key`, `prefix`, `from` and `all`",
+        );
     }
     assert_rejected(violations(json!({ "from": "a" })), "must be set together");
     for (from, to) in [("b", "a"), ("a", "a")] {
         let empty = json!({ "from": from, "to": to });
-        assert_rejected(violations(empty), "to must be greater than from");
+        assert_rejected(violations(empty), "`to` must be greater than `from`");
     }
     assert_rejected(
         violations(json!({ "key": "a", "to": "b" })),

@@ -106,23 +106,23 @@ fn volumes_cannot_shrink_or_change_their_class() {
 #[test]
 fn tls_settings_match_the_source() {
     let issuer = json!({ "name": "ca" });
-    let both = json!({ "clientIssuer": issuer, "peerIssuer": { "name": "peers" } });
-    let given = json!({ "tls": { "source": "CertManager", "certManager": both } });
-    assert_eq!(on_create(given), Vec::<String>::new());
+    let issuers = json!({ "clientIssuer": issuer, "peerIssuer": { "name": "peers" } });
+    let valid = json!({ "tls": { "source": "CertManager", "certManager": issuers } });
+    assert_eq!(on_create(valid), Vec::<String>::new());
     assert_rejected(
         on_create(json!({ "tls": { "source": "CertManager" } })),
         "tls.certManager",
     );
     assert_rejected(
-        on_create(json!({ "tls": { "certManager": both } })),
+        on_create(json!({ "tls": { "certManager": issuers } })),
         "tls.certManager",
     );
     assert_rejected(
         on_create(json!({ "tls": { "source": "Secrets" } })),
         "tls.secrets",
     );
-    let early = json!({ "tls": { "certificateDays": 10, "renewBeforeDays": 6 } });
-    assert_rejected(on_create(early), "half of");
+    let renews_too_early = json!({ "tls": { "certificateDays": 10, "renewBeforeDays": 6 } });
+    assert_rejected(on_create(renews_too_early), "half of");
 }
 
 #[test]
@@ -187,21 +187,24 @@ fn the_class_of_a_load_balancer_cannot_change() {
         }
         json!({ "services": { "client": service } })
     };
-    let balanced = |class| service("LoadBalancer", class);
+    let load_balancer = |class| service("LoadBalancer", class);
     assert_rejected(
         on_create(service("ClusterIP", Some("a"))),
         "need type LoadBalancer",
     );
     for (old, new) in [(Some("a"), Some("b")), (None, Some("a")), (Some("a"), None)] {
-        let messages = on_update(balanced(old), balanced(new));
+        let messages = on_update(load_balancer(old), load_balancer(new));
         assert_rejected(messages, "cannot change the class of a load balancer");
     }
-    let plain = service("ClusterIP", None);
+    let cluster_ip = service("ClusterIP", None);
     assert_eq!(
-        on_update(balanced(Some("a")), plain.clone()),
+        on_update(load_balancer(Some("a")), cluster_ip.clone()),
         Vec::<String>::new()
     );
-    assert_eq!(on_update(plain, balanced(Some("b"))), Vec::<String>::new());
+    assert_eq!(
+        on_update(cluster_ip, load_balancer(Some("b"))),
+        Vec::<String>::new()
+    );
 }
 
 #[test]
@@ -222,13 +225,13 @@ fn extra_args_cannot_set_flags_of_the_operator() {
         on_create(arguments("--warn-unary=1s")),
         Vec::<String>::new()
     );
-    for owned in [
+    for reserved in [
         "--name=x",
         "--initial-cluster=a=b",
         "--data-dir",
         "--listen-peer-urls=x",
     ] {
-        assert_rejected(on_create(arguments(owned)), "operator sets");
+        assert_rejected(on_create(arguments(reserved)), "operator sets");
     }
     assert_rejected(on_create(arguments("name")), "--flag=value");
 }
@@ -287,29 +290,35 @@ fn pods_cannot_have_reserved_labels() {
 
 #[test]
 fn the_quota_is_below_the_volume_size() {
-    let sized = |quota: &str, storage: Value| json!({ "quota": quota, "storage": storage });
-    let fits = sized("7Gi", json!({ "size": "8Gi" }));
+    let spec_with = |quota: &str, storage: Value| json!({ "quota": quota, "storage": storage });
+    let fits = spec_with("7Gi", json!({ "size": "8Gi" }));
     assert_eq!(on_create(fits), Vec::<String>::new());
-    let grows = sized("32Gi", json!({ "size": "8Gi", "maxSize": "64Gi" }));
+    let grows = spec_with("32Gi", json!({ "size": "8Gi", "maxSize": "64Gi" }));
     assert_eq!(on_create(grows), Vec::<String>::new());
-    let too_large = sized("8Gi", json!({ "size": "8Gi" }));
+    let too_large = spec_with("8Gi", json!({ "size": "8Gi" }));
     assert_rejected(on_create(too_large), "quota must be below the size");
-    let shrunk = json!({ "storage": { "size": "8Gi", "maxSize": "4Gi" } });
-    assert_rejected(on_create(shrunk), "storage.maxSize must not be below");
+    let max_below_size = json!({ "storage": { "size": "8Gi", "maxSize": "4Gi" } });
+    assert_rejected(
+        on_create(max_below_size),
+        "storage.maxSize must not be below",
+    );
 }
 
 #[test]
 fn restore_from_cannot_change() {
-    let restored = |name: &str| json!({ "bootstrap": { "restoreFrom": { "backup": name } } });
-    assert_eq!(on_create(restored("a")), Vec::<String>::new());
-    assert_rejected(on_update(json!({}), restored("a")), "bootstrap");
-    assert_rejected(on_update(restored("a"), restored("b")), "bootstrap");
-    assert_rejected(on_update(restored("a"), json!({})), "bootstrap");
-    // `adoptVolumes` may be changed after the creation: somebody may notice only then that old volumes exist.
+    let restore_from = |name: &str| json!({ "bootstrap": { "restoreFrom": { "backup": name } } });
+    assert_eq!(on_create(restore_from("a")), Vec::<String>::new());
+    assert_rejected(on_update(json!({}), restore_from("a")), "bootstrap");
+    assert_rejected(on_update(restore_from("a"), restore_from("b")), "bootstrap");
+    assert_rejected(on_update(restore_from("a"), json!({})), "bootstrap");
+    // `adoptVolumes` may be changed later, because somebody may notice old volumes only after the cluster was created.
     let adopting = json!({ "bootstrap": { "adoptVolumes": true } });
     assert_eq!(on_update(json!({}), adopting.clone()), Vec::<String>::new());
     assert_eq!(on_update(adopting.clone(), json!({})), Vec::<String>::new());
-    assert_rejected(on_update(restored("a"), adopting), "bootstrap.restoreFrom");
+    assert_rejected(
+        on_update(restore_from("a"), adopting),
+        "bootstrap.restoreFrom",
+    );
     let neither = json!({ "bootstrap": { "restoreFrom": {} } });
     assert_rejected(on_create(neither), "exactly one of restoreFrom.backup");
 }
@@ -328,31 +337,34 @@ fn a_backup_has_one_destination_and_cannot_change() {
     );
     let bucket = json!({ "bucket": "backups" });
     let azure = json!({ "account": "store", "container": "backups" });
-    for one in [
+    for destination in [
         json!({ "gcs": bucket }),
         json!({ "azure": azure }),
         s3.clone(),
     ] {
-        let messages = violations("MainstayBackup", &backup(&one), None);
-        assert_eq!(messages, Vec::<String>::new(), "{one}");
+        let messages = violations("MainstayBackup", &backup(&destination), None);
+        assert_eq!(messages, Vec::<String>::new(), "{destination}");
     }
     for wrong in [json!({}), json!({ "s3": bucket, "gcs": bucket })] {
         let messages = violations("MainstayBackup", &backup(&wrong), None);
         assert_rejected(messages, "exactly one of volume, s3, gcs and azure");
     }
-    let changed = violations("MainstayBackup", &backup(&s3), Some(&backup(&volume)));
-    assert_rejected(changed, "taken once");
+    let messages = violations("MainstayBackup", &backup(&s3), Some(&backup(&volume)));
+    assert_rejected(messages, "taken once");
 }
 
 #[test]
 fn a_key_has_one_value_and_a_key_set_keeps_its_cluster_and_prefix() {
-    let set = |more: Value| {
+    let key_set = |extra_fields: Value| {
         let mut spec = json!({ "cluster": "db", "prefix": "apps/", "prune": false });
-        let (into, from) = (spec.as_object_mut().unwrap(), more.as_object().unwrap());
+        let (into, from) = (
+            spec.as_object_mut().unwrap(),
+            extra_fields.as_object().unwrap(),
+        );
         into.extend(from.clone());
         resource("MainstayKeySet", "k", spec)
     };
-    let messages = |more: Value| violations("MainstayKeySet", &set(more), None);
+    let messages = |extra_fields: Value| violations("MainstayKeySet", &key_set(extra_fields), None);
     let key = |fields: Value| {
         let mut key = json!({ "key": "a" });
         let (into, from) = (key.as_object_mut().unwrap(), fields.as_object().unwrap());
@@ -369,33 +381,36 @@ fn a_key_has_one_value_and_a_key_set_keeps_its_cluster_and_prefix() {
     ] {
         assert_eq!(messages(valid), Vec::<String>::new());
     }
-    assert_rejected(messages(key(json!({}))), "exactly one of value");
+    assert_rejected(
+        messages(key(json!({}))),
+        "exactly one of the fields `value`",
+    );
     assert_rejected(
         messages(key(json!({ "value": "", "base64": "" }))),
-        "exactly one of value",
+        "exactly one of the fields `value`",
     );
     let both = json!({ "configMap": entry, "secret": entry });
     assert_rejected(
         messages(key(json!({ "from": both }))),
-        "exactly one of configMap",
+        "exactly one of the fields `configMap`",
     );
     assert_rejected(
         messages(json!({ "entries": [{ "under": "x/" }] })),
-        "each item of entries needs exactly one",
+        "each item of `entries` needs exactly one",
     );
     assert_rejected(
         messages(json!({ "variables": [{ "name": "a" }] })),
         "a variable needs",
     );
     assert_rejected(messages(json!({ "prune": true })), "would delete every key");
-    let moved = set(json!({ "prefix": "other/" }));
+    let other_prefix = key_set(json!({ "prefix": "other/" }));
     assert_rejected(
-        violations("MainstayKeySet", &moved, Some(&set(json!({})))),
+        violations("MainstayKeySet", &other_prefix, Some(&key_set(json!({})))),
         "cannot be changed",
     );
-    let elsewhere = set(json!({ "cluster": "other" }));
+    let other_cluster = key_set(json!({ "cluster": "other" }));
     assert_rejected(
-        violations("MainstayKeySet", &elsewhere, Some(&set(json!({})))),
+        violations("MainstayKeySet", &other_cluster, Some(&key_set(json!({})))),
         "cannot be changed",
     );
 }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{assert_rejected, resource, violations};
 
-/// Pairs of kind and spec. Each spec has `name` in a different field that refers to a Kubernetes object.
+/// Pairs of kind and spec. Each spec uses the given name in a different field that refers to a Kubernetes object.
 fn specs_with(name: &str) -> Vec<(&'static str, Value)> {
     let secret = json!({ "name": name });
     let entry = json!({ "name": name, "key": "a" });
@@ -81,8 +81,8 @@ fn references_must_be_valid_kubernetes_names() {
     }
 }
 
-/// The operator writes the names of resources into labels, which can have 63 characters, and into the names of other objects
-/// and files.
+/// The operator writes the names of resources into labels, and into the names of other objects and files. A label can
+/// have at most 63 characters.
 #[test]
 fn the_names_of_all_resources_have_a_maximum_length() {
     for definition in definition::all().unwrap() {
@@ -91,7 +91,9 @@ fn the_names_of_all_resources_have_a_maximum_length() {
             "MainstayCluster" => 40,
             "MainstayBackupSchedule" | "MainstayUser" => 63,
             "MainstayBackup" | "MainstayKeySet" | "MainstayRole" => 128,
-            other => panic!("which labels and names contain the name of a {other}?"),
+            other => panic!(
+                "this test has no limit for {other}: check which labels and names contain its name"
+            ),
         };
         let specs = specs_with("a").into_iter();
         for (_, spec) in specs.filter(|(of_kind, _)| *of_kind == kind) {

@@ -49,11 +49,17 @@ pub async fn issue_if_needed(
 ) -> Result<Result<Time, ReadyState>, Error> {
     if cluster.spec.tls.source != TlsSource::Operator {
         update_trust(reconciler, &spec.secret_name).await?;
-        return Ok(Err(no_authority(reconciler.object)));
+        return Ok(Err(no_authority_state(reconciler.object)));
     }
-    let ca = tls::ca_secret(&reconciler.object.spec.cluster, Plane::Client);
-    let Some(authority) = reconciler.secret(&ca).await?.as_ref().and_then(authority) else {
-        let message = format!("Secret {ca} is missing or incomplete; the operator creates it");
+    let ca_secret = tls::ca_secret(&reconciler.object.spec.cluster, Plane::Client);
+    let Some(authority) = reconciler
+        .secret(&ca_secret)
+        .await?
+        .as_ref()
+        .and_then(read_authority)
+    else {
+        let message =
+            format!("Secret {ca_secret} is missing or incomplete; the operator creates it");
         return Ok(Err(ReadyState::new(reason::SECRET_MISSING, message)));
     };
     let name = &spec.secret_name;
@@ -68,9 +74,9 @@ pub async fn issue_if_needed(
         let message = format!("Secret {name} belongs to something else: {advice}");
         return Ok(Err(ReadyState::new(reason::SECRET_FOREIGN, message)));
     }
-    let none = Data::new();
+    let no_data = Data::new();
     let data = found.as_ref().and_then(|found| found.data.as_ref());
-    let data = data.unwrap_or(&none);
+    let data = data.unwrap_or(&no_data);
     let now = SystemTime::now();
     let renew_before = DAY.saturating_mul(cluster.spec.tls.renew_before_days);
     let user = reconciler.object.user_name();
@@ -104,15 +110,15 @@ pub async fn issue_if_needed(
     }
     let expires_at = expiry(&desired);
     reconciler
-        .store(name, found.as_ref(), "kubernetes.io/tls", desired)
+        .write_secret(name, found.as_ref(), "kubernetes.io/tls", desired)
         .await?;
     Ok(Ok(expires_at))
 }
 
-fn no_authority(user: &MainstayUser) -> ReadyState {
+fn no_authority_state(user: &MainstayUser) -> ReadyState {
     let message = format!(
-        "the operator does not issue the certificates of MainstayCluster {}: let its issuer create one with the common name \
-         {}, and remove spec.certificate",
+        "the operator does not issue the certificates of MainstayCluster {}: get a certificate with the common name {} \
+         from the cluster's issuer, and remove spec.certificate",
         user.spec.cluster,
         user.user_name()
     );
@@ -127,16 +133,16 @@ async fn update_trust(reconciler: &Reconciler<'_, MainstayUser>, name: &str) -> 
         return Ok(());
     };
     // The operator is a client of the cluster too, so its own Secret has the CAs that all clients must trust.
-    let operator = tls::leaf_secret(&reconciler.object.spec.cluster, Leaf::Operator);
-    let operator = reconciler.secret(&operator).await?;
-    let trusted = operator.and_then(|secret| secret.data?.remove(BUNDLE));
+    let operator_secret = tls::leaf_secret(&reconciler.object.spec.cluster, Leaf::Operator);
+    let operator_secret = reconciler.secret(&operator_secret).await?;
+    let trusted_cas = operator_secret.and_then(|secret| secret.data?.remove(BUNDLE));
     let mut data = found.data.clone().unwrap_or_default();
-    match trusted {
-        Some(trusted) if data.get(BUNDLE) != Some(&trusted) => {
-            data.insert(BUNDLE.to_owned(), trusted);
+    match trusted_cas {
+        Some(trusted_cas) if data.get(BUNDLE) != Some(&trusted_cas) => {
+            data.insert(BUNDLE.to_owned(), trusted_cas);
             let secret_type = "kubernetes.io/tls";
             reconciler
-                .store(name, Some(&found), secret_type, data)
+                .write_secret(name, Some(&found), secret_type, data)
                 .await
         }
         _ => Ok(()),
@@ -154,8 +160,8 @@ fn required_action(
     let (certificate, key) = (part(CERTIFICATE), part(KEY));
     let certificates = tls::read_certificates(certificate);
     let is_current = certificates.first().is_some_and(|leaf| {
-        let left = leaf.not_after.duration_since(now).unwrap_or_default();
-        leaf.common_name == user && left > renew_before
+        let time_left = leaf.not_after.duration_since(now).unwrap_or_default();
+        leaf.common_name == user && time_left > renew_before
     });
     let signer = authority.pair.certificate.as_bytes();
     let is_signed = tls::is_signed_by(certificate, signer);
@@ -168,7 +174,7 @@ fn required_action(
     }
 }
 
-fn authority(secret: &Secret) -> Option<Authority> {
+fn read_authority(secret: &Secret) -> Option<Authority> {
     let data = secret.data.as_ref()?;
     let text = |key: &str| String::from_utf8(data.get(key)?.0.clone()).ok();
     Some(Authority {
@@ -215,7 +221,7 @@ mod tests {
         Authority { pair, bundle }
     }
 
-    fn issued(authority: &Authority, user: &str, days: i64, now: SystemTime) -> Data {
+    fn secret_data(authority: &Authority, user: &str, days: i64, now: SystemTime) -> Data {
         let request = CertificateRequest {
             common_name: user.to_owned(),
             names: Vec::new(),
@@ -231,27 +237,27 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_or_broken_certificate_is_issued() {
+    fn a_new_certificate_is_issued_if_the_old_one_is_missing_or_broken() {
         let now = SystemTime::now();
         let authority = new_authority("a", now);
         let required_action =
             |data: &Data| required_action(data, &authority, "shop", now, RENEW_BEFORE);
         assert_eq!(required_action(&Data::new()), Action::Issue);
-        let good = issued(&authority, "shop", 90, now);
+        let good = secret_data(&authority, "shop", 90, now);
         assert_eq!(required_action(&good), Action::Nothing);
         assert_eq!(
-            required_action(&issued(&authority, "other", 90, now)),
+            required_action(&secret_data(&authority, "other", 90, now)),
             Action::Issue
         );
         let mut broken = good.clone();
         broken.insert(
             KEY.to_owned(),
-            issued(&authority, "shop", 90, now)[KEY].clone(),
+            secret_data(&authority, "shop", 90, now)[KEY].clone(),
         );
         assert_eq!(
             required_action(&broken),
             Action::Issue,
-            "the key of another certificate"
+            "the Secret has the key of another certificate"
         );
         broken.insert(CERTIFICATE.to_owned(), bytes("junk"));
         assert_eq!(required_action(&broken), Action::Issue);
@@ -261,26 +267,26 @@ mod tests {
     fn a_certificate_is_renewed_before_it_expires() {
         let now = SystemTime::now();
         let authority = new_authority("a", now);
-        let data = issued(&authority, "shop", 90, now);
-        let after =
+        let data = secret_data(&authority, "shop", 90, now);
+        let action_after_days =
             |days: u32| required_action(&data, &authority, "shop", now + DAY * days, RENEW_BEFORE);
-        assert_eq!(after(59), Action::Nothing);
-        assert_eq!(after(61), Action::Issue);
-        assert_eq!(after(1000), Action::Issue);
+        assert_eq!(action_after_days(59), Action::Nothing);
+        assert_eq!(action_after_days(61), Action::Issue);
+        assert_eq!(action_after_days(1000), Action::Issue);
     }
 
     #[test]
-    fn a_certificate_follows_a_change_of_the_ca() {
+    fn a_change_of_the_ca_updates_the_bundle_or_the_certificate() {
         let now = SystemTime::now();
         let (old, new) = (new_authority("old", now), new_authority("new", now));
-        let data = issued(&old, "shop", 90, now);
+        let data = secret_data(&old, "shop", 90, now);
         // During a rotation both CAs are trusted, and the old one still signs.
-        let both = Authority {
+        let during_rotation = Authority {
             bundle: tls::bundle(&[&old.bundle, &new.bundle]),
             pair: old.pair,
         };
         assert_eq!(
-            required_action(&data, &both, "shop", now, RENEW_BEFORE),
+            required_action(&data, &during_rotation, "shop", now, RENEW_BEFORE),
             Action::UpdateBundle
         );
         assert_eq!(
@@ -297,7 +303,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_trusts_the_new_issuer_after_a_change_of_the_source() {
+    async fn a_client_trusts_the_new_issuer_after_a_change_of_the_tls_source() {
         // In Base64, as in a Secret.
         const OLD: &str = "b2xk";
         const NEW: &str = "bmV3";
@@ -309,9 +315,9 @@ mod tests {
             let data = json!({"ca.crt": if is_of_operator { NEW } else { OLD }});
             (200, json!({"metadata": {"labels": labels}, "data": data}))
         });
-        let (all, _writer) = reflector::store();
+        let (cache, _writer) = reflector::store();
         let context = Arc::new(Context::with_client(client));
-        let controller = crate::access::controller_context::<MainstayUser>(&context, all);
+        let controller = crate::access::controller_context::<MainstayUser>(&context, cache);
         let spec = json!({"cluster": "db", "certificate": {"secretName": "shop-tls"}});
         let user = resource("MainstayUser", "shop", &spec);
         let user: MainstayUser = serde_json::from_value(user).unwrap();

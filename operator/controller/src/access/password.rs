@@ -18,7 +18,7 @@ use super::{Error, reason};
 const LENGTH: usize = 32;
 /// The longest password for bcrypt, in bytes.
 const BCRYPT_BYTES_MAX: usize = 72;
-/// The flag for argon2, and the longest password for it in bytes.
+/// The server flag that selects argon2, and the longest password for argon2 in bytes.
 const ARGON2: (&str, usize) = ("--password-hash=argon2id", 512);
 
 /// A password, with the version of its Secret.
@@ -28,7 +28,7 @@ pub struct Password {
     pub version: String,
 }
 
-/// Returns the password, or why there is none. Generates it if the spec says so.
+/// Returns the password, or why there is none. Generates a missing password if the spec says so.
 pub async fn read_or_generate(
     reconciler: &Reconciler<'_, MainstayUser>,
     cluster: &MainstayCluster,
@@ -41,13 +41,13 @@ pub async fn read_or_generate(
         .as_ref()
         .is_some_and(|found| reconciler.has_correct_owner(found));
     let data = found.as_ref().and_then(|found| found.data.clone());
-    let completed = complete(data, key, spec.generate);
-    if let Some((data, has_changed)) = completed
+    let desired = desired_data(data, key, spec.generate);
+    if let Some((data, has_changed)) = desired
         && may_write
         && (has_changed || !has_correct_owner)
     {
         reconciler
-            .store(name, found.as_ref(), "Opaque", data)
+            .write_secret(name, found.as_ref(), "Opaque", data)
             .await?;
         found = reconciler.secret(name).await?;
     }
@@ -58,7 +58,7 @@ pub async fn read_or_generate(
         );
         return Ok(Err(ReadyState::new(reason::SECRET_MISSING, message)));
     };
-    Ok(match too_long(name, &password.text, cluster) {
+    Ok(match length_problem(name, &password.text, cluster) {
         Some(state) => Err(state),
         None => Ok(password),
     })
@@ -66,7 +66,7 @@ pub async fn read_or_generate(
 
 /// Checks the length of the password before the user is changed in the store. Some changes delete the user and create it
 /// again, and the creation would fail with a password that is too long.
-fn too_long(secret: &str, password: &str, cluster: &MainstayCluster) -> Option<ReadyState> {
+fn length_problem(secret: &str, password: &str, cluster: &MainstayCluster) -> Option<ReadyState> {
     let (argument, argon2_max) = ARGON2;
     let arguments = &cluster.spec.server.extra_args;
     let is_argon2 = arguments.iter().any(|arg| arg == argument);
@@ -96,16 +96,16 @@ type Data = BTreeMap<String, ByteString>;
 
 /// Returns the data that the Secret should have, and whether it differs from `data`. `None` if the Secret does not exist and
 /// no password may be generated.
-fn complete(data: Option<Data>, key: &str, generate: bool) -> Option<(Data, bool)> {
-    let mut completed = match data {
+fn desired_data(data: Option<Data>, key: &str, generate: bool) -> Option<(Data, bool)> {
+    let mut desired = match data {
         None if !generate => return None,
         data => data.unwrap_or_default(),
     };
-    let is_missing = generate && !completed.contains_key(key);
+    let is_missing = generate && !desired.contains_key(key);
     if is_missing {
-        completed.insert(key.to_owned(), random());
+        desired.insert(key.to_owned(), random());
     }
-    Some((completed, is_missing))
+    Some((desired, is_missing))
 }
 
 fn read(reference: &PasswordRef, secret: &Secret) -> Option<Password> {
@@ -136,16 +136,16 @@ mod tests {
 
     #[test]
     fn a_password_is_generated_once_for_each_key() {
-        assert_eq!(complete(None, "a", false), None);
-        let (first, has_changed) = complete(None, "a", true).unwrap();
+        assert_eq!(desired_data(None, "a", false), None);
+        let (first, has_changed) = desired_data(None, "a", true).unwrap();
         assert!(has_changed && first["a"].0.len() == LENGTH);
-        let second = complete(Some(first.clone()), "a", true);
+        let second = desired_data(Some(first.clone()), "a", true);
         assert_eq!(second, Some((first.clone(), false)));
-        let (both, has_changed) = complete(Some(first.clone()), "b", true).unwrap();
+        let (both, has_changed) = desired_data(Some(first.clone()), "b", true).unwrap();
         assert!(has_changed && both["a"] == first["a"] && both.contains_key("b"));
         // Without `generate`, the operator adds no password: a person must put it into the Secret.
         assert_eq!(
-            complete(Some(first.clone()), "b", false),
+            desired_data(Some(first.clone()), "b", false),
             Some((first, false))
         );
     }
@@ -162,7 +162,7 @@ mod tests {
         );
         let message_for = |length: usize, cluster: &MainstayCluster| {
             // The limit is in bytes, not in characters.
-            let state = too_long("s", &"\u{e4}".repeat(length / 2), cluster)?;
+            let state = length_problem("s", &"\u{e4}".repeat(length / 2), cluster)?;
             assert_eq!(state.reason, reason::PASSWORD_TOO_LONG);
             Some(state.message)
         };

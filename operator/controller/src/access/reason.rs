@@ -14,7 +14,7 @@ pub const SECRET_MISSING: &str = "SecretMissing";
 pub const SECRET_FOREIGN: &str = "SecretForeign";
 /// The CA of the cluster cannot be used.
 pub const SECRET_INVALID: &str = "SecretInvalid";
-/// Members do not accept passwords of this length.
+/// The password is longer than the members allow.
 pub const PASSWORD_TOO_LONG: &str = "PasswordTooLong";
 /// The operator does not issue the certificates of this cluster.
 pub const NO_AUTHORITY: &str = "NoAuthority";
@@ -36,7 +36,7 @@ mod tests {
     #[test]
     fn the_readme_explains_every_reason() {
         let page = std::fs::read_to_string("../README.md").unwrap();
-        let (_, part) = page.split_once("## Users and roles").unwrap();
+        let (_, section) = page.split_once("## Users and roles").unwrap();
         for reason in [
             RECONCILED,
             CONFLICT,
@@ -52,7 +52,7 @@ mod tests {
             API_SERVER,
             DRIFTED,
         ] {
-            assert!(part.contains(&format!("| `{reason}` |")), "{reason}");
+            assert!(section.contains(&format!("| `{reason}` |")), "{reason}");
         }
     }
 }

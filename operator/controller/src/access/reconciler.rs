@@ -29,13 +29,13 @@ use crate::{events, status};
 
 /// The finalizer of users and roles.
 const FINALIZER: &str = "mainstay.dev/access";
-/// The time between two attempts while something is missing.
+/// The time until the next attempt if a resource could not be reconciled.
 pub const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between two checks for changes by others.
 pub const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// Trust an unchanged auth revision only for this long, because a cluster that was recovered from one member can reach the
-/// same revision with other users.
-const IN_SYNC_VALID: Duration = Duration::from_secs(600);
+/// How long an unchanged auth revision is trusted. There is a limit because a cluster that was recovered from one member can
+/// reach the same revision again with different users.
+const IN_SYNC_MAX_AGE: Duration = Duration::from_secs(600);
 
 /// A resource that declares a user or a role in a store.
 pub trait AuthResource:
@@ -55,7 +55,7 @@ pub trait AuthResource:
     fn retention(&self) -> Retention;
     fn status(&self) -> Option<&Self::Status>;
     fn conditions(status: &Self::Status) -> &[Condition];
-    /// Fills in the fields that both kinds of status have.
+    /// Fills in the fields that the status of a user and the status of a role have in common.
     fn fill_status(&self, status: &mut Self::Status, condition: Condition);
     /// Counts a drift: a change that somebody else made and the operator corrected.
     fn count_drift(status: &mut Self::Status);
@@ -71,17 +71,17 @@ pub trait AuthResource:
 pub struct ControllerContext<K: AuthResource> {
     pub context: Arc<Context>,
     /// The cache with all resources of this kind.
-    pub all: Store<DeserializeGuard<K>>,
+    pub cache: Store<DeserializeGuard<K>>,
     /// For each resource, the last check that found no difference.
     pub in_sync: Mutex<HashMap<ObjectName, InSyncCheck>>,
     /// The resources that have a metric.
-    pub with_metrics: Mutex<HashSet<ObjectName>>,
+    pub resources_with_metric: Mutex<HashSet<ObjectName>>,
 }
 
 /// A comparison of a resource with its user or role in the store that found no difference.
 #[derive(Clone, Copy, Debug)]
 pub struct InSyncCheck {
-    /// The generation of the session.
+    /// The generation of the session. It changes when the session's client is replaced.
     generation: u64,
     /// The auth revision of the store.
     revision: u64,
@@ -98,10 +98,10 @@ impl InSyncCheck {
     }
 
     /// Whether the result of this check can still be trusted: the session is the same, no user or role has changed, and the
-    /// check is younger than `IN_SYNC_VALID`.
+    /// check is younger than `IN_SYNC_MAX_AGE`.
     fn is_valid(&self, session: &Session, now: Instant) -> bool {
         self.is_same_state(session.generation, session.auth.revision)
-            && now.saturating_duration_since(self.at) < IN_SYNC_VALID
+            && now.saturating_duration_since(self.at) < IN_SYNC_MAX_AGE
     }
 
     /// Whether the check used the given session generation and auth revision.
@@ -114,18 +114,18 @@ impl<K: AuthResource> ControllerContext<K> {
     /// Sets the metric for the condition `Ready` of a resource. `None` removes it. Also removes the metrics of resources that no
     /// longer exist.
     pub fn set_ready_metric(&self, object_name: &ObjectName, ready: Option<bool>) {
-        let mut listed = self.with_metrics.lock();
-        listed.insert(object_name.clone());
+        let mut resources = self.resources_with_metric.lock();
+        resources.insert(object_name.clone());
         let metrics = &self.context.metrics;
-        metrics.set_ready(K::KIND, object_name, ready);
-        listed.retain(|row| {
-            let at = ObjectRef::new(&row.name).within(&row.namespace);
-            let stays = match row == object_name {
+        metrics.set_declared_ready(K::KIND, object_name, ready);
+        resources.retain(|resource| {
+            let reference = ObjectRef::new(&resource.name).within(&resource.namespace);
+            let stays = match resource == object_name {
                 true => ready.is_some(),
-                false => self.all.get(&at).is_some(),
+                false => self.cache.get(&reference).is_some(),
             };
             if !stays {
-                metrics.set_ready(K::KIND, row, None);
+                metrics.set_declared_ready(K::KIND, resource, None);
             }
             stays
         });
@@ -191,31 +191,31 @@ impl<K: AuthResource> Reconciler<'_, K> {
 
     /// The name of an older resource that declares the same user or role.
     pub fn older_resource(&self) -> Option<String> {
-        let all = self.others();
-        let older = all.iter().filter(|other| is_older(*other, self.object));
+        let others = self.competing_resources();
+        let older = others.iter().filter(|other| is_older(*other, self.object));
         older.map(ResourceExt::name_any).min()
     }
 
     /// Other resources that declare the same user or role and are not being deleted.
-    fn others(&self) -> Vec<K> {
-        let all = self.controller.all.state();
+    fn competing_resources(&self) -> Vec<K> {
+        let all = self.controller.cache.state();
         let all = all.iter().filter_map(|guarded| guarded.0.as_ref().ok());
-        let same = all.filter(|other| {
+        let competing = all.filter(|other| {
             other.namespace().as_deref() == Some(self.object_name.namespace.as_str())
                 && other.cluster() == self.object.cluster()
                 && other.name_in_store() == self.object.name_in_store()
                 && other.uid() != self.object.uid()
                 && other.meta().deletion_timestamp.is_none()
         });
-        same.cloned().collect()
+        competing.cloned().collect()
     }
 
-    /// Whether the last reconcile succeeded with the same spec. Then any difference is a change by somebody else.
+    /// Whether the last reconcile succeeded with the current spec. Then any difference is a change by somebody else.
     pub fn was_reconciled(&self) -> bool {
         let conditions = self.object.status().map(K::conditions).unwrap_or_default();
-        conditions.iter().any(|known| {
-            known.reason == reason::RECONCILED
-                && known.observed_generation == self.object.meta().generation
+        conditions.iter().any(|condition| {
+            condition.reason == reason::RECONCILED
+                && condition.observed_generation == self.object.meta().generation
         })
     }
 
@@ -254,10 +254,11 @@ impl<K: AuthResource> Reconciler<'_, K> {
             what,
             "corrected a change by somebody else"
         );
-        let note =
-            format!("somebody else has changed {name}; the operator has corrected it: {what}");
-        let about = self.object.object_ref(&());
-        events::publish_one(&context.recorder, &about, true, reason::DRIFTED, &note).await;
+        let note = format!(
+            "somebody else has changed {name}; the operator has corrected the change: {what}"
+        );
+        let reference = self.object.object_ref(&());
+        events::publish_one(&context.recorder, &reference, true, reason::DRIFTED, &note).await;
     }
 
     /// Writes the status if it has changed, and publishes an event if the condition has changed.
@@ -270,36 +271,36 @@ impl<K: AuthResource> Reconciler<'_, K> {
             true => "True",
             false => "False",
         };
-        let known = self.object.status().map(K::conditions).unwrap_or_default();
-        let row = condition(
-            known,
+        let old_conditions = self.object.status().map(K::conditions).unwrap_or_default();
+        let new_condition = condition(
+            old_conditions,
             self.object,
             "Ready",
             (condition_status, state.reason),
             state.message.clone(),
         );
-        let changed = known
+        let condition_changed = old_conditions
             .iter()
-            .all(|known| known.status != row.status || known.reason != row.reason);
+            .all(|old| old.status != new_condition.status || old.reason != new_condition.reason);
         self.controller
             .set_ready_metric(self.object_name, Some(state.is_ready()));
-        self.object.fill_status(&mut status, row);
+        self.object.fill_status(&mut status, new_condition);
         if self.object.status() == Some(&status) {
             return Ok(());
         }
         let written = status::apply(&self.api(), self.object, &status).await;
         written.map_err(Error::api("the status cannot be written"))?;
-        if changed {
-            let about = self.object.object_ref(&());
+        if condition_changed {
+            let reference = self.object.object_ref(&());
             let (recorder, warning) = (&self.controller.context.recorder, !state.is_ready());
             let (reason, note) = (state.reason, &state.message);
-            events::publish_one(recorder, &about, warning, reason, note).await;
+            events::publish_one(recorder, &reference, warning, reason, note).await;
         }
         Ok(())
     }
 
     /// Deletes the user or role, then removes the finalizer. Keeps the user or role if the spec says so, or if another resource
-    /// declares it.
+    /// declares it. Returns the time until the next attempt if no session with the cluster can be opened.
     pub async fn finalize(&self) -> Result<Option<Duration>, Error> {
         self.controller.in_sync.lock().remove(self.object_name);
         if !self.has_finalizer() {
@@ -313,7 +314,7 @@ impl<K: AuthResource> Reconciler<'_, K> {
             self.write_status(status, &error.ready_state()).await?;
             return Err(error);
         }
-        let stays = is_retained || !self.others().is_empty();
+        let stays = is_retained || !self.competing_resources().is_empty();
         if !stays && self.cluster_exists().await? {
             match self.session().await {
                 Ok(session) => {
@@ -356,7 +357,7 @@ impl<K: AuthResource> Reconciler<'_, K> {
 
     fn has_finalizer(&self) -> bool {
         let finalizers = self.object.finalizers();
-        finalizers.iter().any(|known| known == FINALIZER)
+        finalizers.iter().any(|finalizer| finalizer == FINALIZER)
     }
 
     pub async fn set_finalizer(&self, present: bool) -> Result<(), Error> {
@@ -369,13 +370,13 @@ impl<K: AuthResource> Reconciler<'_, K> {
 
 /// Compares the creation times, which have only whole seconds. If they are equal, compares the names.
 fn is_older<K: Resource<DynamicType = ()>>(one: &K, other: &K) -> bool {
-    let age = |object: &K| {
+    let sort_key = |object: &K| {
         let meta = object.meta();
         let created = meta.creation_timestamp.as_ref().map(|time| time.0);
         // An object without a creation time is the youngest.
         (created.is_none(), created, meta.name.clone())
     };
-    age(one) < age(other)
+    sort_key(one) < sort_key(other)
 }
 
 #[cfg(test)]

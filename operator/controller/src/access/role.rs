@@ -108,7 +108,7 @@ pub async fn reconcile(
     let is_unchanged = reconciler.was_reconciled() && reconciler.is_still_in_sync(&session);
     let outcome = match is_unchanged {
         true => Ok(Vec::new()),
-        false => correct(&session.client.access(), &role).await,
+        false => correct_role(&session.client.access(), &role).await,
     };
     match outcome {
         Ok(steps) => {
@@ -133,7 +133,7 @@ pub async fn reconcile(
     }
 }
 
-async fn correct(access: &Access, role: &MainstayRole) -> Result<Vec<RoleStep>, Error> {
+async fn correct_role(access: &Access, role: &MainstayRole) -> Result<Vec<RoleStep>, Error> {
     let name = role.role_name();
     let requested = role.spec.permissions.iter();
     let requested: Vec<Permission> = requested.filter_map(permission).collect();
@@ -153,16 +153,16 @@ async fn correct(access: &Access, role: &MainstayRole) -> Result<Vec<RoleStep>, 
 
 /// `None` if the spec names no keys. The validation rules of the CRD refuse such a spec.
 fn permission(spec: &PermissionSpec) -> Option<Permission> {
-    let all = Permission::new(match spec.access {
+    let on_all_keys = Permission::new(match spec.access {
         RequestedAccess::Read => Rights::Read,
         RequestedAccess::Write => Rights::Write,
         RequestedAccess::ReadWrite => Rights::ReadWrite,
     });
     Some(match (&spec.key, &spec.prefix, &spec.from, &spec.to) {
-        (Some(key), ..) => all.key(key),
-        (_, Some(prefix), ..) => all.prefix(prefix),
-        (_, _, Some(from), Some(to)) => all.range(from, to),
-        _ if spec.all => all,
+        (Some(key), ..) => on_all_keys.key(key),
+        (_, Some(prefix), ..) => on_all_keys.prefix(prefix),
+        (_, _, Some(from), Some(to)) => on_all_keys.range(from, to),
+        _ if spec.all => on_all_keys,
         _ => return None,
     })
 }

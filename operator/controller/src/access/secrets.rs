@@ -15,7 +15,7 @@ use super::Error;
 use super::reconciler::Reconciler;
 use crate::labels::{MANAGED_BY, OPERATOR};
 
-/// The label of Secrets that the operator has created for a user. Its value is the name of the resource.
+/// The label of Secrets that the operator has created for a user. Its value is the name of the `MainstayUser`.
 const USER: &str = "mainstay.dev/user";
 
 pub type Data = BTreeMap<String, ByteString>;
@@ -46,7 +46,7 @@ impl Reconciler<'_, MainstayUser> {
     }
 
     /// The owner references of the Secrets. Empty with `whenDeleted: Retain`: the user then stays in the store when the
-    /// resource is deleted, so Kubernetes must not delete its Secrets.
+    /// resource is deleted, so Kubernetes must not delete the user's Secrets.
     fn owners(&self) -> Vec<k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference> {
         match self.object.spec.when_deleted {
             Retention::Delete => self.object.controller_owner_ref(&()).into_iter().collect(),
@@ -63,11 +63,11 @@ impl Reconciler<'_, MainstayUser> {
             return Ok(());
         }
         let data = found.data.clone().unwrap_or_default();
-        self.store(name, Some(&found), "Opaque", data).await
+        self.write_secret(name, Some(&found), "Opaque", data).await
     }
 
     /// Creates the Secret, or replaces the existing one. Fails if somebody else has changed it meanwhile.
-    pub async fn store(
+    pub async fn write_secret(
         &self,
         name: &str,
         found: Option<&Secret>,
@@ -87,7 +87,7 @@ impl Reconciler<'_, MainstayUser> {
             ..Secret::default()
         };
         let (api, params) = (self.api::<Secret>(), PostParams::default());
-        let stored = match found {
+        let outcome = match found {
             None => api.create(&params, &secret).await,
             Some(found) => {
                 let owner = self.object.uid().unwrap_or_default();
@@ -97,7 +97,7 @@ impl Reconciler<'_, MainstayUser> {
                 api.replace(name, &params, &secret).await
             }
         };
-        stored
+        outcome
             .map(drop)
             .map_err(Error::api("a Secret cannot be written"))
     }

@@ -1,7 +1,7 @@
 //! Computes the steps from the current to the declared state of a role or user. These are pure functions.
 //!
-//! Permissions and roles that are not declared are revoked. Grants come before revocations. So a user never loses the access to
-//! a key that it may use both before and after the change.
+//! Permissions and roles that are not declared are revoked. Grants come before revocations. So if a user may access a key both
+//! before and after a change, the user also has this access during the change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +56,7 @@ fn merged(requested: &[Permission]) -> Vec<Permission> {
 pub enum Login {
     /// With a password that is known.
     Password,
-    /// With a password that is not available yet. Until it is, the login of the user is not changed, and no user is created.
+    /// With a password that is not available yet. Meanwhile, the login of the user is not changed, and no user is created.
     PasswordMissing,
     /// Only with a certificate.
     NoPassword,
@@ -98,7 +98,7 @@ pub fn user(login: Login, roles: &BTreeSet<String>, found: Option<&ExistingUser>
         Login::NoPassword => UserStep::AddWithoutPassword,
         Login::PasswordMissing if found.is_none() => return steps,
         Login::PasswordMissing => {
-            change_roles(&mut steps, roles, found);
+            push_role_steps(&mut steps, roles, found);
             return steps;
         }
     };
@@ -107,19 +107,23 @@ pub fn user(login: Login, roles: &BTreeSet<String>, found: Option<&ExistingUser>
         Some(LoginState::WrongKind) => {
             // Deleting the user also removes its roles.
             steps.extend([UserStep::Delete, add]);
-            change_roles(&mut steps, roles, None);
+            push_role_steps(&mut steps, roles, None);
             return steps;
         }
         Some(LoginState::WrongPassword) => steps.push(UserStep::SetPassword),
         Some(LoginState::Correct) => {}
     }
-    change_roles(&mut steps, roles, found);
+    push_role_steps(&mut steps, roles, found);
     steps
 }
 
-fn change_roles(steps: &mut Vec<UserStep>, roles: &BTreeSet<String>, found: Option<&ExistingUser>) {
-    let none = BTreeSet::new();
-    let current = found.map_or(&none, |found| &found.roles);
+fn push_role_steps(
+    steps: &mut Vec<UserStep>,
+    roles: &BTreeSet<String>,
+    found: Option<&ExistingUser>,
+) {
+    let no_roles = BTreeSet::new();
+    let current = found.map_or(&no_roles, |found| &found.roles);
     steps.extend(roles.difference(current).cloned().map(UserStep::Grant));
     steps.extend(current.difference(roles).cloned().map(UserStep::Revoke));
 }

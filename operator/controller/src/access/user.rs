@@ -99,11 +99,11 @@ pub async fn reconcile(
         return reconciler.finalize().await;
     }
     let status = user.status.clone().unwrap_or_default();
-    if let Some(older) = reconciler.older_resource() {
+    if let Some(older_name) = reconciler.older_resource() {
         let state = ReadyState::new(
             reason::CONFLICT,
             format!(
-                "MainstayUser {older} is older and already declares the user {}",
+                "MainstayUser {older_name} is older and already declares the user {}",
                 user.user_name()
             ),
         );
@@ -146,9 +146,9 @@ fn summary(problems: Vec<ReadyState>) -> ReadyState {
     let Some(mut first) = problems.next() else {
         return ReadyState::new(reason::RECONCILED, "the user matches its spec");
     };
-    for further in problems {
+    for problem in problems {
         first.message.push_str("; ");
-        first.message.push_str(&further.message);
+        first.message.push_str(&problem.message);
     }
     first
 }
@@ -217,28 +217,28 @@ impl UserReconcile<'_> {
         if spec_unchanged && auth.enabled && self.reconciler.is_still_in_sync(session) {
             return Ok(());
         }
-        let found = self.find(session, login, password).await?;
+        let existing_user = self.find_user(session, login, password).await?;
         let roles: BTreeSet<String> = user.spec.roles.iter().cloned().collect();
-        let mut steps = steps::user(login, &roles, found.as_ref());
+        let mut steps = steps::user(login, &roles, existing_user.as_ref());
         self.execute(&steps, password).await?;
         if steps.contains(&UserStep::SetPassword) && !self.password_works(auth, password).await? {
             // The new password does not work. If a user was created without a password, the store ignores a new password and
             // returns no error. So the user must be created again.
-            let found = found.map(|found| ExistingUser {
+            let existing_user = existing_user.map(|existing_user| ExistingUser {
                 login: LoginState::WrongKind,
-                ..found
+                ..existing_user
             });
-            steps = steps::user(login, &roles, found.as_ref());
+            steps = steps::user(login, &roles, existing_user.as_ref());
             self.execute(&steps, password).await?;
         }
         if login != Login::PasswordMissing {
             self.status.password_version = version;
         }
-        let changed: Vec<&UserStep> = steps.iter().filter(|step| self.is_done(step)).collect();
-        if changed.is_empty() {
+        let done_steps: Vec<&UserStep> = steps.iter().filter(|step| self.is_done(step)).collect();
+        if done_steps.is_empty() {
             self.reconciler.record_in_sync(session);
         } else if spec_unchanged {
-            let what = describe(&changed);
+            let what = describe(&done_steps);
             self.reconciler.report_drift(&mut self.status, &what).await;
         }
         if !auth.enabled {
@@ -252,7 +252,7 @@ impl UserReconcile<'_> {
         Ok(())
     }
 
-    async fn find(
+    async fn find_user(
         &self,
         session: &Session,
         login: Login,
@@ -263,15 +263,15 @@ impl UserReconcile<'_> {
         let Some(roles) = self.access.user(name).await? else {
             return Ok(None);
         };
-        let known = self.status.password_version.as_deref();
+        let status_version = self.status.password_version.as_deref();
         let login = match (login, password) {
-            (Login::NoPassword, _) if known == Some(NO_PASSWORD) => LoginState::Correct,
-            // Somebody else has created the user, or it had a password before.
+            (Login::NoPassword, _) if status_version == Some(NO_PASSWORD) => LoginState::Correct,
+            // Somebody else has created the user, or the user had a password before.
             (Login::NoPassword, _) => LoginState::WrongKind,
             (_, None) => LoginState::Correct,
-            (_, Some(_)) if known == Some(NO_PASSWORD) => LoginState::WrongKind,
+            (_, Some(_)) if status_version == Some(NO_PASSWORD) => LoginState::WrongKind,
             (_, Some(desired)) => {
-                let is_set = known == Some(desired.version.as_str());
+                let is_set = status_version == Some(desired.version.as_str());
                 let still_in_sync = self.reconciler.is_still_in_sync(session);
                 match is_set && (still_in_sync || !auth.enabled) {
                     true => LoginState::Correct,
@@ -310,13 +310,13 @@ impl UserReconcile<'_> {
         password: Option<&Password>,
     ) -> Result<(), Error> {
         let (access, name) = (&self.access, self.reconciler.object.user_name());
-        let text = password.map_or("", |password| &password.text);
+        let password_text = password.map_or("", |password| &password.text);
         for step in steps {
             match step {
                 UserStep::Delete => access.delete_user(name).await?,
-                UserStep::Add => access.add_user(name, text).await?,
+                UserStep::Add => access.add_user(name, password_text).await?,
                 UserStep::AddWithoutPassword => access.add_user_without_password(name).await?,
-                UserStep::SetPassword => access.change_password(name, text).await?,
+                UserStep::SetPassword => access.change_password(name, password_text).await?,
                 UserStep::Revoke(role) => access.revoke_role(name, role).await?,
                 UserStep::Grant(role) => match access.grant_role(name, role).await {
                     Err(error) if error.refusal() == Some(Refusal::RoleMissing) => {
@@ -361,7 +361,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reason_is_that_of_the_first_problem_and_the_message_names_all() {
+    fn a_summary_has_the_first_reason_and_all_messages() {
         assert!(summary(Vec::new()).is_reconciled());
         let both = summary(vec![role_missing("a"), role_missing("b")]);
         assert_eq!(both.reason, reason::ROLE_MISSING);

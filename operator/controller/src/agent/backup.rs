@@ -55,13 +55,13 @@ pub async fn run(arguments: &Arguments) -> Result<()> {
 }
 
 async fn back_up(arguments: &Arguments) -> Result<StoredSnapshot> {
-    // Listen for SIGTERM from the start, so that `put` also sees a signal that has arrived before it begins.
-    let mut stopped = signal(SignalKind::terminate()).context("cannot receive signals")?;
+    // Listen for SIGTERM from the start, so that the upload (`put`) also sees a signal that arrived before it began.
+    let mut sigterm = signal(SignalKind::terminate()).context("cannot receive signals")?;
     let member = connect(arguments).await?;
     let received = receive(&member, &arguments.file).await?;
     let destination = arguments.location.open()?;
     destination
-        .put(&arguments.location.name, &arguments.file, stopped.recv())
+        .put(&arguments.location.name, &arguments.file, sigterm.recv())
         .await?;
     tokio::fs::remove_file(&arguments.file).await?;
     let stored = read::read_back(&destination, &arguments.location.name, &arguments.file).await?;
@@ -84,7 +84,7 @@ async fn connect(arguments: &Arguments) -> Result<Member> {
     let (ca, certificate, key) = (read("ca.crt")?, read("tls.crt")?, read("tls.key")?);
     let credentials = Credentials::from_pem(&ca, &certificate, &key)?;
     let addresses = Resolver::system()?.lookup(&arguments.host).await?;
-    let mut reason = anyhow::anyhow!("{} has no address", arguments.host);
+    let mut last_error = anyhow::anyhow!("{} has no address", arguments.host);
     for address in addresses {
         let address = Address {
             socket: (address, arguments.port).into(),
@@ -92,10 +92,10 @@ async fn connect(arguments: &Arguments) -> Result<Member> {
         };
         match Member::connect(&address, &credentials).await {
             Ok(member) => return Ok(member),
-            Err(error) => reason = error.into(),
+            Err(error) => last_error = error.into(),
         }
     }
-    Err(reason)
+    Err(last_error)
 }
 
 /// Writes the snapshot stream into the file, and verifies its checksum.
@@ -113,7 +113,7 @@ async fn receive(member: &Member, path: &Path) -> Result<StoredSnapshot> {
     verify_snapshot(path).await
 }
 
-/// Computes size and checksum of a snapshot file. Returns an error if it is damaged.
+/// Computes the size and the checksum of a snapshot file. Returns an error if the file is damaged.
 pub async fn verify_snapshot(path: &Path) -> Result<StoredSnapshot> {
     let mut file = File::open(path).await?;
     let length = file.metadata().await?.len();
@@ -123,12 +123,12 @@ pub async fn verify_snapshot(path: &Path) -> Result<StoredSnapshot> {
     let (mut content_hash, mut piece) = (Sha256::new(), vec![0; 1 << 20]);
     while left > 0 {
         let max = usize::try_from(left).unwrap_or(usize::MAX).min(piece.len());
-        let read = file.read(piece.get_mut(..max).unwrap_or_default()).await?;
-        let Some(read) = piece.get(..read).filter(|read| !read.is_empty()) else {
+        let count = file.read(piece.get_mut(..max).unwrap_or_default()).await?;
+        let Some(bytes) = piece.get(..count).filter(|bytes| !bytes.is_empty()) else {
             bail!("the snapshot file was truncated while it was read");
         };
-        content_hash.update(read);
-        left = left.saturating_sub(read.len() as u64);
+        content_hash.update(bytes);
+        left = left.saturating_sub(bytes.len() as u64);
     }
     let mut file_hash = content_hash.clone();
     let mut sum = [0; CHECKSUM_BYTES as usize];
@@ -155,9 +155,9 @@ mod tests {
         let mut file = b"content".to_vec();
         file.extend_from_slice(&Sha256::digest(b"content"));
         std::fs::write(&path, &file).unwrap();
-        let known = verify_snapshot(&path).await.unwrap();
-        assert_eq!(known.bytes, 39);
-        assert_eq!(known.sha256.len(), 64);
+        let snapshot = verify_snapshot(&path).await.unwrap();
+        assert_eq!(snapshot.bytes, 39);
+        assert_eq!(snapshot.sha256.len(), 64);
         file[0] ^= 1;
         std::fs::write(&path, &file).unwrap();
         let error = verify_snapshot(&path).await.unwrap_err().to_string();

@@ -1,9 +1,10 @@
 //! Access to buckets in clouds.
 //!
-//! If the destination has a Secret, only its credentials are used. Otherwise the identity of the pod is used: clouds describe
-//! it in environment variables and token files, or in a metadata server. Apart from the variables of this identity and
-//! `AWS_REGION`, no environment variables are read. So a variable such as `AWS_ENDPOINT_URL` cannot change where a snapshot is
-//! stored.
+//! If the destination has a Secret, the agent uses only the credentials in the Secret. Otherwise it uses the identity of the pod.
+//! Clouds provide this identity in environment variables and token files, or through a metadata server.
+//!
+//! The agent reads only the environment variables of this identity, and `AWS_REGION`. So a variable such as `AWS_ENDPOINT_URL`
+//! cannot change where a snapshot is stored.
 
 mod azure;
 mod connector;
@@ -18,7 +19,7 @@ use mainstay_operator_api::backup::{Credentials, Destination};
 use object_store::ObjectStore;
 use object_store::client::HttpConnector;
 
-use super::text;
+use super::read_text;
 use connector::Connector;
 
 /// The credentials for a bucket.
@@ -29,12 +30,15 @@ pub enum Access<'a> {
     Pod(&'a dyn Fn(&str) -> Option<String>),
 }
 
-/// `None` if the destination is not a bucket. `secret` is the directory where its Secret is mounted, if it has one.
-pub fn open(destination: &Destination, secret: &Path) -> Result<Option<Arc<dyn ObjectStore>>> {
+/// Returns `None` if the destination is not a bucket. If the destination has a Secret, `secret_dir` is where the Secret is
+/// mounted.
+pub fn open(destination: &Destination, secret_dir: &Path) -> Result<Option<Arc<dyn ObjectStore>>> {
     let environment = |name: &str| std::env::var(name).ok();
     let (access, ca) = match destination.credentials() {
         None => return Ok(None),
-        Some(Credentials::Secret { .. }) => (Access::Secret(secret), Some(secret.join("ca.crt"))),
+        Some(Credentials::Secret { .. }) => {
+            (Access::Secret(secret_dir), Some(secret_dir.join("ca.crt")))
+        }
         Some(Credentials::Pod) => {
             tracing::info!("the destination has no credentialsSecret: using the pod's identity");
             (Access::Pod(&environment), None)

@@ -46,17 +46,18 @@ impl Destination {
         Ok(Destination::Folder(path_within(volume, &path)?))
     }
 
-    /// Stores a file under a name. In a volume the file is never incomplete, even after a crash. Fails if `stop` resolves
-    /// while the data is being copied.
+    /// Stores a file under a name. In a volume the file gets this name only when it is complete, so a crash never leaves
+    /// an incomplete file under this name. Fails if `stop` resolves while the data is being copied.
     ///
-    /// After an error, deletes the incomplete data. No later backup would overwrite it, so it would take space forever.
+    /// After an error, deletes the incomplete data. Otherwise the data would take space forever, because no later backup
+    /// overwrites it.
     pub async fn put(&self, name: &str, from: &Path, stop: impl Future) -> Result<()> {
         match self {
             Destination::Folder(folder) => {
                 let to = path_within(folder, name)?;
                 let stored = unless_stopped(stop, copy_atomically(from, &to)).await;
                 if stored.is_err()
-                    && let Err(error) = remove(&incomplete(&to))
+                    && let Err(error) = remove(&incomplete_path(&to))
                 {
                     tracing::warn!("{error:#}");
                 }
@@ -92,9 +93,9 @@ impl Destination {
             }
             Destination::Bucket { store, prefix } => {
                 let key = key(prefix, name)?;
-                let found = store.get(&key).await;
-                let found = found.with_context(|| format!("cannot read {key}"))?;
-                let written = write_pieces(found.into_stream(), to).await;
+                let download = store.get(&key).await;
+                let download = download.with_context(|| format!("cannot read {key}"))?;
+                let written = write_pieces(download.into_stream(), to).await;
                 written.with_context(|| format!("cannot read {key}"))
             }
         }
@@ -105,8 +106,8 @@ impl Destination {
         match self {
             Destination::Folder(folder) => {
                 let path = path_within(folder, name)?;
-                // If a pod was killed while it stored the file, only the incomplete one exists.
-                remove(&incomplete(&path))?;
+                // If a pod was killed while it stored the file, only the incomplete file exists.
+                remove(&incomplete_path(&path))?;
                 remove(&path)
             }
             Destination::Bucket { store, prefix } => {
@@ -175,18 +176,18 @@ fn key(prefix: &str, name: &str) -> Result<Key> {
     Key::parse(&text).with_context(|| format!("{text:?} is not a valid object key"))
 }
 
-/// Copies a file into a folder. Until the copy is complete, it has another name.
+/// Copies a file. The copy has a temporary name until it is complete.
 async fn copy_atomically(from: &Path, to: &Path) -> Result<()> {
     let folder = to.parent().context("the file has no parent directory")?;
     fs::create_dir_all(folder).await?;
-    let incomplete = incomplete(to);
+    let incomplete = incomplete_path(to);
     copy(from, &incomplete).await?;
     fs::rename(&incomplete, to).await?;
     Ok(File::open(folder).await?.sync_all().await?)
 }
 
 /// The name of a file while it is being stored.
-fn incomplete(path: &Path) -> PathBuf {
+fn incomplete_path(path: &Path) -> PathBuf {
     path.with_extension("part")
 }
 
@@ -212,8 +213,8 @@ mod tests {
     fn paths_outside_of_the_volume_are_refused() {
         let root = Path::new("/backup");
         assert_eq!(path_within(root, "a/b").unwrap(), Path::new("/backup/a/b"));
-        for wrong in ["../etc", "/etc", "a/../../b"] {
-            assert!(path_within(root, wrong).is_err(), "{wrong}");
+        for path in ["../etc", "/etc", "a/../../b"] {
+            assert!(path_within(root, path).is_err(), "{path}");
         }
     }
 

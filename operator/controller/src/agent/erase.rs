@@ -1,4 +1,4 @@
-//! `agent erase`: deletes a stored snapshot, because its resource is being deleted.
+//! `agent erase`: deletes a stored snapshot, because its MainstayBackup is being deleted.
 
 use std::path::PathBuf;
 

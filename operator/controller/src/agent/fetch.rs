@@ -1,6 +1,6 @@
 //! `agent fetch`: copies a stored snapshot to the volume of a member that must restore it.
 //!
-//! It runs before each start of the first member. It always deletes the copy from an earlier start. Then it copies the
+//! The task runs before each start of the first member. It always deletes the copy from an earlier start. Then it copies the
 //! snapshot if the intent of the member is to restore and the member has no data yet. The copy gets its final name atomically,
 //! after its checksum was verified.
 
@@ -35,7 +35,7 @@ pub async fn run(arguments: &Arguments) -> Result<()> {
 }
 
 async fn fetch_if_needed(arguments: &Arguments) -> Result<()> {
-    let is_needed = restores(&arguments.intent)? && !arguments.unless.exists();
+    let is_needed = intends_to_restore(&arguments.intent)? && !arguments.unless.exists();
     let part = arguments.to.with_extension("part");
     // Delete the files of earlier starts. The member may have restored them already, and the volume may have no space for two
     // files.
@@ -50,7 +50,7 @@ async fn fetch_if_needed(arguments: &Arguments) -> Result<()> {
     if copied.is_err() {
         remove(&part)?;
     }
-    let known = copied?;
+    let snapshot = copied?;
     std::fs::rename(&part, &arguments.to)?;
     let folder = arguments
         .to
@@ -59,15 +59,15 @@ async fn fetch_if_needed(arguments: &Arguments) -> Result<()> {
     std::fs::File::open(folder)?.sync_all()?;
     tracing::info!(
         name = arguments.location.name,
-        bytes = known.bytes,
+        bytes = snapshot.bytes,
         "copied the snapshot"
     );
     Ok(())
 }
 
 /// Whether the intent is to restore a snapshot.
-fn restores(intent: &Path) -> Result<bool> {
-    let description = || format!("the intent {}", intent.display());
+fn intends_to_restore(intent: &Path) -> Result<bool> {
+    let description = || format!("cannot read the intent {}", intent.display());
     let text = std::fs::read_to_string(intent).with_context(description)?;
     let intent: Value = serde_json::from_str(&text).with_context(description)?;
     Ok(intent.get("mode").and_then(Value::as_str) == Some("restore"))

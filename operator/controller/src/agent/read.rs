@@ -1,4 +1,4 @@
-//! `agent read`: copies a stored snapshot into a file for a restore drill. The next container of the pod restores it.
+//! `agent read`: copies a stored snapshot into a file for a restore drill. The next container of the pod restores the file.
 
 use std::path::{Path, PathBuf};
 
@@ -29,15 +29,15 @@ pub async fn run(arguments: &Arguments) -> Result<()> {
     write_outcome(&arguments.outcome, stored)
 }
 
-/// Copies a stored snapshot into a file. Returns an error if it is damaged.
+/// Copies a stored snapshot into a file. Returns an error if the snapshot is damaged.
 pub async fn read_back(
     destination: &Destination,
     name: &str,
     file: &Path,
 ) -> Result<StoredSnapshot> {
     destination.get(name, file).await?;
-    let known = verify_snapshot(file).await;
-    known.with_context(|| format!("{name} is not a valid snapshot"))
+    let verified = verify_snapshot(file).await;
+    verified.with_context(|| format!("{name} is not a valid snapshot"))
 }
 
 #[cfg(test)]

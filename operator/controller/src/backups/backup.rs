@@ -93,7 +93,7 @@ impl BackupReconciler<'_> {
         let conditions = cluster.status.iter().flat_map(|status| &status.conditions);
         let available = conditions
             .into_iter()
-            .any(|known| known.type_ == "Available" && known.status == "True");
+            .any(|condition| condition.type_ == "Available" && condition.status == "True");
         if !available {
             let message = format!("MainstayCluster {name} is not available");
             return self.report_waiting(message).await;
@@ -104,9 +104,9 @@ impl BackupReconciler<'_> {
         };
         let destination = &self.backup.spec.destination;
         let client = &self.context.client;
-        if let Err(missing) = restore::check_destination(client, self.namespace, destination).await
+        if let Err(message) = restore::check_destination(client, self.namespace, destination).await
         {
-            return self.report_waiting(missing).await;
+            return self.report_waiting(message).await;
         }
         let job = self.render_job(&cluster, image).await?;
         progress::create(&self.api(), &job).await?;
@@ -177,8 +177,8 @@ impl BackupReconciler<'_> {
             host: &format!("{name}-client.{}.svc", self.namespace),
         };
         let (client, spec) = (&self.context.client, &cluster.spec);
-        let snapshot = spec.quota_bytes();
-        let scratch = scratch::volume(client, self.namespace, &name, spec, snapshot).await;
+        let snapshot_bytes = spec.quota_bytes();
+        let scratch = scratch::volume(client, self.namespace, &name, spec, snapshot_bytes).await;
         let image = info.image();
         Ok(job::take(&job_context, &source, &image, scratch)?)
     }
@@ -205,8 +205,8 @@ impl BackupReconciler<'_> {
     }
 
     async fn set_finalizer(&self, present: bool) -> Result<(), Error> {
-        let set = finalizer::set(&self.api(), self.backup, FINALIZER, present).await;
-        set.map_err(Error::api("the finalizer cannot be written"))
+        let result = finalizer::set(&self.api(), self.backup, FINALIZER, present).await;
+        result.map_err(Error::api("the finalizer cannot be written"))
     }
 }
 

@@ -26,9 +26,9 @@ const ERASE_SECONDS: i64 = 600;
 /// How long Kubernetes keeps a finished job that has a temporary volume, so that the operator can read the result of the job. If
 /// the operator is down for this whole time, it later finds no job and creates the job again.
 const KEEP_SECONDS: i32 = 3600;
-/// The name of a job contains at most this many bytes of the name of its resource. The name of the job must fit into a label,
-/// which has at most 63 characters. It also contains a part of the uid (9 characters) and the task (6 characters), and the name
-/// of a pod adds a suffix to it.
+/// A job name contains at most this many bytes of the resource name. The job name must fit into a label, which has at most 63
+/// characters. The job name also contains a part of the uid (9 characters) and the task (6 characters). A pod name is the job
+/// name plus a suffix.
 const NAME_BYTES: usize = 40;
 /// The container that restores the snapshot. Its log contains the result.
 pub const VERIFY: &str = "verify";
@@ -59,7 +59,7 @@ pub fn selector() -> String {
     format!("{MANAGED_BY}={OPERATOR},{NAME}={PRODUCT}")
 }
 
-/// The name of the backup file. It contains a part of the uid, so that a later backup of the same name has another file.
+/// The name of the backup file. It contains a part of the uid, so that a later backup with the same name has another file.
 pub fn file(backup: &MainstayBackup) -> String {
     format!("{}-{}.db", backup.name_any(), short_uid(backup))
 }
@@ -72,11 +72,11 @@ pub fn take(
     scratch: Volume,
 ) -> Result<Job, serde_json::Error> {
     let mut agent = agent(job_context, "backup")?;
-    let more = [
+    let more_args = [
         format!("--host={}", from.host),
         format!("--file={SNAPSHOT}"),
     ];
-    agent.args.get_or_insert_default().extend(more);
+    agent.args.get_or_insert_default().extend(more_args);
     let mounts = [
         mount("tls", "/tls", true),
         mount("scratch", "/scratch", false),
@@ -141,9 +141,9 @@ fn short_name(owner: &impl ResourceExt) -> String {
         return name;
     }
     // Names of resources are ASCII.
-    let begin = name.get(..NAME_BYTES).unwrap_or_default();
-    let begin = begin.trim_end_matches(|end: char| !end.is_ascii_alphanumeric());
-    format!("{begin}-{}", short_uid(owner))
+    let prefix = name.get(..NAME_BYTES).unwrap_or_default();
+    let prefix = prefix.trim_end_matches(|end: char| !end.is_ascii_alphanumeric());
+    format!("{prefix}-{}", short_uid(owner))
 }
 
 /// The first part of the uid.
@@ -206,15 +206,15 @@ fn restore_pod(
     }
 }
 
-/// Gives all containers the resources of the members. If the scratch directory is on the disk of the node, the size of the
-/// directory replaces the request and the limit that the members have for `ephemeral-storage`.
+/// Gives all containers the resource requests and limits of the members. If the scratch directory is on the disk of the node,
+/// the size of the directory replaces the members' values for `ephemeral-storage`.
 fn set_resources(pod: &mut PodSpec, cluster: &MainstayClusterSpec) {
     let Some(mut resources) = cluster.resources.clone() else {
         return;
     };
     let volumes = pod.volumes.iter().flatten();
-    let mut on_node = volumes.filter_map(|volume| volume.empty_dir.as_ref());
-    if let Some(size) = on_node.find_map(|scratch| scratch.size_limit.clone()) {
+    let mut empty_dirs = volumes.filter_map(|volume| volume.empty_dir.as_ref());
+    if let Some(size) = empty_dirs.find_map(|scratch| scratch.size_limit.clone()) {
         let lists = [&mut resources.requests, &mut resources.limits];
         for list in lists.into_iter().flatten() {
             if let Some(amount) = list.get_mut("ephemeral-storage") {
@@ -228,8 +228,8 @@ fn set_resources(pod: &mut PodSpec, cluster: &MainstayClusterSpec) {
     }
 }
 
-/// Enough CPU and memory to delete a file. The job uses these amounts if the `MainstayCluster` has no `spec.resources` or was
-/// deleted, because a resource quota may require limits for every container.
+/// Enough CPU and memory to delete a file. A resource quota may require limits for every container. So the job uses these
+/// amounts if the `MainstayCluster` has no `spec.resources` or was deleted.
 fn erase_resources() -> ResourceRequirements {
     let amounts = |cpu: &str, memory: &str| {
         let amounts = [("cpu", cpu), ("memory", memory)];
@@ -259,11 +259,11 @@ fn cluster_spec(job_context: &JobContext<'_>) -> MainstayClusterSpec {
     spec
 }
 
-/// Renders a job with a time limit of `seconds`. `pod` contains its containers and volumes.
+/// Renders a job. `pod` contains the containers and volumes of the job.
 fn job<K>(
     owner: &K,
     task: &str,
-    seconds: i64,
+    deadline_seconds: i64,
     job_context: &JobContext<'_>,
     mut pod: PodSpec,
 ) -> Job
@@ -292,7 +292,7 @@ where
         },
         spec: Some(JobSpec {
             backoff_limit: Some(2),
-            active_deadline_seconds: Some(seconds),
+            active_deadline_seconds: Some(deadline_seconds),
             // Kubernetes deletes a temporary volume with its pod, and the pod with its job.
             ttl_seconds_after_finished: has_temporary_volume.then_some(KEEP_SECONDS),
             template: PodTemplateSpec {
@@ -303,8 +303,8 @@ where
                 spec: Some(PodSpec {
                     restart_policy: Some("Never".to_owned()),
                     service_account_name: destination.service_account_name.clone(),
-                    // The job does not access the API server. A workload identity does not need this token either: the cloud
-                    // provider mounts a token of its own.
+                    // The job does not access the API server. A workload identity does not need the token of the service account
+                    // either: the cloud provider mounts a token of its own.
                     automount_service_account_token: Some(false),
                     enable_service_links: Some(false),
                     security_context: Some(security::pod(job_context.settings)),

@@ -5,7 +5,7 @@ use kube::ResourceExt;
 
 use crate::agent::StoredSnapshot;
 
-/// The content of a restored snapshot.
+/// The number of keys and the revision of a restored snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestoreResult {
     pub keys: i64,
@@ -18,7 +18,7 @@ pub fn has_succeeded(pod: &Pod) -> bool {
     phase.is_some_and(|phase| phase == "Succeeded")
 }
 
-/// The termination message of the agent, if it succeeded.
+/// Parses the termination message of the container with the name `agent`. `None` unless this container has succeeded.
 pub fn stored_snapshot(pod: &Pod, agent: &str) -> Option<StoredSnapshot> {
     let ended = container(pod, agent)?.state.as_ref()?.terminated.as_ref()?;
     let message = (ended.exit_code == 0).then_some(ended.message.as_ref()?)?;
@@ -30,8 +30,8 @@ pub fn failure_reason(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let lists = [&status.init_container_statuses, &status.container_statuses];
     let containers = lists.into_iter().flatten().flatten();
-    for known in containers {
-        let Some(ended) = known
+    for container in containers {
+        let Some(ended) = container
             .state
             .as_ref()
             .and_then(|state| state.terminated.as_ref())
@@ -42,8 +42,8 @@ pub fn failure_reason(pod: &Pod) -> Option<String> {
             let message = ended.message.as_deref().or(ended.reason.as_deref());
             let message = message.unwrap_or("no reason is given").trim();
             return Some(format!(
-                "{} ended with {}: {message}",
-                known.name, ended.exit_code
+                "{} ended with exit code {}: {message}",
+                container.name, ended.exit_code
             ));
         }
     }
@@ -56,7 +56,7 @@ pub fn waiting_reason(pod: &Pod) -> Option<String> {
     let name = pod.name_any();
     let mut conditions = status.conditions.iter().flatten();
     let unscheduled =
-        conditions.find(|known| known.type_ == "PodScheduled" && known.status == "False");
+        conditions.find(|entry| entry.type_ == "PodScheduled" && entry.status == "False");
     if let Some(condition) = unscheduled {
         let reason = condition.message.as_deref().unwrap_or_default();
         return Some(format!("pod {name} cannot be scheduled: {reason}"));
@@ -81,20 +81,20 @@ fn container<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerStatus> {
     let status = pod.status.as_ref()?;
     let lists = [&status.init_container_statuses, &status.container_statuses];
     let mut containers = lists.into_iter().flatten().flatten();
-    containers.find(|known| known.name == name)
+    containers.find(|container| container.name == name)
 }
 
 /// Parses the output of `mainstay snapshot restore`.
 pub fn restore_result(log: &str) -> Option<RestoreResult> {
     let line = log.lines().find(|line| line.starts_with("restored "))?;
     let words: Vec<&str> = line.split_whitespace().collect();
-    let after = |word: &str| {
-        let at = words.iter().position(|known| *known == word)?;
+    let number_after = |label: &str| {
+        let at = words.iter().position(|word| *word == label)?;
         words.get(at.checked_add(1)?)?.parse().ok()
     };
     Some(RestoreResult {
-        keys: after("restored")?,
-        revision: after("revision")?,
+        keys: number_after("restored")?,
+        revision: number_after("revision")?,
     })
 }
 

@@ -23,7 +23,7 @@ pub enum Progress {
     Failed(String),
 }
 
-/// The result of a successful job: the stored file, and what its restore has found.
+/// The result of a successful job: the size and checksum of the stored file, and the result of restoring the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoredSnapshot {
     pub stored: StoredSnapshot,
@@ -79,7 +79,8 @@ fn condition<'a>(job: &'a Job, kind: &str) -> Option<&'a JobCondition> {
     conditions.find(|known| known.type_ == kind && known.status == "True")
 }
 
-/// The progress of a job. If the job is complete, it must be one that restores a snapshot, because its result is read.
+/// The progress of a job. For a complete job, this function reads the result of the restore. So do not call it for a complete
+/// job that only deletes a file.
 pub async fn follow(context: &Context, namespace: &str, job: &Job) -> Result<Progress, Error> {
     let api = context.api::<Pod>(Some(namespace));
     let uid = job.uid().unwrap_or_default();
@@ -88,12 +89,12 @@ pub async fn follow(context: &Context, namespace: &str, job: &Job) -> Result<Pro
     let mut pods = pods
         .map_err(Error::api("the job's pods cannot be read"))?
         .items;
-    // The API server orders the pods by name, but the newest pod must be the last one.
+    // The API server orders the pods by name. The code below needs the newest pod last.
     pods.sort_by_key(|pod| pod.creation_timestamp().map(|time| time.0));
     if let Some(failed) = condition(job, "Failed") {
-        let last = pods.iter().filter_map(outcome::failure_reason).next_back();
+        let last_pod_error = pods.iter().filter_map(outcome::failure_reason).next_back();
         // If the job took too long, Kubernetes has deleted its pods.
-        let reason = last.or_else(|| failed.message.clone());
+        let reason = last_pod_error.or_else(|| failed.message.clone());
         let reason = reason.unwrap_or_else(|| "no reason is given".to_owned());
         return Ok(Progress::Failed(reason));
     }
@@ -104,11 +105,11 @@ pub async fn follow(context: &Context, namespace: &str, job: &Job) -> Result<Pro
         };
         return Ok(Progress::Running(reason));
     }
-    // If the job was retried, each of its pods may have stored another snapshot under the same name. Only the last pod has
-    // succeeded, and the file is the one of that pod.
-    let succeeded = pods.iter().find(|pod| outcome::has_succeeded(pod));
-    let stored = |pod| Some((pod, outcome::stored_snapshot(pod, job::AGENT)?));
-    let Some((pod, stored)) = succeeded.and_then(stored) else {
+    // If the job was retried, each of its pods may have stored a different snapshot under the same name. Only the last pod has
+    // succeeded, and the file contains the snapshot of that pod.
+    let successful_pod = pods.iter().find(|pod| outcome::has_succeeded(pod));
+    let with_snapshot = |pod| Some((pod, outcome::stored_snapshot(pod, job::AGENT)?));
+    let Some((pod, stored)) = successful_pod.and_then(with_snapshot) else {
         return Ok(Progress::Failed(
             "the pod with the result of the job no longer exists".to_owned(),
         ));
@@ -131,7 +132,7 @@ mod tests {
     use super::*;
     use crate::fake_api;
 
-    /// A pod whose agent has stored a snapshot with this checksum. If `error` is not empty, its restore has failed.
+    /// A pod whose agent has stored a snapshot with this checksum. If `error` is not empty, the restore has failed.
     fn pod(name: &str, created: &str, sha256: &str, error: &str) -> Value {
         let container = |name: &str, exit_code: i32, message: &str| {
             json!({
@@ -166,7 +167,7 @@ mod tests {
         progress.unwrap()
     }
 
-    /// The second pod has replaced the file of the first one, whose restore has failed.
+    /// The restore has failed in the first pod. Then the second pod has replaced the snapshot file.
     #[tokio::test]
     async fn the_result_comes_from_the_pod_that_has_succeeded() {
         let pods = vec![
@@ -174,7 +175,7 @@ mod tests {
             pod("b", "2026-01-01T00:01:00Z", "new", ""),
         ];
         let Progress::Complete(found) = progress("Complete", pods).await else {
-            panic!("the job is complete");
+            panic!("expected Progress::Complete");
         };
         assert_eq!(found.stored.sha256, "new");
     }
@@ -186,8 +187,8 @@ mod tests {
             pod("b", "2026-01-01T00:00:00Z", "old", "out of memory"),
         ];
         let Progress::Failed(reason) = progress("Failed", pods).await else {
-            panic!("the job has failed");
+            panic!("expected Progress::Failed");
         };
-        assert_eq!(reason, "verify ended with 1: damaged");
+        assert_eq!(reason, "verify ended with exit code 1: damaged");
     }
 }

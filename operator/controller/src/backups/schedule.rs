@@ -28,7 +28,7 @@ use mainstay_operator_plan::Calendar;
 use next_action::{ScheduleAction, next_action};
 use retention::{is_finished, phase, surplus};
 
-/// The time between two checks of a running backup or drill. Usually a watch reports its end earlier.
+/// The time between two checks of a running backup or drill. Usually a watch reports the end before the next check.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The time between two checks of a hibernated cluster. If a backup was due during the hibernation, it starts at most
 /// this long after the cluster wakes.
@@ -56,16 +56,26 @@ pub async fn reconcile(
     if schedule.metadata.deletion_timestamp.is_some() {
         return Ok(None);
     }
-    let backups = context.api::<MainstayBackup>(Some(&object_name.namespace));
-    let existing = list_backups(&backups, &object_name.name).await?;
+    let backup_api = context.api::<MainstayBackup>(Some(&object_name.namespace));
+    let existing = list_backups(&backup_api, &object_name.name).await?;
     let now = Timestamp::now();
     let mut status = new_status(&schedule, &existing);
     let calendar = Calendar::parse(&schedule.spec.schedule);
     let suspension = suspension(context, &schedule).await?;
-    let next = match &calendar {
+    let requeue_after = match &calendar {
         Ok(_) if suspension == Some(Suspension::Suspended) => None,
         Ok(_) if suspension == Some(Suspension::Hibernated) => Some(HIBERNATED_INTERVAL),
-        Ok(calendar) => back_up(&backups, &schedule, &existing, calendar, &mut status, now).await?,
+        Ok(calendar) => {
+            back_up(
+                &backup_api,
+                &schedule,
+                &existing,
+                calendar,
+                &mut status,
+                now,
+            )
+            .await?
+        }
         Err(reason) => {
             status.message = Some(format!("spec.schedule cannot be parsed: {reason}"));
             None
@@ -80,11 +90,11 @@ pub async fn reconcile(
     let drill = drills.reconcile(&mut status, now).await?;
     for name in surplus(&existing, schedule.spec.keep) {
         if drill.backup_in_use.as_ref() != Some(&name) {
-            delete_backup(&backups, &name).await?;
+            delete_backup(&backup_api, &name).await?;
         }
     }
     let last = existing.iter().find(|backup| is_finished(backup));
-    let failed = last.is_some_and(|last| phase(last) == Some(BackupPhase::Failed));
+    let last_failed = last.is_some_and(|last| phase(last) == Some(BackupPhase::Failed));
     status.conditions = vec![ready_condition(
         &schedule,
         suspension,
@@ -94,17 +104,20 @@ pub async fn reconcile(
         .conditions
         .extend(drills.condition(drill.result.as_ref()));
     // A problem of the drill goes into `status.message`, but does not change the condition `Ready`, which is only about backups.
-    let problem = drill.result.and_then(Result::err).or(drill.waits_for);
+    let problem = drill.result.and_then(Result::err).or(drill.waiting_reason);
     status.message = status.message.or(problem);
     let is_hibernated = suspension == Some(Suspension::Hibernated);
     let calendar = calendar.as_ref().ok();
-    let health = health(&schedule, &status, calendar, failed, is_hibernated);
+    let health = health(&schedule, &status, calendar, last_failed, is_hibernated);
     context.metrics.set_backups(object_name, health);
     write_status(&api, &schedule, status).await?;
     if let Some(job) = &drill.finished_job {
         drills.delete_job(job).await?;
     }
-    Ok([next, drill.requeue_after].into_iter().flatten().min())
+    Ok([requeue_after, drill.requeue_after]
+        .into_iter()
+        .flatten()
+        .min())
 }
 
 async fn suspension(
@@ -136,7 +149,7 @@ async fn back_up(
     match next_action(calendar, since.unwrap_or(now), now, running.is_some()) {
         ScheduleAction::Wait(next) => status.next_at = next.map(Time),
         ScheduleAction::Start(due) => {
-            begin(api, schedule, due).await?;
+            create_backup(api, schedule, due).await?;
             status.last_at = Some(Time(now));
             status.next_at = calendar.after(now).map(Time);
         }
@@ -179,7 +192,7 @@ fn blocked_message(backup: &MainstayBackup, due: Timestamp) -> String {
 }
 
 /// Creates a backup. Its name contains the time when it was due, so a repeated call creates no second backup.
-async fn begin(
+async fn create_backup(
     api: &Api<MainstayBackup>,
     schedule: &MainstayBackupSchedule,
     due: Timestamp,
@@ -216,7 +229,7 @@ async fn delete_backup(api: &Api<MainstayBackup>, name: &str) -> Result<(), Erro
     }
 }
 
-/// The new status of the schedule, from its backups.
+/// Computes the new status of the schedule from its backups.
 fn new_status(
     schedule: &MainstayBackupSchedule,
     existing: &[MainstayBackup],
@@ -226,16 +239,16 @@ fn new_status(
         .filter(|backup| phase(backup) == Some(BackupPhase::Complete));
     let last = existing.iter().find(|backup| is_finished(backup));
     let failed = last.filter(|backup| phase(backup) == Some(BackupPhase::Failed));
-    let before = schedule.status.clone().unwrap_or_default();
-    let finished = |backup: &MainstayBackup| backup.status.as_ref()?.finished_at.clone();
+    let old_status = schedule.status.clone().unwrap_or_default();
+    let finished_at = |backup: &MainstayBackup| backup.status.as_ref()?.finished_at.clone();
     MainstayBackupScheduleStatus {
         observed_generation: schedule.metadata.generation,
-        last_at: before.last_at,
+        last_at: old_status.last_at,
         last_success_at: complete
             .clone()
             .next()
-            .and_then(finished)
-            .or(before.last_success_at),
+            .and_then(finished_at)
+            .or(old_status.last_success_at),
         next_at: None,
         backups: complete.map(ResourceExt::name_any).collect(),
         message: failed.map(|backup| {
@@ -243,7 +256,7 @@ fn new_status(
             let reason = status.message.unwrap_or_default();
             format!("{} failed: {reason}", backup.name_any())
         }),
-        last_drill_at: before.last_drill_at,
+        last_drill_at: old_status.last_drill_at,
         next_drill_at: None,
         conditions: Vec::new(),
     }

@@ -29,15 +29,15 @@ enum Place {
     StorageClass(Option<String>),
 }
 
-/// The volume for a snapshot of at most `snapshot` bytes.
+/// The volume for restoring a snapshot. `snapshot_bytes` is the largest size that the snapshot can have.
 pub async fn volume(
     client: &Client,
     namespace: &str,
     cluster: &str,
     spec: &MainstayClusterSpec,
-    snapshot: u64,
+    snapshot_bytes: u64,
 ) -> Volume {
-    let bytes = snapshot.saturating_mul(RESTORE_FACTOR).max(MIN_BYTES);
+    let bytes = snapshot_bytes.saturating_mul(RESTORE_FACTOR).max(MIN_BYTES);
     let place = match &spec.storage.scratch_storage_class_name {
         Some(class) => Place::StorageClass(Some(class.clone())),
         None if bytes <= ON_NODE_BYTES_MAX => Place::Node,
@@ -53,12 +53,12 @@ async fn place_of_large_volume(
     cluster: &str,
     spec: &MainstayClusterSpec,
 ) -> Place {
-    // Prefer the claim of a member to the spec: if the spec names no class, Kubernetes writes the default class into the claim.
+    // Look at a member's claim before the spec: if the spec names no class, Kubernetes writes the default class into the claim.
     let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
     let claim = claims.get_opt(&format!("data-{cluster}-0")).await;
-    let used = claim.ok().flatten().and_then(|claim| claim.spec);
-    let used = used.and_then(|claim| claim.storage_class_name);
-    let Some(name) = used.or_else(|| spec.storage.storage_class_name.clone()) else {
+    let claim_spec = claim.ok().flatten().and_then(|claim| claim.spec);
+    let claim_class = claim_spec.and_then(|claim| claim.storage_class_name);
+    let Some(name) = claim_class.or_else(|| spec.storage.storage_class_name.clone()) else {
         return Place::StorageClass(None);
     };
     if name.is_empty() {
@@ -127,10 +127,10 @@ mod tests {
         volume_for_claims(spec, "disks", class).await
     }
 
-    /// Like `volume_for`. `used` is the name of the storage class in the claims of the members.
-    async fn volume_for_claims(spec: Value, used: &'static str, class: Value) -> Volume {
+    /// Like `volume_for`. `class_name` is the name of the storage class in the claims of the members.
+    async fn volume_for_claims(spec: Value, class_name: &'static str, class: Value) -> Volume {
         let (client, _) = fake_api::client(move |_, uri| {
-            let claim = json!({"metadata": {}, "spec": {"storageClassName": used}});
+            let claim = json!({"metadata": {}, "spec": {"storageClassName": class_name}});
             let is_class = uri.path().ends_with("/storageclasses/disks");
             (200, if is_class { class.clone() } else { claim })
         });

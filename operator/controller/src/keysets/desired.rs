@@ -41,7 +41,7 @@ pub type Sources = BTreeMap<Source, Option<Arc<Data>>>;
 /// The desired keys of a set, and why other keys could not be rendered.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DesiredKeys {
-    /// Keys without the prefix.
+    /// The value of each key. The keys are without the prefix.
     pub values: BTreeMap<String, Bytes>,
     /// Messages about missing sources and missing entries.
     pub missing: BTreeSet<String>,
@@ -92,9 +92,9 @@ pub fn referenced_sources(spec: &MainstayKeySetSpec) -> BTreeSet<Source> {
         .variables
         .iter()
         .filter_map(|variable| variable.from.as_ref());
-    let single = keys.chain(variables).filter_map(entry);
-    let single = single.map(|(source, _)| source);
-    single
+    let single_entries = keys.chain(variables).filter_map(entry);
+    let sources = single_entries.map(|(source, _)| source);
+    sources
         .chain(spec.entries.iter().filter_map(source_of))
         .collect()
 }
@@ -118,7 +118,7 @@ pub fn render(
         }
     }
     for entries in &spec.entries {
-        builder.entries(entries)?;
+        builder.add_entries(entries)?;
     }
     Ok(builder.finish())
 }
@@ -131,27 +131,27 @@ struct Builder<'a> {
 }
 
 impl Builder<'_> {
-    fn object(&mut self, source: &Source) -> Option<Arc<Data>> {
+    fn source_data(&mut self, source: &Source) -> Option<Arc<Data>> {
         let found = self.sources.get(source).cloned().flatten();
         if found.is_none() {
-            let missing = format!("{source} is missing");
-            self.desired.missing.insert(missing);
+            let message = format!("{source} is missing");
+            self.desired.missing.insert(message);
         }
         found
     }
 
     fn entry(&mut self, from: &EntrySource) -> Option<Bytes> {
         let (source, key) = entry(from)?;
-        let object = self.object(&source)?;
+        let object = self.source_data(&source)?;
         let found = object.get(key).cloned();
         if found.is_none() {
-            let missing = format!("{source} has no entry {key}");
-            self.desired.missing.insert(missing);
+            let message = format!("{source} has no entry {key}");
+            self.desired.missing.insert(message);
         }
         found
     }
 
-    /// The values of the variables. Like the sources, they are only in memory during the rendering.
+    /// The values of the variables. Like the sources, they stay in memory only until the rendering ends.
     fn variables<'s>(
         &mut self,
         spec: &'s MainstayKeySetSpec,
@@ -164,7 +164,7 @@ impl Builder<'_> {
                 (None, None) => None,
             };
             let value = match found {
-                Some(bytes) => self.text(&variable.name, &bytes)?,
+                Some(bytes) => self.variable_value(&variable.name, &bytes)?,
                 None => None,
             };
             values.insert(variable.name.as_str(), value);
@@ -172,10 +172,14 @@ impl Builder<'_> {
         Ok(values)
     }
 
-    fn text(&mut self, name: &str, bytes: &[u8]) -> Result<Option<Value>, BudgetExceeded> {
+    fn variable_value(
+        &mut self,
+        name: &str,
+        bytes: &[u8],
+    ) -> Result<Option<Value>, BudgetExceeded> {
         let Ok(text) = std::str::from_utf8(bytes) else {
-            let failed = format!("the variable {name} is not valid UTF-8");
-            self.desired.failed.push(failed);
+            let message = format!("the variable {name} is not valid UTF-8");
+            self.desired.failed.push(message);
             return Ok(None);
         };
         self.reservation.add_source(text.len())?;
@@ -197,8 +201,8 @@ impl Builder<'_> {
             self.reservation.add_value(text.len() / 4 * 3)?;
             let decoded = STANDARD.decode(text).map(Bytes::from);
             if decoded.is_err() {
-                let refused = format!("{} is not valid Base64", key.key);
-                self.desired.refused.push(refused);
+                let message = format!("{} is not valid Base64", key.key);
+                self.desired.refused.push(message);
             }
             return Ok(decoded.ok());
         }
@@ -222,11 +226,11 @@ impl Builder<'_> {
         }
     }
 
-    fn entries(&mut self, entries: &Entries) -> Result<(), BudgetExceeded> {
+    fn add_entries(&mut self, entries: &Entries) -> Result<(), BudgetExceeded> {
         let Some(source) = source_of(entries) else {
             return Ok(());
         };
-        let Some(object) = self.object(&source) else {
+        let Some(object) = self.source_data(&source) else {
             return Ok(());
         };
         let under = entries.under.as_deref().unwrap_or_default();
@@ -245,7 +249,8 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Refuses keys that are declared twice, because no rule says which declaration to use. They stay unchanged in the cluster.
+    /// Refuses keys that are declared twice, because no rule says which declaration to use. Such keys stay unchanged in the
+    /// cluster.
     fn finish(mut self) -> DesiredKeys {
         for key in &self.duplicates {
             self.desired.values.remove(key);
@@ -255,8 +260,8 @@ impl Builder<'_> {
         }
         let count = self.desired.values.len();
         if count > KEYS_MAX {
-            let refused = format!("{count} keys are declared, but the limit is {KEYS_MAX}");
-            self.desired.refused.push(refused);
+            let message = format!("{count} keys are declared, but the limit is {KEYS_MAX}");
+            self.desired.refused.push(message);
             self.desired.values.clear();
         }
         self.desired
@@ -311,13 +316,13 @@ mod tests {
                 { "name": "port", "from": { "secret": { "name": "s", "key": "port" } } },
             ],
         }));
-        let found: Sources = [
+        let sources: Sources = [
             source(Kind::ConfigMap, "m", &[("a", "A")]),
             source(Kind::Secret, "s", &[("port", "1")]),
         ]
         .into();
-        assert_eq!(referenced_sources(&spec), found.keys().cloned().collect());
-        let desired = desired_keys(&spec, &found);
+        assert_eq!(referenced_sources(&spec), sources.keys().cloned().collect());
+        let desired = desired_keys(&spec, &sources);
         assert!(desired.is_complete(), "{desired:?}");
         let expected = [
             "all/port=1",

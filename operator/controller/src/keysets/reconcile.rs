@@ -50,7 +50,7 @@ pub async fn run(
     set: &MainstayKeySet,
     object_name: &ObjectName,
 ) -> Result<Option<Duration>, Error> {
-    states.synced().await;
+    states.wait_until_synced().await;
     let set_state = states.get(object_name);
     let mut memory = set_state.memory.lock().await;
     let triggers = set_state.take_triggers();
@@ -63,7 +63,7 @@ pub async fn run(
     };
     let outcome = reconciler.reconcile(&mut memory, triggers).await;
     match &outcome {
-        Ok(after) => memory.next_at = after.map(|after| Instant::now() + after),
+        Ok(delay) => memory.next_at = delay.map(|delay| Instant::now() + delay),
         Err(_) => set_state.mark_changed(),
     }
     outcome
@@ -97,13 +97,15 @@ impl Reconciler<'_> {
         }
         self.set_finalizer(true).await?;
         let now = Instant::now();
-        let changed = memory.generation != self.set.metadata.generation;
-        let due = memory.next_at.is_some_and(|due| due <= now)
+        let spec_changed = memory.generation != self.set.metadata.generation;
+        let is_refresh_due = memory.next_at.is_some_and(|due| due <= now)
             || memory
                 .refreshed_at
                 .is_some_and(|at| now.duration_since(at) >= REFRESH_INTERVAL);
-        let needs_refresh =
-            triggers.sources_changed || changed || due || memory.refreshed_at.is_none();
+        let needs_refresh = triggers.sources_changed
+            || spec_changed
+            || is_refresh_due
+            || memory.refreshed_at.is_none();
         // `None` if the values were dropped to free memory for other sets.
         let values = || {
             memory
@@ -125,10 +127,11 @@ impl Reconciler<'_> {
         }
         memory.refreshed_at = None;
         // Retry refused keys when their retry interval has passed, or when the set or a source has changed.
-        let is_due =
-            |tried: Instant| tried.elapsed() >= refused_retry_interval(memory.refused.len());
-        memory.retry_refused =
-            triggers.sources_changed || changed || memory.refused_tried_at.is_none_or(is_due);
+        let is_retry_due =
+            |tried_at: Instant| tried_at.elapsed() >= refused_retry_interval(memory.refused.len());
+        memory.retry_refused = triggers.sources_changed
+            || spec_changed
+            || memory.refused_tried_at.is_none_or(is_retry_due);
         let (session, desired) = match self.refresh(memory).await {
             Ok(Ok(found)) => found,
             Ok(Err(ready_state)) => return self.report_blocked(memory, &ready_state).await,
@@ -156,7 +159,7 @@ impl Reconciler<'_> {
             ..memory.status.clone()
         };
         let ready_state = ReadyState {
-            // Report the set as ready: the user has requested this state, so tools that wait for `Ready` need not wait.
+            // Report the set as ready: the user has requested this state, so it must not block tools that wait for `Ready`.
             ready: true,
             reason: KeySetReason::Suspended.text(),
             message: "spec.suspend is set: the operator does not watch the keys".to_owned(),
@@ -165,7 +168,7 @@ impl Reconciler<'_> {
         Ok(None)
     }
 
-    /// Reports why the keys cannot be applied now. They stay in the cluster, but the operator stops watching them.
+    /// Reports why the keys cannot be applied now. The keys stay in the cluster, but the operator stops watching them.
     pub async fn report_blocked(
         &self,
         memory: &mut Memory,
@@ -183,7 +186,8 @@ impl Reconciler<'_> {
         Ok(Some(RETRY_INTERVAL))
     }
 
-    /// Reports that the set needs more memory than its limit. Other sets are not affected.
+    /// Reports that the set exceeds its own memory limit or that of its namespace. Other sets are not affected. If the
+    /// limit for all sets is exceeded, this function reports nothing and only requests a retry.
     async fn report_over_budget(
         &self,
         memory: &mut Memory,
@@ -200,8 +204,8 @@ impl Reconciler<'_> {
         Ok(Some(OVER_BUDGET_RETRY))
     }
 
-    /// Connects to the cluster, then reads the sources and renders the values. In this order, a set without a cluster needs
-    /// no memory.
+    /// Connects to the cluster, then reads the sources and renders the values. With this order, a set without a cluster
+    /// needs no memory for its values.
     async fn refresh(
         &self,
         memory: &mut Memory,
@@ -222,11 +226,11 @@ impl Reconciler<'_> {
         let set = found.filter(is_same_set).ok_or(Error::Outdated)?;
         let namespace = &self.object_name.namespace;
         let mut reservation = self.context.keyset_budget.reserve(namespace);
-        let (found, version) =
+        let (source_data, version) =
             sources::read(self.context, &set, namespace, &mut reservation).await?;
         // Rendering can take long and must not block other async tasks.
         let rendering = tokio::task::spawn_blocking(move || {
-            let desired = Arc::new(desired::render(&set.spec, &found, &mut reservation)?);
+            let desired = Arc::new(desired::render(&set.spec, &source_data, &mut reservation)?);
             Ok::<_, BudgetExceeded>((reservation.finish(desired.clone()), desired))
         });
         let (rendered, desired) = rendering.await??;
@@ -272,11 +276,14 @@ impl Reconciler<'_> {
             return Ok(());
         }
         let reason = |status: &MainstayKeySetStatus| {
-            status.conditions.first().map(|known| known.reason.clone())
+            status
+                .conditions
+                .first()
+                .map(|condition| condition.reason.clone())
         };
-        let is_new = reason(&memory.status) != reason(&status);
+        let is_new_reason = reason(&memory.status) != reason(&status);
         self.write_status(memory, status).await?;
-        if is_new && !ready_state.ready && !is_requested(ready_state) {
+        if is_new_reason && !ready_state.ready && !is_requested(ready_state) {
             self.publish_event(true, ready_state.reason, ready_state.message.clone())
                 .await;
         }
@@ -290,18 +297,18 @@ impl Reconciler<'_> {
         ready_state: &ReadyState,
     ) {
         let metrics = &self.context.metrics;
-        let refused = memory.refused.len();
-        let count = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
+        let refused_count = memory.refused.len();
+        let as_i64 = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
         for (family, value) in [
             (&metrics.keyset_keys, status.keys),
             (&metrics.keyset_in_sync, status.in_sync),
-            (&metrics.keyset_conflicts, count(status.conflicts.len())),
-            (&metrics.keyset_refused, count(refused)),
+            (&metrics.keyset_conflicts, as_i64(status.conflicts.len())),
+            (&metrics.keyset_refused, as_i64(refused_count)),
         ] {
             family.get_or_create(self.object_name).set(value);
         }
         let ready = (!is_requested(ready_state)).then_some(ready_state.ready);
-        metrics.set_ready(KIND, self.object_name, ready);
+        metrics.set_declared_ready(KIND, self.object_name, ready);
     }
 
     pub async fn write_status(
@@ -311,15 +318,23 @@ impl Reconciler<'_> {
     ) -> Result<(), Error> {
         let written = status::apply(&self.api(), self.set, &status).await;
         written.map_err(Error::api("the status cannot be written"))?;
-        // Other sets must know the claims before a key is written. The watch of the API server would report them too late.
+        // Other sets must know which keys this set claims before it writes them. The watch of the API server would report
+        // the new status too late.
         self.states.record_written(self.set, &status);
         memory.status = status;
         Ok(())
     }
 
     pub async fn publish_event(&self, warning: bool, reason: &str, note: String) {
-        let about = self.set.object_ref(&());
-        events::publish_one(&self.context.recorder, &about, warning, reason, &note).await;
+        let set_reference = self.set.object_ref(&());
+        events::publish_one(
+            &self.context.recorder,
+            &set_reference,
+            warning,
+            reason,
+            &note,
+        )
+        .await;
     }
 }
 

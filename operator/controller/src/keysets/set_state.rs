@@ -34,6 +34,7 @@ pub type GuardedKeySet = DeserializeGuard<MainstayKeySet>;
 /// An object that a set can refer to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reference {
+    /// The namespace, and the ConfigMap or Secret.
     Source(String, Source),
     Cluster(ObjectName),
     User(ObjectName),
@@ -81,6 +82,7 @@ pub struct Memory {
     pub refused: BTreeMap<Bytes, StoreError>,
     /// Whether this reconcile retries the refused changes.
     pub retry_refused: bool,
+    /// When a reconcile last retried the refused changes.
     pub refused_tried_at: Option<Instant>,
     /// When the desired keys were last refreshed.
     pub refreshed_at: Option<Instant>,
@@ -136,6 +138,7 @@ pub fn key_set_ref(object_name: &ObjectName) -> ObjectRef<GuardedKeySet> {
 
 #[derive(Debug, Default)]
 struct ReferencedObject {
+    /// The namespace and name of each set that refers to the object.
     sets: BTreeSet<(String, String)>,
     /// A hash of the relevant part of the object. Changes of other parts trigger nothing.
     state: Option<u64>,
@@ -149,7 +152,7 @@ pub struct SetStates {
     references: Mutex<HashMap<Reference, ReferencedObject>>,
     /// Which keys each set claims.
     registry: Mutex<Registry>,
-    /// Whether the watch has listed all sets.
+    /// Whether the watch of the API server has listed all sets.
     synced: watch::Sender<bool>,
 }
 
@@ -219,7 +222,9 @@ impl SetStates {
         self.states.lock().remove(&deleted);
         self.set_references(&deleted, &HashSet::new());
         self.context.metrics.remove_keyset(&deleted);
-        self.context.metrics.set_ready(KIND, &deleted, None);
+        self.context
+            .metrics
+            .set_declared_ready(KIND, &deleted, None);
         self.mark_overlapping(set)
     }
 
@@ -232,12 +237,12 @@ impl SetStates {
     pub fn finish_list(&self, listed: &HashSet<ObjectName>) -> Vec<ObjectRef<GuardedKeySet>> {
         let missing = self.registry.lock().missing(listed);
         self.synced.send_replace(true);
-        let deleted = missing.iter().flat_map(|set| self.remove(set));
-        deleted.collect()
+        let affected = missing.iter().flat_map(|set| self.remove(set));
+        affected.collect()
     }
 
     /// Waits until the claims of all sets are known. Before that, a younger set could take a key of an older one.
-    pub async fn synced(&self) {
+    pub async fn wait_until_synced(&self) {
         // This cannot fail: `self` owns the sender.
         let _ = self.synced.subscribe().wait_for(|synced| *synced).await;
     }
@@ -262,18 +267,18 @@ impl SetStates {
     /// All sets in the namespace of this set, including itself.
     pub fn sets_in_namespace(&self, set: &MainstayKeySet) -> Vec<Arc<MainstayKeySet>> {
         let namespace = set.metadata.namespace.as_deref().unwrap_or_default();
-        self.registry.lock().namespace(namespace)
+        self.registry.lock().sets_in_namespace(namespace)
     }
 
     /// Replaces the references of a set. Call it before reading the objects, so that no change is missed.
     pub fn set_references(&self, object_name: &ObjectName, references: &HashSet<Reference>) {
         let set_name = (object_name.namespace.clone(), object_name.name.clone());
         let mut known = self.references.lock();
-        known.retain(|reference, known| {
+        known.retain(|reference, object| {
             if !references.contains(reference) {
-                known.sets.remove(&set_name);
+                object.sets.remove(&set_name);
             }
-            !known.sets.is_empty()
+            !object.sets.is_empty()
         });
         for reference in references {
             known
@@ -291,15 +296,15 @@ impl SetStates {
         state: Option<u64>,
     ) -> Vec<ObjectRef<GuardedKeySet>> {
         let sets = {
-            let mut all = self.references.lock();
-            let Some(known) = all.get_mut(reference) else {
+            let mut objects = self.references.lock();
+            let Some(object) = objects.get_mut(reference) else {
                 return Vec::new();
             };
-            if state.is_some() && known.state == state {
+            if state.is_some() && object.state == state {
                 return Vec::new();
             }
-            known.state = state;
-            known.sets.clone()
+            object.state = state;
+            object.sets.clone()
         };
         let sets = sets.into_iter().map(|(namespace, name)| {
             let object_name = ObjectName { namespace, name };

@@ -12,15 +12,15 @@ use super::desired::budget::ENTRY_OVERHEAD;
 use super::reconcile::compare::{Change, StoredKey, StoredKeys};
 
 /// The most operations in one transaction. A member allows 128 by default. If `server.maxTxnOps` is lower than this constant,
-/// the member refuses a full transaction, and it is then split.
+/// the member refuses a full transaction. The operator then splits the transaction.
 const TXN_OPS_MAX: usize = 100;
 /// The most bytes in one transaction. A member allows 1.5 MiB.
 const TXN_BYTES_MAX: usize = 512 * 1024;
 /// A reconcile stops writing after this many refused changes. A set declares at most this many keys, and their writes come
 /// before deletions. So this limit never stops the write of a declared key.
 pub const REFUSED_MAX: usize = KEYS_MAX;
-/// The most write transactions in one reconcile. They are limited because each waits for the disks of the members, and a
-/// reconcile has a timeout.
+/// The most write transactions in one reconcile. Each transaction waits for the disks of the members, so too many
+/// transactions would exceed the timeout of the reconcile.
 const TXNS_MAX: usize = 200;
 
 /// A reconcile stops listing undeclared keys after this many bytes.
@@ -33,7 +33,7 @@ pub type Lengths = BTreeMap<Bytes, usize>;
 #[derive(Debug)]
 pub struct ReadResult {
     pub store: StoredKeys,
-    /// A watch that must miss no change after this read starts at this revision plus one.
+    /// To see all changes after this read, a watch must start at this revision plus one.
     pub revision: i64,
     /// Whether there are more undeclared keys than were listed.
     pub partial: bool,
@@ -46,9 +46,9 @@ pub async fn read(client: &Client, keys: &Lengths, list_others: bool) -> Result<
         true => list(client, keys).await?,
         false => (StoredKeys::new(), None, false),
     };
-    let read = read_batches(keys, |keys| get(client, keys)).await?;
-    let read_at = read.as_ref().map(|(_, revision)| *revision);
-    store.extend(read.into_iter().flat_map(|(read, _)| read));
+    let found = read_batches(keys, |keys| get(client, keys)).await?;
+    let read_at = found.as_ref().map(|(_, revision)| *revision);
+    store.extend(found.into_iter().flat_map(|(stored_keys, _)| stored_keys));
     let revision = match listed_at.or(read_at) {
         Some(revision) => revision,
         // No key is declared. This request still checks the permissions and returns a revision.
@@ -78,7 +78,7 @@ async fn list(client: &Client, keys: &Lengths) -> Result<(StoredKeys, Option<i64
     Ok((store, Some(pages.revision()), false))
 }
 
-/// Reads many keys in one request. If the request or its response is too large, splits the request in two.
+/// Reads the keys with one request per batch. If a request or its response is too large, splits the batch in two.
 async fn read_batches<'a, F>(
     keys: &'a Lengths,
     get: impl Fn(Vec<&'a Bytes>) -> F,
@@ -91,8 +91,8 @@ where
     let (mut store, mut revision) = (StoredKeys::new(), None);
     while let Some(batch) = pending.pop() {
         match get(batch.to_vec()).await {
-            Ok((found, at)) => {
-                revision.get_or_insert(at);
+            Ok((found, read_at)) => {
+                revision.get_or_insert(read_at);
                 let length = |kv: &KeyValue| keys.get(&kv.key).copied().unwrap_or_default();
                 store.extend(found.into_iter().map(|kv| {
                     let length = length(&kv);
@@ -177,7 +177,7 @@ async fn write_with<'a, F>(
 where
     F: Future<Output = Result<bool, Error>>,
 {
-    let mut written = WriteResult::default();
+    let mut result = WriteResult::default();
     let mut pending = batches(changes);
     pending.reverse();
     for _ in 0..TXNS_MAX {
@@ -188,17 +188,17 @@ where
         match (outcome, batch) {
             (Ok(true), _) => {
                 let keys = batch.iter().map(|change| change.key.clone());
-                written.done.extend(keys);
+                result.done.extend(keys);
             }
-            (Ok(false), [_]) => written.outdated += 1,
+            (Ok(false), [_]) => result.outdated += 1,
             // A failed login does not depend on the keys, so do not split the batch.
             (Err(error), _) if error.refusal() == Some(Refusal::WrongPassword) => {
-                written.failed = Some(error);
+                result.failed = Some(error);
                 break;
             }
             (Err(error @ Error::Refused { .. }), [change]) => {
-                written.refused.insert(change.key.clone(), error);
-                if written.refused.len() >= refused_max {
+                result.refused.insert(change.key.clone(), error);
+                if result.refused.len() >= refused_max {
                     break;
                 }
             }
@@ -207,25 +207,25 @@ where
                 pending.extend([rest, first]);
             }
             (Err(error), _) => {
-                written.failed = Some(error);
+                result.failed = Some(error);
                 break;
             }
         }
     }
     let not_tried = pending.into_iter().flatten();
-    written.not_tried = not_tried.map(|change| change.key.clone()).collect();
-    written
+    result.not_tried = not_tried.map(|change| change.key.clone()).collect();
+    result
 }
 
 /// Writes a batch in one transaction. Returns false if one of its keys has changed since it was read.
 async fn attempt(client: &Client, batch: &[Change]) -> Result<bool, Error> {
     let txn = batch.iter().fold(client.txn(), |txn: Txn, change| {
-        let when = Compare::unchanged_since(&change.key, change.expected_revision);
-        let step = match &change.value {
+        let condition = Compare::unchanged_since(&change.key, change.expected_revision);
+        let operation = match &change.value {
             Some(value) => Op::put(&change.key, value.to_vec()),
             None => Op::delete(&change.key),
         };
-        txn.when(when).then(step)
+        txn.when(condition).then(operation)
     });
     txn.await.map(|response| response.succeeded)
 }
@@ -306,7 +306,7 @@ mod tests {
         }
     }
 
-    /// `server.maxTxnOps` of the cluster is 64.
+    /// Simulates a cluster whose `server.maxTxnOps` is 64.
     #[tokio::test]
     async fn keys_are_read_from_members_that_allow_fewer_operations() {
         let keys: Lengths = (0..250)
@@ -364,7 +364,7 @@ mod tests {
             let mut batch = batch.iter();
             batch.any(|change| keys.iter().any(|key| change.key == key.as_bytes()))
         };
-        let written = write_with(changes, REFUSED_MAX, |batch| {
+        let result = write_with(changes, REFUSED_MAX, |batch| {
             attempts.set(attempts.get() + 1);
             let message = "etcdserver: permission denied";
             let response = match contains(batch, refused) {
@@ -373,63 +373,67 @@ mod tests {
             };
             std::future::ready(response)
         });
-        (written.await, attempts.get())
+        (result.await, attempts.get())
     }
 
     #[tokio::test]
     async fn refused_changes_do_not_block_others() {
         let names: Vec<String> = (0..250).map(|at| format!("{at:03}")).collect();
         let changes: Vec<Change> = names.iter().map(|name| put(name)).collect();
-        let (written, attempts) = write_simulated(&changes, &["042"], &["007", "249"]).await;
-        let refused: Vec<&Bytes> = written.refused.keys().collect();
+        let (result, attempts) = write_simulated(&changes, &["042"], &["007", "249"]).await;
+        let refused: Vec<&Bytes> = result.refused.keys().collect();
         assert_eq!(refused, ["007", "249"]);
-        assert_eq!((written.outdated, written.done.len()), (1, 247));
-        assert!(written.failed.is_none() && !written.done.contains(&b"042"[..]));
+        assert_eq!((result.outdated, result.done.len()), (1, 247));
+        assert!(result.failed.is_none() && !result.done.contains(&b"042"[..]));
         assert!(attempts < 60, "{attempts} transactions");
     }
 
     #[tokio::test]
-    async fn changes_over_the_limit_are_reported_as_not_tried() {
+    async fn changes_over_the_transaction_limit_are_reported_as_not_tried() {
         let names: Vec<String> = (0..1000).map(|at| format!("{at:04}")).collect();
         let changes: Vec<Change> = names.iter().map(|name| put(name)).collect();
         let all: Vec<&str> = names.iter().map(String::as_str).collect();
-        let (written, attempts) = write_simulated(&changes, &[], &all).await;
-        assert_eq!((attempts, written.done.len()), (TXNS_MAX, 0));
-        let (refused, not_tried) = (written.refused.len(), written.not_tried.len());
+        let (result, attempts) = write_simulated(&changes, &[], &all).await;
+        assert_eq!((attempts, result.done.len()), (TXNS_MAX, 0));
+        let (refused, not_tried) = (result.refused.len(), result.not_tried.len());
         assert!(
             refused > 50 && refused + not_tried == 1000,
-            "{refused} {not_tried}"
+            "{refused} refused, {not_tried} not tried"
         );
-        assert!(written.is_unwritten("0000") && written.is_unwritten("0999"));
+        assert!(result.is_unwritten("0000") && result.is_unwritten("0999"));
     }
 
     #[tokio::test]
     async fn writing_stops_after_the_maximum_of_refused_changes() {
         let changes = [put("a"), put("b"), put("c")];
         let attempts = std::cell::Cell::new(0);
-        let written = write_with(&changes, 1, |_| {
+        let result = write_with(&changes, 1, |_| {
             attempts.set(attempts.get() + 1);
             let message = "etcdserver: permission denied";
             std::future::ready(Err(refusal(Code::PermissionDenied, message)))
         });
-        let written = written.await;
-        assert_eq!((written.refused.len(), written.not_tried.len()), (1, 2));
-        assert_eq!(attempts.get(), 2, "one for all changes, one for the first");
+        let result = result.await;
+        assert_eq!((result.refused.len(), result.not_tried.len()), (1, 2));
+        assert_eq!(
+            attempts.get(),
+            2,
+            "one transaction for all changes, and one for the first change"
+        );
     }
 
     #[tokio::test]
     async fn an_unavailable_store_gets_one_request() {
         let changes = [put("a"), put("b")];
         let attempts = std::cell::Cell::new(0);
-        let written = write_with(&changes, REFUSED_MAX, |_| {
+        let result = write_with(&changes, REFUSED_MAX, |_| {
             attempts.set(attempts.get() + 1);
             std::future::ready(Err(Error::OutcomeUnknown {
                 call: "Txn",
                 reason: "cut off".to_owned(),
             }))
         });
-        let written = written.await;
-        assert!(written.failed.is_some() && written.refused.is_empty());
+        let result = result.await;
+        assert!(result.failed.is_some() && result.refused.is_empty());
         assert_eq!(attempts.get(), 1);
     }
 }

@@ -38,7 +38,7 @@ mod tests {
     use crate::metrics::tests::{object, rows};
 
     #[test]
-    fn metrics_of_schedules_end_when_they_are_suspended_or_deleted() {
+    fn metrics_are_removed_when_a_schedule_is_suspended_or_deleted() {
         let (metrics, schedule) = (Metrics::default(), object());
         let last_success = Some("2026-01-01T00:00:00Z".parse().unwrap());
         let health = BackupHealth {

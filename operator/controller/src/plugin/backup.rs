@@ -27,7 +27,7 @@ use super::Target;
 
 /// Options that conflict with all bucket options. (`requires = "bucket"` is not enough: clap ignores it if another option
 /// excludes `--bucket`.)
-const NO_BUCKET: [&str; 2] = ["claim", "schedule"];
+const OTHER_DESTINATIONS: [&str; 2] = ["claim", "schedule"];
 
 /// The destination is exactly one of `--claim`, `--bucket` and `--schedule`.
 #[derive(Debug, Args)]
@@ -47,22 +47,22 @@ pub struct Backup {
     #[arg(long)]
     bucket: Option<String>,
     /// Provider of the bucket.
-    #[arg(long, conflicts_with_all = NO_BUCKET, value_enum)]
+    #[arg(long, conflicts_with_all = OTHER_DESTINATIONS, value_enum)]
     provider: Option<Provider>,
     /// Azure storage account of the container.
-    #[arg(long, conflicts_with_all = NO_BUCKET, required_if_eq("provider", "azure"))]
+    #[arg(long, conflicts_with_all = OTHER_DESTINATIONS, required_if_eq("provider", "azure"))]
     account: Option<String>,
     /// Secret with the credentials for the bucket. Default: the identity of the pod.
-    #[arg(long, conflicts_with_all = NO_BUCKET)]
+    #[arg(long, conflicts_with_all = OTHER_DESTINATIONS)]
     credentials: Option<String>,
     /// Service account for the pods that read and write the snapshot.
     #[arg(long, conflicts_with = "schedule")]
     service_account: Option<String>,
     /// URL of the object storage service. Default: the standard URL of the provider.
-    #[arg(long, conflicts_with_all = NO_BUCKET)]
+    #[arg(long, conflicts_with_all = OTHER_DESTINATIONS)]
     endpoint: Option<String>,
     /// Region of an S3 bucket.
-    #[arg(long, conflicts_with_all = NO_BUCKET)]
+    #[arg(long, conflicts_with_all = OTHER_DESTINATIONS)]
     region: Option<String>,
     /// Use the destination of this MainstayBackupSchedule.
     #[arg(long)]
@@ -195,14 +195,14 @@ pub async fn run(target: &Target, arguments: &Backup) -> Result<()> {
     let name = backup.name_any();
     if !arguments.wait {
         println!(
-            "To follow it: kubectl -n {} get mainstaybackup {name} --watch",
+            "To follow the backup: kubectl -n {} get mainstaybackup {name} --watch",
             target.namespace
         );
         return Ok(());
     }
     let limit = Duration::from_secs(arguments.timeout);
-    let ended = tokio::time::timeout(limit, wait_until_finished(target, &name)).await;
-    let status = ended.with_context(|| {
+    let result = tokio::time::timeout(limit, wait_until_finished(target, &name)).await;
+    let status = result.with_context(|| {
         format!("timeout after {limit:?}: the backup {name} is still running")
     })??;
     println!("{}", outcome(&name, &status)?);
@@ -242,32 +242,32 @@ pub async fn restore(target: &Target, arguments: &Restore) -> Result<()> {
     let backup: MainstayBackup = target.get(&arguments.backup).await?;
     let status = backup.status.clone().unwrap_or_default();
     if status.phase == Some(BackupPhase::Failed) {
-        // This returns an error with the reason.
+        // For a failed backup, `outcome` returns an error with the reason.
         outcome(&arguments.backup, &status)?;
     }
-    let model = arguments.like.as_ref().unwrap_or(&backup.spec.cluster);
-    let model = target.clusters().get_opt(model).await?;
-    if let (None, Some(like)) = (&model, &arguments.like) {
+    let original = arguments.like.as_ref().unwrap_or(&backup.spec.cluster);
+    let original = target.clusters().get_opt(original).await?;
+    if let (None, Some(like)) = (&original, &arguments.like) {
         bail!("there is no MainstayCluster {like} in {}", target.namespace);
     }
     let mut spec = MainstayClusterSpec::default();
     let mut notes = Vec::new();
-    if let Some(model) = model {
-        let copied = model.name_any();
-        spec = model.spec;
+    if let Some(original) = original {
+        let original_name = original.name_any();
+        spec = original.spec;
         if !arguments.dry_run {
             separate::check_certificates(spec.tls.source)?;
         }
-        if copied != arguments.cluster {
+        if original_name != arguments.cluster {
             // Both clusters can run at the same time, so the new one must not use the DNS names of the original.
-            notes = separate::separate(&mut spec, &copied, &arguments.cluster);
+            notes = separate::separate(&mut spec, &original_name, &arguments.cluster);
         }
     }
     let mut spec = restored_spec(spec, &arguments.backup);
-    let enlarged = status
+    let size_note = status
         .bytes
         .and_then(|bytes| enlarge_volumes(&mut spec.storage, bytes));
-    for note in notes.into_iter().chain(enlarged) {
+    for note in notes.into_iter().chain(size_note) {
         // With `--dry-run`, the standard output contains only the resource.
         eprintln!("{note}");
     }
@@ -277,11 +277,12 @@ pub async fn restore(target: &Target, arguments: &Restore) -> Result<()> {
     }
     if status.phase != Some(BackupPhase::Complete) {
         println!(
-            "The backup is not complete yet: the cluster waits for it. If the volumes are too small for the backup, the status says so."
+            "The backup is not complete yet: the cluster waits for it. If the volumes are too small for the backup, the \
+             status of the cluster says so."
         );
     }
     println!(
-        "To wait for it: kubectl -n {} wait mainstaycluster/{} --for=condition=Ready --timeout=15m",
+        "To wait for the cluster: kubectl -n {} wait mainstaycluster/{} --for=condition=Ready --timeout=15m",
         target.namespace, arguments.cluster
     );
     Ok(())
@@ -304,22 +305,22 @@ fn restored_spec(spec: MainstayClusterSpec, backup: &str) -> MainstayClusterSpec
 }
 
 /// Makes the volumes large enough to restore a backup of this size. Returns an explanation if they were too small.
-fn enlarge_volumes(storage: &mut StorageSpec, backup: i64) -> Option<String> {
-    let backup = u64::try_from(backup).ok()?;
-    let needed = backup.saturating_mul(RESTORE_FACTOR);
+fn enlarge_volumes(storage: &mut StorageSpec, backup_bytes: i64) -> Option<String> {
+    let backup_bytes = u64::try_from(backup_bytes).ok()?;
+    let needed = backup_bytes.saturating_mul(RESTORE_FACTOR);
     if storage.bytes() >= needed {
         return None;
     }
-    let former = std::mem::replace(&mut storage.size, quantity::gibibytes(needed));
+    let old_size = std::mem::replace(&mut storage.size, quantity::gibibytes(needed));
     // The API server refuses a `max_size` that is smaller than `size`.
     let limit = storage.max_size.as_deref().and_then(quantity::bytes);
     if limit.is_some_and(|limit| limit < storage.bytes()) {
         storage.max_size = Some(storage.size.clone());
     }
     Some(format!(
-        "storage.size is {}, not {former}: the volumes need space for the backup ({}) and for the restored data",
+        "storage.size is {}, not {old_size}: the volumes need space for the backup ({}) and for the restored data",
         storage.size,
-        Bytes(backup)
+        Bytes(backup_bytes)
     ))
 }
 

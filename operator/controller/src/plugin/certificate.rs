@@ -28,7 +28,7 @@ pub async fn run(target: &Target, cluster: &str, out: &Path) -> Result<()> {
     let secret = api.get_opt(&name).await?;
     let secret = secret.with_context(|| match source {
         TlsSource::Secrets => format!(
-            "there is no Secret {name}: with tls.source Secrets, issue a client certificate with your own CA"
+            "there is no Secret {name}: tls.source is Secrets, so you must issue a client certificate with your own CA"
         ),
         TlsSource::Operator | TlsSource::CertManager => format!("there is no Secret {name} yet"),
     })?;
@@ -44,7 +44,7 @@ pub async fn run(target: &Target, cluster: &str, out: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes a file that only the user can read, because it may contain a private key.
+/// Writes a file that only its owner can read, because it may contain a private key.
 fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     let description = || format!("cannot write {}", path.display());
     // An existing file would keep its permissions, so delete it first.

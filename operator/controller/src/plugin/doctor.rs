@@ -1,7 +1,7 @@
 //! `kubectl mainstay doctor`: explains what is wrong with a cluster, what the operator does next, and what the user can do.
 //!
-//! If the user has the necessary rights, the planner of the operator runs here (`planner.rs`). Otherwise the diagnosis comes
-//! from the status and the events that the operator wrote. The last line of the output says which source was used.
+//! If the user has the necessary rights, the plugin itself runs the operator's planner (`planner.rs`). Otherwise the diagnosis
+//! comes from the status and the events that the operator wrote. The last line of the output says which source was used.
 
 mod advice;
 mod forward;
@@ -41,7 +41,7 @@ struct Diagnosis {
     status: MainstayClusterStatus,
     /// Reason and message of each problem, the most serious first.
     problems: Vec<(String, String)>,
-    next: String,
+    next_step: String,
     events: Vec<String>,
     /// Where the diagnosis comes from.
     source: String,
@@ -52,27 +52,30 @@ fn diagnose_from_plan(observed: &Observed, plan: &Plan) -> Diagnosis {
     let mut problems: Vec<_> = findings
         .map(|finding| (finding.reason.to_string(), finding.message))
         .collect();
-    // A condition can repeat a finding: with the same reason, or with the message of the finding in its own message.
+    // A condition repeats a finding if it has the same reason, or if its message contains the message of the finding.
     let is_new = |known: &[(String, String)], (reason, message): &(String, String)| {
-        let is_mentioned = |(_, listed): &(String, String)| message.contains(listed.as_str());
-        !known.iter().any(is_mentioned) && !known.iter().any(|(listed, _)| listed == reason)
+        let is_mentioned =
+            |(_, known_message): &(String, String)| message.contains(known_message.as_str());
+        !known.iter().any(is_mentioned)
+            && !known.iter().any(|(known_reason, _)| known_reason == reason)
     };
     for problem in problems_in(&plan.status) {
         if is_new(&problems, &problem) {
             problems.push(problem);
         }
     }
-    let next = match &plan.step {
+    let next_step = match &plan.step {
         Some(step) => format!("The operator {}.", step::describe(step, observed)),
         None => "The operator changes nothing now.".to_owned(),
     };
     Diagnosis {
         status: plan.status.clone(),
         problems,
-        next,
+        next_step,
         events: Vec::new(),
         source: format!(
-            "This comes from the planner of kubectl-mainstay {} and the current state of Kubernetes and the members.",
+            "This diagnosis comes from the planner of kubectl-mainstay {}, which has read the current state of Kubernetes \
+             and the members.",
             env!("CARGO_PKG_VERSION")
         ),
     }
@@ -83,17 +86,17 @@ fn diagnose_from_status(cluster: &MainstayCluster, why: &str) -> Diagnosis {
     let mut problems = problems_in(&status);
     let generation = cluster.metadata.generation;
     if status.observed_generation < generation {
-        let message = "the operator has not processed the newest spec yet. If this does not change, check whether it \
-                       runs: kubectl get pods -A -l app.kubernetes.io/name=mainstay-operator";
+        let message = "the operator has not processed the newest spec yet. If this does not change, check whether the \
+                       operator runs: kubectl get pods -A -l app.kubernetes.io/name=mainstay-operator";
         problems.push(("NotObserved".to_owned(), message.to_owned()));
     }
     Diagnosis {
         problems,
         status,
-        next: "Only the planner knows the next step.".to_owned(),
+        next_step: "Only the planner knows the next step.".to_owned(),
         events: Vec::new(),
         source: format!(
-            "This comes from the last status that the operator wrote. The planner could not run here: {why}."
+            "This diagnosis comes from the last status that the operator wrote. The plugin could not run the planner: {why}."
         ),
     }
 }
@@ -108,8 +111,8 @@ fn problems_in(status: &MainstayClusterStatus) -> Vec<(String, String)> {
         ConditionType::Available,
         ConditionType::Ready,
     ];
-    let progress = condition(status, ConditionType::Reconciling);
-    let progress = progress.filter(|progress| progress.status == "True");
+    let reconciling = condition(status, ConditionType::Reconciling);
+    let reconciling = reconciling.filter(|reconciling| reconciling.status == "True");
     let mut found: Vec<(String, String)> = Vec::new();
     for kind in MOST_SERIOUS_FIRST {
         let Some(condition) = condition(status, kind) else {
@@ -120,7 +123,7 @@ fn problems_in(status: &MainstayClusterStatus) -> Vec<(String, String)> {
             _ => condition.status == "True" && condition.reason != "CertificatesExpiring",
         };
         let problem = (condition.reason.clone(), condition.message.clone());
-        let is_in_progress = progress.is_some_and(|progress| progress.reason == problem.0);
+        let is_in_progress = reconciling.is_some_and(|reconciling| reconciling.reason == problem.0);
         let needs_no_action = is_in_progress || advice::needs_no_action(&problem.0);
         if !is_good && !needs_no_action && !found.iter().any(|(reason, _)| *reason == problem.0) {
             found.push(problem);
@@ -153,7 +156,7 @@ fn text(cluster: &MainstayCluster, diagnosis: &Diagnosis) -> String {
     section(
         &mut lines,
         "What happens next",
-        [diagnosis.next.clone()].into_iter().chain(why),
+        [diagnosis.next_step.clone()].into_iter().chain(why),
     );
     let reasons: Vec<String> = diagnosis
         .problems

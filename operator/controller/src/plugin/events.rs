@@ -28,10 +28,10 @@ pub async fn warnings(target: &Target, cluster: &str) -> Result<Vec<String>> {
 }
 
 fn last_seen(event: &Event) -> Option<Timestamp> {
-    let repeated = event.last_timestamp.as_ref().map(|time| time.0);
-    let once = event.event_time.as_ref().map(|time| time.0);
-    let created = event.metadata.creation_timestamp.as_ref();
-    repeated.or(once).or(created.map(|time| time.0))
+    let last_time = event.last_timestamp.as_ref().map(|time| time.0);
+    let event_time = event.event_time.as_ref().map(|time| time.0);
+    let created_at = event.metadata.creation_timestamp.as_ref();
+    last_time.or(event_time).or(created_at.map(|time| time.0))
 }
 
 fn line(event: &Event) -> String {

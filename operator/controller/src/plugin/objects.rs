@@ -11,9 +11,9 @@ pub fn of_cluster(cluster: &str) -> ListParams {
     ListParams::default().labels(&labels::selector(cluster))
 }
 
-/// The number in `name`, if `name` has the form `<start>-<number>`. For example, `db-2` is a pod of the cluster `db`.
-pub fn ordinal(start: &str, name: &str) -> Option<u32> {
-    mainstay_operator_observe::objects::ordinal(name, &format!("{start}-"))
+/// The number in `name`, if `name` has the form `<prefix>-<number>`. For example, `db-2` is a pod of the cluster `db`.
+pub fn ordinal(prefix: &str, name: &str) -> Option<u32> {
+    mainstay_operator_observe::objects::ordinal(name, &format!("{prefix}-"))
 }
 
 /// Whether an event is about an object of the cluster. The object may no longer exist, so only its kind and name are known.

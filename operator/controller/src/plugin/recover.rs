@@ -26,7 +26,7 @@ pub struct Recover {
 
 pub async fn run(target: &Target, arguments: &Recover) -> Result<()> {
     let cluster = target.cluster(&arguments.cluster).await?;
-    let (number, warning) = prepare(&cluster, arguments.survivor.as_deref())?;
+    let (annotation, warning) = prepare(&cluster, arguments.survivor.as_deref())?;
     print!("{warning}");
     if !arguments.yes && !ask_for_confirmation(&arguments.cluster)? {
         bail!("nothing was changed");
@@ -34,7 +34,7 @@ pub async fn run(target: &Target, arguments: &Recover) -> Result<()> {
     // With the resource version, the request fails if the cluster has changed since it was shown.
     let metadata = json!({
         "resourceVersion": cluster.resource_version(),
-        "annotations": {RECOVER_QUORUM: number},
+        "annotations": {RECOVER_QUORUM: annotation},
     });
     request::patch(target, &arguments.cluster, json!({"metadata": metadata})).await?;
     println!(
@@ -48,29 +48,33 @@ pub async fn run(target: &Target, arguments: &Recover) -> Result<()> {
 fn prepare(cluster: &MainstayCluster, survivor: Option<&str>) -> Result<(String, String)> {
     let name = cluster.name_any();
     let status = cluster.status.clone().unwrap_or_default();
-    let lost = condition(&status, ConditionType::QuorumLost);
+    let quorum_lost = condition(&status, ConditionType::QuorumLost);
     // During a recovery, a person can name another survivor.
-    let recovering = condition(&status, ConditionType::Reconciling);
-    let recovering =
-        recovering.filter(|_| survivor.is_some() && status.phase == Some(Phase::Recovering));
-    let Some(lost) = lost.filter(|lost| lost.status == "True").or(recovering) else {
+    let reconciling = condition(&status, ConditionType::Reconciling);
+    let reconciling =
+        reconciling.filter(|_| survivor.is_some() && status.phase == Some(Phase::Recovering));
+    let Some(cause) = quorum_lost
+        .filter(|lost| lost.status == "True")
+        .or(reconciling)
+    else {
         bail!("{name} has not lost its quorum, so there is nothing to recover");
     };
     let survivor = survivor.map(|survivor| {
         let mut members = status.members.iter();
-        let known = members.any(|member| member.name == survivor);
-        let ordinal = survivor.rsplit('-').next().filter(|_| known);
+        let is_member = members.any(|member| member.name == survivor);
+        let ordinal = survivor.rsplit('-').next().filter(|_| is_member);
         ordinal.with_context(|| format!("{name} has no member {survivor}"))
     });
-    let number = match survivor.transpose()? {
+    let annotation = match survivor.transpose()? {
         Some(ordinal) => format!("{}:{ordinal}", status.recoveries),
         None => status.recoveries.to_string(),
     };
-    let comes_back = lost.reason == Reason::PodsDown.to_string();
-    Ok((number, warning(&name, &status, &lost.message, comes_back)))
+    let comes_back = cause.reason == Reason::PodsDown.to_string();
+    let text = warning(&name, &status, &cause.message, comes_back);
+    Ok((annotation, text))
 }
 
-fn warning(name: &str, status: &MainstayClusterStatus, lost: &str, comes_back: bool) -> String {
+fn warning(name: &str, status: &MainstayClusterStatus, cause: &str, comes_back: bool) -> String {
     let members: Vec<String> = status.members.iter().map(row).collect();
     let advice = match comes_back {
         true => {
@@ -80,7 +84,7 @@ fn warning(name: &str, status: &MainstayClusterStatus, lost: &str, comes_back: b
         false => "",
     };
     format!(
-        "{name} has lost its quorum: {lost}\n\n{}\n\n{advice}\
+        "{name} has lost its quorum: {cause}\n\n{}\n\n{advice}\
          The operator forms a new cluster from the data of ONE survivor. All other members get copies of this \
          data.\n\
          LOST FOREVER: all writes that the survivor does not have, even if clients were told that they are \
@@ -119,7 +123,7 @@ mod tests {
     use super::*;
 
     fn cluster(reason: Option<&str>) -> MainstayCluster {
-        let lost = match reason {
+        let status_and_reason = match reason {
             Some(reason) => json!({"status": "True", "reason": reason}),
             None => json!({"status": "False", "reason": "QuorumServes"}),
         };
@@ -128,8 +132,10 @@ mod tests {
             "message": "the volumes of db-1, db-2 are gone",
             "lastTransitionTime": "2026-01-02T03:04:05Z",
         });
-        if let (Value::Object(all), Value::Object(more)) = (&mut condition, lost) {
-            all.extend(more);
+        if let (Value::Object(fields), Value::Object(more_fields)) =
+            (&mut condition, status_and_reason)
+        {
+            fields.extend(more_fields);
         }
         serde_json::from_value(json!({
             "apiVersion": "mainstay.dev/v1alpha1",

@@ -86,7 +86,7 @@ async fn logs(target: &Target, of_cluster: &ListParams, lines: u32) -> Result<Ve
     let pods = api.list(of_cluster).await.context("pods cannot be read")?;
     let mut documents = Vec::new();
     for pod in &pods {
-        for (container, previous) in started_containers(pod) {
+        for (container, previous) in available_logs(pod) {
             let params = LogParams {
                 container: Some(container.clone()),
                 previous,
@@ -108,25 +108,25 @@ async fn logs(target: &Target, of_cluster: &ListParams, lines: u32) -> Result<Ve
 }
 
 /// One entry for each available log: the name of the container, and whether it is the log from before the last restart.
-fn started_containers(pod: &Pod) -> Vec<(String, bool)> {
+fn available_logs(pod: &Pod) -> Vec<(String, bool)> {
     let status = pod.status.as_ref();
     let states = |status: &k8s_openapi::api::core::v1::PodStatus| {
-        let first = status.init_container_statuses.clone().unwrap_or_default();
-        let then = status.container_statuses.clone().unwrap_or_default();
-        [first, then].concat()
+        let init = status.init_container_statuses.clone().unwrap_or_default();
+        let regular = status.container_statuses.clone().unwrap_or_default();
+        [init, regular].concat()
     };
-    let mut runs = Vec::new();
+    let mut logs = Vec::new();
     for container in status.map(states).unwrap_or_default() {
         let has_restarted = container.restart_count > 0;
         let is_waiting = container.state.is_none_or(|state| state.waiting.is_some());
         if has_restarted {
-            runs.push((container.name.clone(), true));
+            logs.push((container.name.clone(), true));
         }
         if !is_waiting {
-            runs.push((container.name, false));
+            logs.push((container.name, false));
         }
     }
-    runs
+    logs
 }
 
 #[cfg(test)]
@@ -154,7 +154,7 @@ mod tests {
         .unwrap();
         let expected = [("crashes", true), ("runs", true), ("runs", false)];
         assert_eq!(
-            started_containers(&pod),
+            available_logs(&pod),
             expected.map(|(name, previous)| (name.to_owned(), previous))
         );
     }

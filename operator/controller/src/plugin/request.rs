@@ -13,13 +13,13 @@ use super::Target;
 
 pub async fn move_leader(target: &Target, cluster: &str, member: &str) -> Result<()> {
     let found = target.cluster(cluster).await?;
-    let known = member_status(&found, member)?;
-    if known.role.as_deref() == Some("leader") {
+    let status = member_status(&found, member)?;
+    if status.role.as_deref() == Some("leader") {
         println!("{member} is already the leader");
         return Ok(());
     }
-    if !known.ready {
-        bail!("{member} does not serve, so it cannot become the leader");
+    if !status.ready {
+        bail!("{member} does not serve requests, so it cannot become the leader");
     }
     let request = move_leader_to(member, Timestamp::now());
     patch(
@@ -34,9 +34,9 @@ pub async fn move_leader(target: &Target, cluster: &str, member: &str) -> Result
 
 pub async fn replace(target: &Target, cluster: &str, member: &str) -> Result<()> {
     let found = target.cluster(cluster).await?;
-    let known = member_status(&found, member)?;
+    let status = member_status(&found, member)?;
     let ordinal = member.rsplit('-').next().unwrap_or_default();
-    let text = format!("{ordinal}:{}", known.incarnation);
+    let text = format!("{ordinal}:{}", status.incarnation);
     patch(
         target,
         cluster,
@@ -45,7 +45,7 @@ pub async fn replace(target: &Target, cluster: &str, member: &str) -> Result<()>
     .await?;
     println!(
         "requested: replace {member} (incarnation {})",
-        known.incarnation
+        status.incarnation
     );
     Ok(())
 }

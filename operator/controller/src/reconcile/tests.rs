@@ -76,18 +76,14 @@ fn with_cert_manager() -> MainstayCluster {
 #[tokio::test]
 async fn a_missing_permission_is_reported_and_does_not_prevent_the_deletion() {
     let mut cluster = with_cert_manager();
-    let found = observed(&cluster).await;
-    let mut conditions = plan(&found).status.conditions.into_iter();
+    let state = observed(&cluster).await;
+    let mut conditions = plan(&state).status.conditions.into_iter();
     let degraded = conditions.find(|known| known.type_ == "Degraded").unwrap();
     assert_eq!(degraded.reason, "ApplyFailed");
-    let message = "Certificate db-server-issued: Forbidden: ";
-    assert!(
-        degraded.message.starts_with(message),
-        "{}",
-        degraded.message
-    );
+    let prefix = "Certificate db-server-issued: Forbidden: ";
+    assert!(degraded.message.starts_with(prefix), "{}", degraded.message);
     // The other objects are compared and will be applied.
-    assert!(found.drift.contains(&Part::ClientService));
+    assert!(state.drift.contains(&Part::ClientService));
 
     cluster.metadata.deletion_timestamp = Some(Time(Timestamp::now()));
     let deletion = plan(&observed(&cluster).await);
@@ -141,7 +137,7 @@ async fn only_the_observed_pod_is_deleted() {
 }
 
 /// The record of a cluster with three voters.
-fn formed() -> Record {
+fn formed_record() -> Record {
     let member = MemberRecord {
         incarnation: 1,
         origin: Origin::Bootstrap,
@@ -161,7 +157,7 @@ fn formed() -> Record {
     }
 }
 
-/// The metrics `cluster_members` and `cluster_quorum` of a cluster without a quorum.
+/// The metrics `cluster_members` and `cluster_quorum` of a cluster in which no member answers.
 async fn metrics(record: Record, change: impl FnOnce(&mut Observed)) -> (i64, bool) {
     let mut observed = observed(&cluster(json!({}))).await;
     observed.record = Some(StoredRecord {
@@ -175,27 +171,30 @@ async fn metrics(record: Record, change: impl FnOnce(&mut Observed)) -> (i64, bo
 
 #[tokio::test]
 async fn a_missing_quorum_is_reported() {
-    assert_eq!(metrics(formed(), |_| {}).await, (3, false));
-    let unreachable = |observed: &mut Observed| {
+    assert_eq!(metrics(formed_record(), |_| {}).await, (3, false));
+    let add_ready_pods = |observed: &mut Observed| {
         let pod = Pod {
             ready: true,
             ..Pod::default()
         };
         observed.pods = (0..3).map(|ordinal| (ordinal, pod.clone())).collect();
     };
-    assert_eq!(metrics(formed(), unreachable).await, (3, false));
-    let protected = |observed: &mut Observed| {
+    assert_eq!(metrics(formed_record(), add_ready_pods).await, (3, false));
+    let delete_with_protection = |observed: &mut Observed| {
         observed.cluster.deleting = true;
         observed.spec.deletion_protection = true;
     };
-    assert_eq!(metrics(formed(), protected).await, (3, false));
+    assert_eq!(
+        metrics(formed_record(), delete_with_protection).await,
+        (3, false)
+    );
 }
 
 #[tokio::test]
 async fn a_missing_quorum_is_not_reported_if_none_is_needed() {
     let forming = Record {
         cluster_id: None,
-        ..formed()
+        ..formed_record()
     };
     let restoring = Record {
         bootstrap: Bootstrap {
@@ -211,7 +210,7 @@ async fn a_missing_quorum_is_not_reported_if_none_is_needed() {
     };
     let recovering = Record {
         recovery: Some(recovery),
-        ..formed()
+        ..formed_record()
     };
     for record in [forming, restoring, recovering] {
         assert_eq!(
@@ -220,11 +219,11 @@ async fn a_missing_quorum_is_not_reported_if_none_is_needed() {
             "{record:?}"
         );
     }
-    let deleting = |observed: &mut Observed| observed.cluster.deleting = true;
-    assert_eq!(metrics(formed(), deleting).await, (3, true));
+    let delete = |observed: &mut Observed| observed.cluster.deleting = true;
+    assert_eq!(metrics(formed_record(), delete).await, (3, true));
     let hibernated = Record {
         hibernated: true,
-        ..formed()
+        ..formed_record()
     };
     assert_eq!(metrics(hibernated, |_| {}).await, (0, true));
 }

@@ -76,10 +76,10 @@ fn a_cache_has_no_field_that_a_tenant_can_make_large() {
 }
 
 #[tokio::test]
-async fn a_list_has_small_pages() {
+async fn resources_are_listed_in_small_pages() {
     let (client, _) = fake_api::client(|_, uri| {
         let query = uri.query().unwrap_or_default().to_owned();
-        // The name of the resource is the query, so that the test can read it.
+        // Return the query as the name of the resource, so that the test can check the query.
         let mut object = resource("MainstayCluster", &json!({}));
         object["metadata"]["name"] = json!(query);
         let list = json!({

@@ -53,10 +53,10 @@ fn intents_have_the_format_that_the_server_reads() {
         (Origin::Join, MemberPhase::Held),
     ]);
     let three_members = format!("{TWO_MEMBERS},db-2=https://db-2.db-peer.ns.svc:2380");
-    // This member is in the cluster: it must not form another one, and gets no cluster id.
+    // Member 0 is in the cluster: it must not form another one, and gets no cluster id.
     let voter = format!(r#"{{"mode":"join","incarnation":2,"initialCluster":"{three_members}"}}"#);
     assert_eq!(intent_json(&record, 0), voter);
-    // The operator has not seen this member in the cluster yet, so it gets the initial list.
+    // The operator has not seen member 1 in the cluster yet, so the member gets the list of the founding members.
     let forming =
         format!(r#"{{"mode":"bootstrap","incarnation":2,"initialCluster":"{TWO_MEMBERS}"}}"#);
     assert_eq!(intent_json(&record, 1), forming);
@@ -81,33 +81,34 @@ fn only_the_first_member_restores_the_backup_and_only_once() {
     record.cluster_id = None;
     assert_eq!(record.restoring(), Some("nightly"));
     let one_member = "db-0=https://db-0.db-peer.ns.svc:2380";
-    let restores = format!(
+    let restore_intent = format!(
         r#"{{"mode":"restore","incarnation":2,"initialCluster":"{one_member}","snapshot":"/var/lib/mainstay/restore.db","bumpRevision":1000000000}}"#
     );
-    assert_eq!(intent_json(&record, 0), restores);
+    assert_eq!(intent_json(&record, 0), restore_intent);
     // The member has the data now. If its directory is empty later, the data is lost and not restored again.
     record.members.get_mut(&0).unwrap().phase = MemberPhase::Voter;
     assert_eq!(record.restoring(), None);
-    let joins = format!(r#"{{"mode":"join","incarnation":2,"initialCluster":"{one_member}"}}"#);
-    assert_eq!(intent_json(&record, 0), joins);
+    let join_intent =
+        format!(r#"{{"mode":"join","incarnation":2,"initialCluster":"{one_member}"}}"#);
+    assert_eq!(intent_json(&record, 0), join_intent);
 }
 
 #[test]
 fn the_number_of_pods_follows_the_members() {
     let voters = [(Origin::Bootstrap, MemberPhase::Voter); 2];
-    let mut grown = record(&voters);
-    assert_eq!(grown.pod_count(), 2);
+    let mut record = record(&voters);
+    assert_eq!(record.pod_count(), 2);
     for (phase, pods) in [
         (MemberPhase::Adding, 2),
         (MemberPhase::Joining, 3),
         (MemberPhase::Leaving, 3),
         (MemberPhase::Removed, 2),
     ] {
-        grown.members.insert(2, member(Origin::Join, phase));
-        assert_eq!(grown.pod_count(), pods, "{phase:?}");
+        record.members.insert(2, member(Origin::Join, phase));
+        assert_eq!(record.pod_count(), pods, "{phase:?}");
     }
-    grown.hibernated = true;
-    assert_eq!(grown.pod_count(), 0);
+    record.hibernated = true;
+    assert_eq!(record.pod_count(), 0);
 }
 
 #[test]

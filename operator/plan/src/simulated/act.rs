@@ -24,7 +24,7 @@ impl World {
         match step.clone() {
             Step::AddFinalizer => self.cluster.finalizer = true,
             Step::Apply(parts) => parts.into_iter().for_each(|part| self.apply(part)),
-            Step::WriteRecord(record) => self.write(*record, observed),
+            Step::WriteRecord(record) => self.write_record(*record, observed),
             Step::ScaleWorkload { replicas } if self.workload.is_some() => {
                 // Scaling applies the whole StatefulSet, if the API server accepts it.
                 self.apply(Part::Workload);
@@ -93,13 +93,13 @@ impl World {
             Step::ChangeTls(_) => {}
             Step::Compact { revision } => {
                 // Members refuse a compaction while an alarm CORRUPT is active.
-                if let Some(raft) = self.with_leader().filter(|raft| !raft.is_corrupt()) {
+                if let Some(raft) = self.raft_with_leader().filter(|raft| !raft.is_corrupt()) {
                     raft.compacted = raft.compacted.max(revision);
                     raft.bytes_in_use /= 2;
                 }
             }
             Step::Disarm(alarm) => {
-                if let Some(raft) = self.with_leader() {
+                if let Some(raft) = self.raft_with_leader() {
                     raft.alarms.remove(&alarm);
                 }
             }
@@ -128,7 +128,7 @@ impl World {
     }
 
     /// The raft state, if there is a leader that accepts commands.
-    fn with_leader(&mut self) -> Option<&mut Raft> {
+    fn raft_with_leader(&mut self) -> Option<&mut Raft> {
         self.raft.as_mut().filter(|raft| raft.leader != 0)
     }
 
@@ -153,7 +153,7 @@ impl World {
         if part != Part::Workload {
             return;
         }
-        let rendered = self.current_template();
+        let template = self.current_template();
         let number = self.next_number();
         let replicas = self
             .stored_record
@@ -169,11 +169,11 @@ impl World {
             storage_class,
             ..Workload::default()
         });
-        workload.update_revision.clone_from(&rendered);
-        self.template = rendered;
+        workload.update_revision.clone_from(&template);
+        self.template = template;
     }
 
-    fn write(&mut self, record: Record, observed: &Observed) {
+    fn write_record(&mut self, record: Record, observed: &Observed) {
         let version = |stored: Option<&StoredRecord>| stored.map(|stored| stored.version.clone());
         if version(observed.record.as_ref()) != version(self.readable_record()) {
             return;
@@ -224,12 +224,12 @@ impl World {
 
     fn remove(&mut self, id: u64) {
         // A removed member no longer counts as a stopped voter.
-        let row = self
+        let member = self
             .raft
             .iter()
             .flat_map(|raft| &raft.list)
             .find(|member| member.id == id);
-        if let Some(ordinal) = row.and_then(|member| self.ordinal(member)) {
+        if let Some(ordinal) = member.and_then(|member| self.ordinal(member)) {
             self.stopped_by_operator.remove(&ordinal);
         }
         if let Some(raft) = self.raft.as_mut().filter(|raft| raft.leader != 0) {
@@ -330,13 +330,13 @@ impl World {
         match step {
             TlsStep::CreateCa(plane) => {
                 let signing = self.new_ca();
-                let trusted = self
+                let leaves = self
                     .tls
                     .leaves
                     .iter()
                     .filter(|(leaf, _)| leaf.plane() == plane);
                 let mut bundle: BTreeSet<String> =
-                    trusted.flat_map(|(_, leaf)| leaf.bundle.clone()).collect();
+                    leaves.flat_map(|(_, leaf)| leaf.bundle.clone()).collect();
                 bundle.insert(signing.fingerprint.clone());
                 self.tls.cas.entry(plane).or_insert(Authority {
                     signing,
@@ -371,40 +371,40 @@ impl World {
             TlsStep::TrustCasInUse(plane) => {
                 let leaves = self.tls.leaves.iter();
                 let leaves = leaves.filter(|(leaf, _)| leaf.plane() == plane);
-                let used: Vec<String> = leaves.flat_map(|(_, leaf)| leaf.bundle.clone()).collect();
+                let cas: Vec<String> = leaves.flat_map(|(_, leaf)| leaf.bundle.clone()).collect();
                 let authority = self.tls.cas.get_mut(&plane).expect("the CA exists");
-                authority.bundle.extend(used);
+                authority.bundle.extend(cas);
             }
             TlsStep::CopyLeaf(leaf) => {
-                let mut trusted = self.cas_in_issued_bundles(leaf.plane());
+                let mut trusted_cas = self.cas_in_issued_bundles(leaf.plane());
                 let Some(mut copy) = self.tls.issued.get(&leaf).cloned() else {
                     return;
                 };
-                if let Some(before) = self.tls.leaves.get(&leaf) {
-                    if !trusted.is_subset(&before.bundle) {
+                if let Some(current) = self.tls.leaves.get(&leaf) {
+                    if !trusted_cas.is_subset(&current.bundle) {
                         return;
                     }
-                    trusted.clone_from(&before.bundle);
+                    trusted_cas.clone_from(&current.bundle);
                 }
-                copy.bundle = trusted;
+                copy.bundle = trusted_cas;
                 self.tls.leaves.insert(leaf, copy);
             }
             TlsStep::AddTrust(leaf) => {
-                let trusted = self.cas_in_issued_bundles(leaf.plane());
-                if let Some(used) = self.tls.leaves.get_mut(&leaf) {
-                    used.bundle.extend(trusted);
+                let trusted_cas = self.cas_in_issued_bundles(leaf.plane());
+                if let Some(current) = self.tls.leaves.get_mut(&leaf) {
+                    current.bundle.extend(trusted_cas);
                 }
             }
             TlsStep::DropTrust(leaf) => {
-                let trusted = self.cas_in_issued_bundles(leaf.plane());
+                let trusted_cas = self.cas_in_issued_bundles(leaf.plane());
                 let issued = self.tls.issued.get(&leaf).map(|issued| &issued.fingerprint);
-                let used = self
+                let current = self
                     .tls
                     .leaves
                     .get_mut(&leaf)
                     .expect("the certificate exists");
-                if issued == Some(&used.fingerprint) {
-                    used.bundle = trusted;
+                if issued == Some(&current.fingerprint) {
+                    current.bundle = trusted_cas;
                 }
             }
             TlsStep::DropCa(plane) => {

@@ -39,19 +39,19 @@ pub fn health<K: Resource<DynamicType = ()>>(generation: i64, status: &impl Seri
     let script = &scripts()[kind.as_ref()];
     let program = format!(
         "obj = {}\nlocal found = (function()\n{script}\nend)()\nio.write(found.status, '\\n', found.message)",
-        table(&object)
+        to_lua(&object)
     );
-    let found = Command::new("lua5.1").args(["-e", &program]).output();
-    let found = found.expect("`cargo xtask setup` installs lua5.1");
-    let errors = String::from_utf8_lossy(&found.stderr);
-    assert!(found.status.success(), "{errors}");
-    let text = String::from_utf8(found.stdout).unwrap();
+    let output = Command::new("lua5.1").args(["-e", &program]).output();
+    let output = output.expect("`cargo xtask setup` installs lua5.1");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{errors}");
+    let text = String::from_utf8(output.stdout).unwrap();
     let (status, _) = text.split_once('\n').unwrap();
     status.to_owned()
 }
 
-/// Converts JSON to a Lua table. Like in Argo CD, null fields are missing.
-fn table(value: &Value) -> String {
+/// Converts JSON to a Lua expression. Lua sees a null field as missing, and so do the scripts in Argo CD.
+fn to_lua(value: &Value) -> String {
     match value {
         Value::Null => "nil".to_owned(),
         Value::Bool(_) | Value::Number(_) => value.to_string(),
@@ -60,12 +60,12 @@ fn table(value: &Value) -> String {
             format!("\"{}\"", bytes.collect::<String>())
         }
         Value::Array(items) => {
-            let items: Vec<String> = items.iter().map(table).collect();
+            let items: Vec<String> = items.iter().map(to_lua).collect();
             format!("{{{}}}", items.join(","))
         }
         Value::Object(fields) => {
             let fields = fields.iter();
-            let fields = fields.map(|(name, value)| format!("[{name:?}]={}", table(value)));
+            let fields = fields.map(|(name, value)| format!("[{name:?}]={}", to_lua(value)));
             format!("{{{}}}", fields.collect::<Vec<_>>().join(","))
         }
     }
@@ -109,7 +109,7 @@ fn a_status_of_an_older_generation_is_ignored() {
 }
 
 #[test]
-fn temporary_problems_are_not_degraded() {
+fn temporary_problems_are_not_shown_as_degraded() {
     let rows = [
         ("True", "Reconciled", "Healthy"),
         ("False", "ClusterUnavailable", "Progressing"),

@@ -95,7 +95,7 @@ impl World {
         let has_foreign_workload = workload.is_some_and(|workload| workload.foreign);
         let is_foreign = match step {
             Step::Apply(parts) => {
-                // A foreign part is never in `drift`. The StatefulSet is the exception, so it has its own check.
+                // A foreign part is not in `drift`. The StatefulSet is the only exception, so it has its own check.
                 let is_foreign_part = |part: &Part| !observed.drift.contains(part);
                 parts.iter().any(is_foreign_part)
                     || has_foreign_workload && parts.contains(&Part::Workload)
@@ -108,10 +108,10 @@ impl World {
             Step::ChangeTls(step) => observed.tls.foreign.contains(&step.plane()),
             Step::WriteRecord(written) => {
                 let record = observed.record.as_ref().map(|stored| &stored.record);
-                let formed =
+                let formed_record =
                     record.filter(|record| record.cluster_id.is_some() && !record.adopting);
                 let is_new = |ordinal: &&u32| {
-                    formed.is_some_and(|record| !record.members.contains_key(*ordinal))
+                    formed_record.is_some_and(|record| !record.members.contains_key(*ordinal))
                 };
                 let mut added = written.members.keys().filter(is_new);
                 added.any(|ordinal| observed.foreign_volumes.contains(ordinal))

@@ -9,7 +9,7 @@ use mainstay_operator_api::bootstrap::BootstrapSpec;
 use crate::simulated::world::World;
 
 /// The maximum number of reconciles in one call of `settle`. Each of them is followed by at most one tick.
-const MAX_TICKS: usize = 3000;
+const MAX_RECONCILES: usize = 3000;
 
 impl World {
     /// Reconciles once, with caches that are up to date.
@@ -42,16 +42,16 @@ impl World {
     pub fn settle(&mut self) -> Vec<String> {
         let mut lines = Vec::new();
         let mut idle_reconciles = 0;
-        for _ in 0..MAX_TICKS {
+        for _ in 0..MAX_RECONCILES {
             let plan = self.reconcile();
             self.assert_no_violations(&lines);
             if self.is_deleted {
-                lines.extend(plan.step.iter().map(|step| self.line(step)));
+                lines.extend(plan.step.iter().map(|step| self.describe(step)));
                 return lines;
             }
             match &plan.step {
                 Some(step) => {
-                    let line = self.line(step);
+                    let line = self.describe(step);
                     if lines.last() == Some(&line) {
                         self.tick();
                     }
@@ -77,7 +77,7 @@ impl World {
         while self.now < end {
             let plan = self.reconcile();
             self.assert_no_violations(&lines);
-            lines.extend(plan.step.iter().map(|step| self.line(step)));
+            lines.extend(plan.step.iter().map(|step| self.describe(step)));
             self.tick();
         }
         lines
@@ -165,7 +165,7 @@ impl World {
         found.map_or_else(String::new, |condition| condition.message.clone())
     }
 
-    fn name(&self, id: u64) -> String {
+    fn member_name(&self, id: u64) -> String {
         let list = self.raft.iter().flat_map(|raft| &raft.list);
         let member = list.into_iter().find(|member| member.id == id);
         let ordinal = member.and_then(|member| self.ordinal(member));
@@ -173,7 +173,7 @@ impl World {
     }
 
     /// Describes a step for the transcript. Call it after the step was carried out.
-    fn line(&self, step: &Step) -> String {
+    fn describe(&self, step: &Step) -> String {
         match step {
             Step::AddFinalizer => "add the finalizer".to_owned(),
             Step::Apply(parts) if parts == &[Part::Workload] => "apply the StatefulSet".to_owned(),
@@ -202,12 +202,12 @@ impl World {
             Step::ScaleWorkload { replicas } => format!("scale to {replicas} pods"),
             Step::RecreateWorkload { .. } => "recreate the StatefulSet".to_owned(),
             Step::AddLearner { ordinal, .. } => format!("add learner db-{ordinal}"),
-            Step::Promote { id } => format!("promote {}", self.name(*id)),
+            Step::Promote { id } => format!("promote {}", self.member_name(*id)),
             Step::RemoveMember { .. } => "remove the member".to_owned(),
             Step::MoveLeader { from, to } => format!(
                 "move the leader from {} to {}",
-                self.name(*from),
-                self.name(*to)
+                self.member_name(*from),
+                self.member_name(*to)
             ),
             Step::DeletePod { ordinal, .. } => format!("delete pod db-{ordinal}"),
             Step::DeleteVolume { ordinal, .. } => format!("delete volume {ordinal}"),
@@ -245,11 +245,11 @@ pub fn running_cluster(replicas: u32) -> World {
     world
 }
 
-/// Fills the store to `quotas` times its quota, and raises the NOSPACE alarm.
-pub fn fill_store(world: &mut World, quotas: u64) {
+/// Fills the store to its quota multiplied by `factor`, and raises the NOSPACE alarm.
+pub fn fill_store(world: &mut World, factor: u64) {
     let member = world.active_member(0).unwrap();
     let raft = world.raft.as_mut().unwrap();
-    raft.bytes_in_use = quotas * world.spec.quota_bytes();
+    raft.bytes_in_use = factor * world.spec.quota_bytes();
     raft.alarms.insert(Alarm {
         member,
         kind: AlarmKind::NoSpace,

@@ -10,7 +10,7 @@ use crate::observed::{AlarmKind, Plane, RestoreView};
 use crate::simulated::random_events::SimEvent;
 use crate::simulated::world::{SimPod, World};
 
-/// A random history: the current state, and copies of it from the last ticks, which the operator may get as an old cache.
+/// A random history: the current state and the states of the last ticks. The operator may get an earlier state as its cache.
 pub struct History {
     pub world: World,
     past: Vec<World>,
@@ -38,6 +38,7 @@ impl History {
         self
     }
 
+    /// Reconciles once, with a cache that is `age` ticks old. If `acts` is false, the operator crashes before the step.
     fn reconcile(&mut self, age: usize, acts: bool) {
         let newest = self.past.len().saturating_sub(1);
         let cached = self.past[newest.saturating_sub(age)].clone();
@@ -61,13 +62,13 @@ impl History {
         let world = &mut self.world;
         match *event {
             SimEvent::Reconcile { times, age, acts } => {
-                for time in 0..times {
-                    let acts = acts >> (time % 8) & 1 == 1;
+                for index in 0..times {
+                    let acts = acts >> (index % 8) & 1 == 1;
                     self.reconcile(age.into(), acts);
                     self.tick();
                 }
             }
-            SimEvent::Wait(ticks) => (0..ticks / 4).for_each(|_| self.tick()),
+            SimEvent::Wait(length) => (0..length / 4).for_each(|_| self.tick()),
             SimEvent::Replicas(replicas) => world.spec.replicas = replicas,
             SimEvent::KillPod(ordinal) => {
                 world.pods.remove(&ordinal);
@@ -116,8 +117,8 @@ impl History {
             SimEvent::Hibernated(hibernated) => world.spec.hibernated = hibernated,
             SimEvent::Paused(paused) => world.spec.paused = paused,
             SimEvent::RotateCa(text) => world.annotate(annotation::ROTATE_CA, &text.to_string()),
-            SimEvent::ExpireCa(peer) => {
-                world.expire_ca(if peer { Plane::Peer } else { Plane::Client })
+            SimEvent::ExpireCa(is_peer) => {
+                world.expire_ca(if is_peer { Plane::Peer } else { Plane::Client })
             }
             SimEvent::Issuer(source, ca) => {
                 world.spec.tls.source = source;
@@ -149,8 +150,8 @@ impl History {
                     .map_or(0, |stored| stored.record.recoveries);
                 world.annotate(annotation::RECOVER_QUORUM, &number.to_string());
             }
-            SimEvent::FillDisk(ordinal, grows) => {
-                world.spec.storage.max_size = grows.then(|| "20Gi".to_owned());
+            SimEvent::FillDisk(ordinal, can_grow) => {
+                world.spec.storage.max_size = can_grow.then(|| "20Gi".to_owned());
                 if let Some(volume) = world.volumes.get_mut(&ordinal) {
                     volume.used_bytes = volume.request;
                 }
@@ -196,7 +197,7 @@ impl History {
         world.spec.paused = false;
         world.spec.hibernated = false;
         world.spec.recovery.quorum_loss = Repair::Manual;
-        // A person disarms the alarms of members. The operator handles those of removed members.
+        // A person disarms the alarms of current members. The operator handles the alarms of removed members.
         if let Some(raft) = &mut world.raft {
             let ids: Vec<u64> = raft.list.iter().map(|member| member.id).collect();
             raft.alarms.retain(|alarm| !ids.contains(&alarm.member));
@@ -214,35 +215,35 @@ impl History {
     /// Reconciles until the cluster has been healthy for a while, at most for four hours. Time passes faster while nothing
     /// happens.
     pub fn run_until_healthy(&mut self) {
-        let (mut healthy_ticks, mut idle) = (0, 0);
+        let (mut healthy_ticks, mut idle_ticks) = (0, 0);
         let end = self.world.later(4 * 3600);
         while self.world.now < end && healthy_ticks < 20 {
-            let before = self.steps.len();
+            let steps_before = self.steps.len();
             self.reconcile(0, true);
-            idle = if self.steps.len() == before {
-                idle + 1
+            idle_ticks = if self.steps.len() == steps_before {
+                idle_ticks + 1
             } else {
                 0
             };
-            healthy_ticks = if self.is_healthy() && idle > 0 {
+            healthy_ticks = if self.is_healthy() && idle_ticks > 0 {
                 healthy_ticks + 1
             } else {
                 0
             };
-            if idle > 0 {
+            if idle_ticks > 0 {
                 self.follow_advice();
             }
-            if idle > 40 {
+            if idle_ticks > 40 {
                 self.world.now = self.world.later(60);
             }
-            if idle > 0 || before.is_multiple_of(3) {
+            if idle_ticks > 0 || steps_before.is_multiple_of(3) {
                 self.tick();
             }
         }
     }
 
-    /// Acts as a person who sets `replicas` to 3, but only if the status advises it. The status does so when somebody has
-    /// deleted the claim of the only member, because the operator cannot replace that member.
+    /// Acts as a person who sets `replicas` to 3 if the status advises it. The operator cannot replace the only member of a
+    /// cluster. So the status gives this advice when somebody has deleted the claim of that member.
     fn follow_advice(&mut self) {
         let world = &mut self.world;
         let is_advised = world.message("Degraded").contains("set replicas to 3");
@@ -251,7 +252,7 @@ impl History {
         }
     }
 
-    /// Whether the cluster matches its spec, or has lost too much data and the status says so.
+    /// True if the cluster matches its spec. Also true if the cluster has lost too much data and its status reports the loss.
     pub fn is_healthy(&self) -> bool {
         let reports_lost_volumes = self.world.condition("QuorumLost") == "True VolumesLost";
         // These reasons report volumes that were lost before the operator first saw the cluster, or during a recovery.
@@ -261,7 +262,7 @@ impl History {
             "False VolumeLost",
         ];
         let is_reported = reasons.contains(&self.world.condition("Reconciling").as_str());
-        let is_lost = (reports_lost_volumes || is_reported) && !self.world.can_come_back();
+        let is_lost = (reports_lost_volumes || is_reported) && !self.world.majority_has_data();
         let raft = self.world.raft.as_ref();
         let accepts_writes = raft.is_some_and(|raft| raft.alarms.is_empty());
         self.world.condition("Ready") == "True Reconciled" && accepts_writes || is_lost

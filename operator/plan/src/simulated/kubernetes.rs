@@ -7,9 +7,9 @@ use crate::simulated::world::{SimPod, SimVolume, TICK, World};
 use crate::step::Part;
 
 /// Ticks until the kubelet updates mounted files by itself.
-const FILE_UPDATE: i64 = 30;
+const FILE_UPDATE_TICKS: i64 = 30;
 /// Ticks until Kubernetes deletes the pods of a deleted node.
-const POD_COLLECTION: i64 = 30;
+const POD_COLLECTION_TICKS: i64 = 30;
 
 impl World {
     pub fn tick(&mut self) {
@@ -97,7 +97,8 @@ impl World {
         }
     }
 
-    /// Enlarges volumes that cannot grow while a pod uses them: first the disk, then, for the next pod, the file system.
+    /// Simulates offline expansion: a volume cannot grow while a pod uses it. The disk grows while there is no pod. The file
+    /// system grows when the next pod exists.
     fn grow_volumes(&mut self) {
         let volumes = self.volumes.iter_mut();
         for (ordinal, volume) in volumes.filter(|(_, volume)| volume.capacity < volume.request) {
@@ -115,13 +116,13 @@ impl World {
             .as_ref()
             .map(|stored| stored.record.intents(&self.cluster))
             .unwrap_or_default();
-        let updated_before = self.later(-FILE_UPDATE * TICK);
-        let lost_before = self.later(-POD_COLLECTION * TICK);
+        let updated_before = self.later(-FILE_UPDATE_TICKS * TICK);
+        let lost_before = self.later(-POD_COLLECTION_TICKS * TICK);
         let now = self.now;
-        let mut ended = Vec::new();
+        let mut ended_pods = Vec::new();
         for (ordinal, pod) in &mut self.pods {
             if pod.node_gone && pod.unready_since.is_some_and(|since| since <= lost_before) {
-                ended.push(*ordinal);
+                ended_pods.push(*ordinal);
                 continue;
             }
             // A silent node neither stops its pods nor reports that they have stopped.
@@ -129,14 +130,14 @@ impl World {
                 pod.running = false;
                 continue;
             }
-            if let Some(left) = &mut pod.stopping {
+            if let Some(ticks_left) = &mut pod.stopping {
                 if pod.node_gone {
                     continue;
                 }
-                if *left == 0 {
-                    ended.push(*ordinal);
+                if *ticks_left == 0 {
+                    ended_pods.push(*ordinal);
                 } else {
-                    *left -= 1;
+                    *ticks_left -= 1;
                     pod.running = false;
                 }
                 continue;
@@ -152,12 +153,12 @@ impl World {
                 pod.waiting = Some("ImagePullBackOff".to_owned());
                 continue;
             }
-            let absent = &self.absent_classes;
+            let absent_classes = &self.absent_classes;
             let volume = self.volumes.get(ordinal).filter(|volume| {
                 let is_bound = !volume
                     .class
                     .as_ref()
-                    .is_some_and(|class| absent.contains(class));
+                    .is_some_and(|class| absent_classes.contains(class));
                 is_bound && (!volume.deleting || pod.running)
             });
             let starts = volume.is_some() && !pod.running;
@@ -189,7 +190,7 @@ impl World {
                 pod.loaded = loaded_certificates(&self.tls);
             }
         }
-        for ordinal in ended {
+        for ordinal in ended_pods {
             self.pods.remove(&ordinal);
         }
     }
@@ -230,11 +231,11 @@ impl World {
                 .iter()
                 .find(|(_, other)| *other == ordinal)
                 .map(|(id, _)| *id);
-            let votes = raft
+            let is_voter = raft
                 .list
                 .iter()
                 .any(|member| Some(member.id) == id && !member.learner);
-            let serves = pod.running && votes && raft.leader != 0 && pod.stopping.is_none();
+            let serves = pod.running && is_voter && raft.leader != 0 && pod.stopping.is_none();
             // `/readyz` of every member fails while an alarm CORRUPT is active.
             pod.ready = serves && !raft.is_corrupt();
             pod.unready_since = match (pod.ready, pod.unready_since) {

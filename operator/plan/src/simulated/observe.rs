@@ -80,13 +80,13 @@ impl World {
     }
 
     fn drift(&self) -> Vec<Part> {
-        let all = [
+        let parts = [
             Part::PeerService,
             Part::ClientService,
             Part::LeaderService,
             Part::DisruptionBudget,
         ];
-        let mut drift: Vec<Part> = all
+        let mut drift: Vec<Part> = parts
             .into_iter()
             .filter(|part| !self.parts.contains(part) && !self.is_foreign(*part))
             .collect();
@@ -144,15 +144,19 @@ impl World {
             .pods
             .values()
             .any(|pod| pod.waiting.as_deref() == Some("ImagePullBackOff"));
-        let problem = Problem {
+        let image_problem = Problem {
             reason: Reason::ImageUnavailable,
             message: format!("image mainstay:{} cannot be pulled", self.spec.version),
         };
-        let refused = Problem {
+        let growth_problem = Problem {
             reason: Reason::GrowthRefused,
             message: "the storage class refuses growth".to_owned(),
         };
-        let problems = [(lacks_image, problem), (self.growth_refused, refused)].into_iter();
+        let problems = [
+            (lacks_image, image_problem),
+            (self.growth_refused, growth_problem),
+        ]
+        .into_iter();
         let present = problems.filter(|(is_present, _)| *is_present);
         let present = present.map(|(_, problem)| problem);
         present.chain(self.foreign_objects()).collect()

@@ -29,8 +29,8 @@ fn histories() -> impl Strategy<Value = (u32, Vec<SimEvent>)> {
     (1..6_u32, prop::collection::vec(event(), 0..60))
 }
 
-/// Checks that no guarantee is broken, and that after the repair the cluster becomes ready or reports which loss
-/// prevents it.
+/// Checks that no guarantee is broken. After the repair, the cluster must become ready, or its status must report that too much
+/// data is lost.
 fn check_history(mut history: History, events: &[SimEvent]) -> Result<(), TestCaseError> {
     for event in events {
         history.apply(event);
@@ -41,10 +41,10 @@ fn check_history(mut history: History, events: &[SimEvent]) -> Result<(), TestCa
     history.check()?;
     prop_assert!(
         history.is_healthy(),
-        "Ready is {}, Degraded {}: {}\nQuorumLost is {}\nafter\n{}",
+        "Ready is {}: {}\nDegraded is {}\nQuorumLost is {}\nafter\n{}",
         history.world.condition("Ready"),
-        history.world.condition("Degraded"),
         history.world.message("Ready"),
+        history.world.condition("Degraded"),
         history.world.condition("QuorumLost"),
         history
             .steps
@@ -142,20 +142,20 @@ fn a_new_cluster_is_not_hibernated_while_a_claim_is_deleted() {
 
 #[test]
 fn a_rotation_ends_although_an_old_cache_lacks_the_next_ca() {
-    let cached = |times, age, acts| SimEvent::Reconcile { times, age, acts };
+    let reconcile_stale = |times, age, acts| SimEvent::Reconcile { times, age, acts };
     let events = [
         reconcile(1, 89),
         reconcile(2, 21),
-        cached(3, 2, 28),
+        reconcile_stale(3, 2, 28),
         SimEvent::Hibernated(true),
         SimEvent::ExpireCa(true),
-        cached(3, 1, 6),
+        reconcile_stale(3, 1, 6),
         reconcile(5, 112),
         reconcile(2, 27),
         reconcile(2, 48),
         reconcile(2, 143),
         reconcile(2, 51),
-        cached(1, 3, 13),
+        reconcile_stale(1, 3, 13),
     ];
     check_history(History::new(1), &events).unwrap();
 }
@@ -221,6 +221,6 @@ fn a_step_without_known_members_is_detected() {
 fn an_intent_that_restarts_members_is_detected() {
     assert_caught(
         Fault::SetClusterIdWhileRunning,
-        "another cluster in the same incarnation",
+        "another cluster id in the same incarnation",
     );
 }

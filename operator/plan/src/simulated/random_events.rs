@@ -5,14 +5,15 @@ use proptest::prelude::*;
 
 use crate::simulated::disturbances::{Disturbance, disturbance};
 
-/// Something that happens in a random history.
+/// Something that happens in a random history. A `u32` is the ordinal of a member, except in `Replicas`.
 #[derive(Clone, Debug)]
 pub enum SimEvent {
-    /// The operator reconciles `times` times, with caches that are `age` ticks old. If bit n of `acts` is 1, reconcile n
-    /// carries out its step. If it is 0, the operator crashes before the step.
+    /// The operator reconciles once or several times.
     Reconcile {
         times: u8,
+        /// The age of the operator's caches, in ticks.
         age: u8,
+        /// If bit n is 1, reconcile n carries out its step. If the bit is 0, the operator crashes before the step.
         acts: u8,
     },
     Replicas(u32),
@@ -61,6 +62,7 @@ pub enum SimEvent {
     /// The cluster is deleted and created again with its old volumes.
     CreateAgain,
     Disturb(Disturbance),
+    /// Time passes without a reconcile. The number of ticks is a quarter of the value.
     Wait(u16),
 }
 

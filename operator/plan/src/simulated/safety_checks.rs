@@ -18,7 +18,7 @@ impl World {
 
     /// Records a violation if the step breaks a guarantee.
     pub fn check_step(&mut self, step: &Step, observed: &Observed) {
-        self.check_without_members(step, observed);
+        self.check_blind_change(step, observed);
         self.check_owners(step, observed);
         match step {
             Step::RemoveMember { id } => self.check_removal(*id),
@@ -44,19 +44,20 @@ impl World {
         }
     }
 
-    /// A claim may have the only copy of some data. So the status never advises to delete one.
+    /// A volume claim may hold the only copy of some data. So the status must never advise to delete a claim.
     pub fn check_advice(&mut self, status: &MainstayClusterStatus) {
-        let mut messages = status.conditions.iter().map(|known| &known.message);
-        let advises = messages.find(|message| {
-            let advice = [
+        let conditions = status.conditions.iter();
+        let mut messages = conditions.map(|condition| &condition.message);
+        let bad_advice = messages.find(|message| {
+            let phrases = [
                 "delete pvc",
                 "delete them",
                 "delete the claim",
                 "delete this claim",
             ];
-            advice.iter().any(|text| message.contains(text))
+            phrases.iter().any(|text| message.contains(text))
         });
-        if let Some(message) = advises {
+        if let Some(message) = bad_advice {
             self.record_violation(format!("the status advises to delete a volume: {message}"));
         }
     }
@@ -67,17 +68,17 @@ impl World {
         let running =
             running.filter_map(|(ordinal, pod)| Some((ordinal, pod.loaded.get(&Plane::Peer)?)));
         let running: Vec<_> = running.collect();
-        let broken = running.iter().find_map(|(one, certificate)| {
+        let violation = running.iter().find_map(|(ordinal, certificate)| {
             let signer = self.signers.get(&certificate.fingerprint)?;
             let (other, _) = running
                 .iter()
                 .find(|(_, loaded)| !loaded.bundle.contains(signer))?;
             Some(format!(
-                "the member at {other} does not trust the one at {one}"
+                "the member at {other} does not trust the one at {ordinal}"
             ))
         });
-        if let Some(broken) = broken {
-            self.record_violation(broken);
+        if let Some(violation) = violation {
+            self.record_violation(violation);
         }
     }
 
@@ -88,7 +89,7 @@ impl World {
         self.has_quorum() && ordinal.is_some_and(|ordinal| self.pods[ordinal].stopping.is_none())
     }
 
-    fn others_are_quorum(&self, id: u64, voters: usize) -> bool {
+    fn others_are_quorum(&self, id: u64, voter_count: usize) -> bool {
         let Some(raft) = &self.raft else {
             return false;
         };
@@ -99,7 +100,7 @@ impl World {
         others
             .filter(|member| self.really_serves(member.id))
             .count()
-            > voters / 2
+            > voter_count / 2
     }
 
     fn check_removal(&mut self, id: u64) {
@@ -141,8 +142,8 @@ impl World {
                 "the pod at {ordinal} is stopped while {down:?} are still stopped by the operator"
             ));
         }
-        let voters = raft.list.iter().filter(|member| !member.learner).count();
-        if voters > 2 && !self.others_are_quorum(id, voters) {
+        let voter_count = raft.list.iter().filter(|member| !member.learner).count();
+        if voter_count > 2 && !self.others_are_quorum(id, voter_count) {
             self.record_violation(format!(
                 "the pod at {ordinal} is stopped, and the others are not a quorum"
             ));
@@ -190,11 +191,11 @@ impl World {
             .as_ref()
             .is_some_and(|workload| workload.replicas > replicas);
         // A member that cannot restore its backup has no data yet.
-        let restores = record.restoring().is_some()
+        let is_restoring = record.restoring().is_some()
             && self.volumes.values().all(|volume| volume.data.is_none());
-        if scales_down && stops_member && !record.hibernated && !restores {
+        if scales_down && stops_member && !record.hibernated && !is_restoring {
             self.record_violation(format!(
-                "scaled to {replicas} pods, and there is a member above that"
+                "scaling to {replicas} pods stops a member that is still in the member list"
             ));
         }
     }
@@ -244,8 +245,8 @@ impl World {
             self.record_violation(format!("ordinals have gaps: {ordinals:?}"));
         }
         // `readable_record` omits the restored record of a former cluster, which the operator is allowed to replace.
-        let former = self.readable_record().map(|stored| &stored.record);
-        let bootstrap_changed = former.is_some_and(|former| former.bootstrap != record.bootstrap);
+        let old_record = self.readable_record().map(|stored| &stored.record);
+        let bootstrap_changed = old_record.is_some_and(|old| old.bootstrap != record.bootstrap);
         if bootstrap_changed {
             self.record_violation("the bootstrap in the record has changed".to_owned());
         }
@@ -253,8 +254,9 @@ impl World {
     }
 
     /// A running server restarts when its intent gets another incarnation or cluster id. This must only happen on purpose.
+    /// So the cluster id of an active member must not change within one incarnation.
     fn check_intents(&mut self, record: &Record) {
-        let Some(former) = self
+        let Some(old_intents) = self
             .stored_record
             .as_ref()
             .map(|stored| stored.record.intents(&self.cluster))
@@ -262,40 +264,40 @@ impl World {
             return;
         };
         for (ordinal, intent) in record.intents(&self.cluster) {
-            let Some(before) = former.get(&ordinal) else {
+            let Some(before) = old_intents.get(&ordinal) else {
                 continue;
             };
-            let holds = intent.mode == Mode::Hold || before.mode == Mode::Hold;
-            let same_incarnation = before.incarnation == intent.incarnation && !holds;
+            let is_held = intent.mode == Mode::Hold || before.mode == Mode::Hold;
+            let same_incarnation = before.incarnation == intent.incarnation && !is_held;
             if same_incarnation
                 && before.cluster_id != intent.cluster_id
                 && self.active_member(ordinal).is_some()
             {
                 self.record_violation(format!(
-                    "the intent of {ordinal} gets another cluster in the same incarnation"
+                    "the intent of {ordinal} gets another cluster id in the same incarnation"
                 ));
             }
         }
     }
 
     /// Records a violation if the planner changes members while the member list is unknown to it.
-    fn check_without_members(&mut self, step: &Step, observed: &Observed) {
+    fn check_blind_change(&mut self, step: &Step, observed: &Observed) {
         let record = observed.record.as_ref().map(|stored| &stored.record);
-        let formed = record.is_some_and(|record| {
+        let is_formed = record.is_some_and(|record| {
             record.cluster_id.is_some() && record.recovery.is_none() && !record.hibernated
         });
         let is_blind = matches!(observed.members, MemberView::Unknown(_));
-        if !formed || !is_blind || observed.cluster.deleting {
+        if !is_formed || !is_blind || observed.cluster.deleting {
             return;
         }
         // Members in phase `Identifying` report their data, so the planner may act on them.
-        let unidentified = |ordinal: &u32| {
+        let is_identifying = |ordinal: &u32| {
             let member = record.and_then(|record| record.members.get(ordinal));
             member.is_some_and(|member| member.phase == MemberPhase::Identifying)
         };
         let phases = |record: &Record| {
             let rows = record.members.iter();
-            let rows = rows.filter(|(ordinal, _)| !unidentified(ordinal));
+            let rows = rows.filter(|(ordinal, _)| !is_identifying(ordinal));
             rows.map(|(ordinal, member)| (*ordinal, member.phase, member.incarnation))
                 .collect::<Vec<_>>()
         };
@@ -316,8 +318,8 @@ impl World {
                 .as_ref()
                 .is_some_and(|workload| workload.replicas > *replicas),
             Step::WriteRecord(written) => {
-                let recovers = written.recovery.is_some();
-                !recovers && record.is_some_and(|record| phases(record) != phases(written))
+                let is_recovering = written.recovery.is_some();
+                !is_recovering && record.is_some_and(|record| phases(record) != phases(written))
             }
             _ => false,
         };

@@ -31,7 +31,7 @@ impl World {
             .and_then(|volume| volume.data.as_ref())
     }
 
-    fn store(&mut self, ordinal: u32, data: Option<Data>) {
+    fn set_data(&mut self, ordinal: u32, data: Option<Data>) {
         if let Some(volume) = self.volumes.get_mut(&ordinal) {
             volume.data = data;
         }
@@ -53,7 +53,7 @@ impl World {
         match (decision, data) {
             (Decision::Wait(reason), _) => Err(reason),
             (Decision::StartOver, _) => {
-                self.store(ordinal, None);
+                self.set_data(ordinal, None);
                 Err("the data of a former member was moved to another directory".to_owned())
             }
             (Decision::Start, Some(data)) => self.continue_with(ordinal, data),
@@ -63,8 +63,8 @@ impl World {
             }
             (Decision::Join, None) => self.join(ordinal, intent),
             (Decision::Restore, None) if self.is_too_small_to_restore(ordinal) => {
-                let failed = reason::CANNOT_RESTORE;
-                Err(format!("snapshot /a.db {failed}: {NO_SPACE}"))
+                let cannot_restore = reason::CANNOT_RESTORE;
+                Err(format!("snapshot /a.db {cannot_restore}: {NO_SPACE}"))
             }
             (Decision::FormCluster | Decision::Restore, None) => self.form(ordinal, intent),
             (decision, data) => unreachable!("{decision:?} with {data:?}"),
@@ -83,7 +83,7 @@ impl World {
             return Ok(());
         }
         data.removed = true;
-        self.store(ordinal, Some(data));
+        self.set_data(ordinal, Some(data));
         Err(reason::REMOVED.to_owned())
     }
 
@@ -99,8 +99,8 @@ impl World {
             .collect()
     }
 
-    /// Forms the cluster as soon as a majority of the initial members is ready to form it. If the cluster exists already, the
-    /// member joins it, but only if it has never started there before.
+    /// Forms the cluster as soon as a majority of the initial members is ready to form it. If the cluster exists already, a
+    /// member can join only if it has never started in that cluster.
     fn form(&mut self, ordinal: u32, intent: &Intent) -> Result<(), String> {
         let initial_members = Self::initial_members(intent);
         let own_url = self.cluster.peer_url(ordinal);
@@ -123,27 +123,27 @@ impl World {
             self.start_member(ordinal, intent, &member);
             return Ok(());
         }
-        let ready = initial_members.iter().filter(|(_, url)| {
+        let ready_members = initial_members.iter().filter(|(_, url)| {
             (0..16).any(|other| {
                 let pod = self.pods.get(&other).filter(|pod| pod.running);
-                let forms = pod
+                let wants_to_form = pod
                     .and_then(|pod| pod.intent.as_ref())
                     .is_some_and(|intent| matches!(intent.mode, Mode::Bootstrap | Mode::Restore));
-                forms && *url == self.cluster.peer_url(other) && self.data(other).is_none()
+                wants_to_form && *url == self.cluster.peer_url(other) && self.data(other).is_none()
             })
         });
-        if ready.count() <= initial_members.len() / 2 {
+        if ready_members.count() <= initial_members.len() / 2 {
             return Err("it waits for the others to form a cluster".to_owned());
         }
         self.clusters_formed += 1;
         // A second cluster is a violation only if the record has the id of the first. Until then, no client knows the first.
-        let recorded = self
+        let recorded_id = self
             .stored_record
             .as_ref()
             .and_then(|stored| stored.record.cluster_id.as_ref());
-        if let Some(recorded) = recorded {
+        if let Some(recorded_id) = recorded_id {
             self.violations
-                .push(format!("a second cluster is formed next to {recorded}"));
+                .push(format!("a second cluster is formed next to {recorded_id}"));
         }
         let alarms = match intent.mode {
             Mode::Restore => self.restore_alarms.clone(),
@@ -173,7 +173,7 @@ impl World {
             .find(|member| member.peer_urls.contains(&own_url))
             .cloned();
         self.raft = Some(raft);
-        self.start_member(ordinal, intent, &member.expect("it is in its own list"));
+        self.start_member(ordinal, intent, &member.expect("it is an initial member"));
         Ok(())
     }
 
@@ -192,7 +192,7 @@ impl World {
                 row.name.clone_from(&name);
             }
         }
-        self.store(ordinal, Some(data));
+        self.set_data(ordinal, Some(data));
     }
 
     fn join(&mut self, ordinal: u32, intent: &Intent) -> Result<(), String> {
@@ -204,17 +204,17 @@ impl World {
         let Some(raft) = self.raft.clone().filter(|_| others_are_active) else {
             return Err(reason::NO_CLUSTER_FOUND.to_owned());
         };
-        let invalid = reason::MEMBERS_DIFFER;
+        let members_differ = reason::MEMBERS_DIFFER;
         if raft.list.len() != Self::initial_members(intent).len() {
-            return Err(format!("{invalid}: member count is unequal"));
+            return Err(format!("{members_differ}: member count is unequal"));
         }
-        let own_row = |member: &&Member| member.peer_urls.contains(&own_url);
-        let Some(member) = raft.list.iter().find(own_row) else {
-            return Err(format!("{invalid}: this member is not among them"));
+        let has_own_url = |member: &&Member| member.peer_urls.contains(&own_url);
+        let Some(member) = raft.list.iter().find(has_own_url) else {
+            return Err(format!("{members_differ}: this member is not among them"));
         };
         if !member.learner || raft.started.contains(&member.id) {
-            let (id, lost) = (member.id, reason::DATA_LOST);
-            return Err(format!("member {id:x} has {lost}; remove it"));
+            let (id, data_lost) = (member.id, reason::DATA_LOST);
+            return Err(format!("member {id:x} has {data_lost}; remove it"));
         }
         self.start_member(ordinal, intent, &member.clone());
         Ok(())
@@ -239,9 +239,9 @@ impl World {
             ..former
         };
         self.raft = Some(raft);
-        // The others are no longer members.
+        // The members that the operator has stopped no longer belong to the cluster.
         self.stopped_by_operator.clear();
-        self.store(
+        self.set_data(
             ordinal,
             Some(Data {
                 incarnation: intent.incarnation,
@@ -253,7 +253,7 @@ impl World {
     /// Elects a leader if a majority of voters is running, and adds entries to the logs.
     pub fn elect(&mut self) {
         let active = self.active_members();
-        let slow = self.slow_learners;
+        let slow_learners = self.slow_learners;
         let Some(raft) = &mut self.raft else {
             return;
         };
@@ -285,7 +285,7 @@ impl World {
             .map(|member| member.id)
             .collect();
         for (id, ordinal) in active {
-            let lags = slow && learners.contains(&id);
+            let lags = slow_learners && learners.contains(&id);
             if let Some(data) = self
                 .volumes
                 .get_mut(&ordinal)

@@ -34,6 +34,7 @@ pub struct SimPod {
     pub crashing: bool,
     /// The time at which its server exited because its disk was full.
     pub out_of_disk: Option<Timestamp>,
+    /// Why the pod does not run, for example `CrashLoopBackOff` or `Unschedulable`.
     pub waiting: Option<String>,
     pub ready: bool,
     pub unready_since: Option<Timestamp>,
@@ -43,6 +44,7 @@ pub struct SimPod {
     pub files_updated: Timestamp,
     /// Why the server has not joined the cluster.
     pub reason: Option<String>,
+    /// The certificates that its server has loaded.
     pub loaded: BTreeMap<Plane, LoadedCertificate>,
 }
 
@@ -99,7 +101,7 @@ pub struct Raft {
 }
 
 impl Raft {
-    /// Whether an alarm CORRUPT of any member is active.
+    /// Whether any member has an active CORRUPT alarm.
     pub fn is_corrupt(&self) -> bool {
         let mut alarms = self.alarms.iter();
         alarms.any(|alarm| alarm.kind == AlarmKind::Corrupt)
@@ -121,6 +123,7 @@ pub struct World {
     pub parts: BTreeSet<Part>,
     pub pods: BTreeMap<u32, SimPod>,
     pub volumes: BTreeMap<u32, SimVolume>,
+    /// Ordinals with a claim that does not belong to the cluster.
     pub foreign_volumes: BTreeSet<u32>,
     pub interference: Interference,
     /// What the operator remembers about its steps.
@@ -171,6 +174,7 @@ pub struct World {
     pub slow_learners: bool,
     /// The version of the operator. Each version renders a different pod template.
     pub operator_version: u32,
+    /// Another cluster that must finish its rollout before this cluster starts its own.
     pub other_rollout: Option<String>,
 }
 
@@ -232,13 +236,14 @@ impl World {
         self.counter
     }
 
+    /// The time this many seconds from now.
     pub fn later(&self, seconds: i64) -> Timestamp {
         self.now
             .checked_add(SignedDuration::from_secs(seconds))
             .unwrap()
     }
 
-    /// The values from which the operator would render the template now. `template` has those that it last applied.
+    /// The values from which the operator would render the template now. The field `template` has the last applied values.
     pub fn current_template(&self) -> String {
         let record = self.stored_record.as_ref().map(|stored| &stored.record);
         let spec = crate::effective_spec(&self.spec, record);
@@ -276,19 +281,19 @@ impl World {
     }
 
     /// Whether a majority of voters still has its data.
-    pub fn can_come_back(&self) -> bool {
+    pub fn majority_has_data(&self) -> bool {
         let Some(raft) = &self.raft else {
             return !self.volumes.values().any(|volume| volume.node_gone);
         };
         let voters = raft.list.iter().filter(|member| !member.learner);
         let ids: Vec<u64> = voters.map(|member| member.id).collect();
         let has_data = |id: &&u64| {
-            let mut all = self
+            let mut directories = self
                 .volumes
                 .values()
                 .filter(|volume| !volume.node_gone)
                 .filter_map(|volume| volume.data.as_ref());
-            all.any(|data| data.id == **id && data.cluster == raft.cluster && !data.removed)
+            directories.any(|data| data.id == **id && data.cluster == raft.cluster && !data.removed)
         };
         ids.iter().filter(has_data).count() > ids.len() / 2
     }

@@ -7,7 +7,7 @@ use super::ConnectionState;
 
 #[derive(Default)]
 pub struct ActiveRequests {
-    /// Requests whose head was received. It can wrap around.
+    /// The number of requests whose head was received. The number can wrap around.
     received_count: AtomicUsize,
     active_count: AtomicUsize,
 }

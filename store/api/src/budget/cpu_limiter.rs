@@ -1,7 +1,7 @@
 //! Limits the time that unauthenticated connections get on the client threads.
 //!
-//! The time that these connections and their requests use is measured. When all of them together
-//! have used their share, each connection must wait before it continues. A lock (`fair_lock.rs`)
+//! This module measures the time that these connections and their requests use. When they have used
+//! up their common share, each connection must wait before it continues. A lock (`fair_lock.rs`)
 //! decides which one is next. Requests that have started do not wait, so that their memory is
 //! released soon. A connection reads its socket in small parts (`UNAUTHENTICATED_READ_BYTES`), so that
 //! it cannot start thousands of requests at once.
@@ -20,9 +20,9 @@ use super::ConnectionState;
 use super::fair_lock::{FairLock, Network};
 use crate::limits::{UNAUTHENTICATED_CPU_BURST, UNAUTHENTICATED_CPU_DIVISOR};
 
-/// The time that unauthenticated connections use, for one kind of listener.
+/// Limits the time of the unauthenticated connections of one kind of listener: client URLs or metrics URLs.
 pub struct CpuLimiter {
-    /// Work can start again at this time. It can be in the past.
+    /// The time at which work can start again. This time can be in the past.
     available_at: Mutex<Instant>,
     queue: FairLock,
 }
@@ -86,7 +86,7 @@ impl<F: Future> Future for CpuLimited<'_, F> {
             network,
         } = &this.executor;
         if connection.is_authenticated() || connection.handle.is_closing() {
-            // Release the lock: other connections wait for it.
+            // Dropping this future releases the `FairLock`, for which other connections wait.
             this.wait_for_cpu = None;
             return this.inner.as_mut().poll(cx);
         }

@@ -1,5 +1,6 @@
 //! A lock whose waiting connections are grouped by the network that they come from. The networks take
-//! turns, however many connections each has. So a client with thousands of connections cannot block others.
+//! turns, and a network with more connections does not get more turns. So a client with thousands of
+//! connections cannot block others.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -31,7 +32,7 @@ impl FairLock {
 
     /// Waits for the lock.
     pub async fn lock(&self, network: Network) -> FairLockGuard {
-        let granted = {
+        let receiver = {
             let mut waiters = self.0.lock();
             if !waiters.locked {
                 waiters.locked = true;
@@ -39,23 +40,23 @@ impl FairLock {
             }
             waiters.add(network)
         };
-        // The sender is dropped only together with the lock.
-        granted.await.unwrap_or(FairLockGuard(None))
+        // Receiving fails only if the lock itself was dropped.
+        receiver.await.unwrap_or(FairLockGuard(None))
     }
 }
 
 impl Waiters {
     fn add(&mut self, network: Network) -> oneshot::Receiver<FairLockGuard> {
-        let (grant, granted) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         match self
             .networks
             .iter_mut()
             .find(|(known, _)| *known == network)
         {
-            Some((_, waiters)) => waiters.push_back(grant),
-            None => self.networks.push_back((network, VecDeque::from([grant]))),
+            Some((_, waiters)) => waiters.push_back(sender),
+            None => self.networks.push_back((network, VecDeque::from([sender]))),
         }
-        granted
+        receiver
     }
 
     fn next(&mut self) -> Option<oneshot::Sender<FairLockGuard>> {
@@ -94,7 +95,7 @@ mod tests {
 
     use super::*;
 
-    fn wait(lock: &FairLock, host: u8) -> BoxFuture<'static, FairLockGuard> {
+    fn start_waiting(lock: &FairLock, host: u8) -> BoxFuture<'static, FairLockGuard> {
         let lock = lock.clone();
         let mut waiting = async move { lock.lock(Some([10, 0, 0, host].into())).await }.boxed();
         assert!((&mut waiting).now_or_never().is_none());
@@ -104,19 +105,19 @@ mod tests {
     #[test]
     fn networks_take_turns() {
         let lock = FairLock::default();
-        let first = lock.lock(None).now_or_never().unwrap();
-        let mut many: Vec<_> = (0..100).map(|_| wait(&lock, 1)).collect();
-        let mut other = wait(&lock, 2);
-        drop(first);
-        let one = (&mut many[0]).now_or_never().unwrap();
-        assert!((&mut other).now_or_never().is_none());
-        drop(one);
-        let two = (&mut other).now_or_never().unwrap();
+        let first_guard = lock.lock(None).now_or_never().unwrap();
+        let mut host_1_waiters: Vec<_> = (0..100).map(|_| start_waiting(&lock, 1)).collect();
+        let mut host_2_waiter = start_waiting(&lock, 2);
+        drop(first_guard);
+        let host_1_guard = (&mut host_1_waiters[0]).now_or_never().unwrap();
+        assert!((&mut host_2_waiter).now_or_never().is_none());
+        drop(host_1_guard);
+        let host_2_guard = (&mut host_2_waiter).now_or_never().unwrap();
         // Connections that stopped waiting do not block the others.
-        let last = many.pop().unwrap();
-        drop(two);
-        drop(many);
-        assert!(last.now_or_never().is_some());
+        let last_waiter = host_1_waiters.pop().unwrap();
+        drop(host_2_guard);
+        drop(host_1_waiters);
+        assert!(last_waiter.now_or_never().is_some());
         assert!(lock.lock(None).now_or_never().is_some());
     }
 }

@@ -31,8 +31,8 @@ impl Pool {
         self.used.fetch_update(Relaxed, Relaxed, add).is_ok()
     }
 
-    /// Reserves bytes although the pool is full. The caller must first tell the connection that uses
-    /// the most to close. Until it is closed, the pool is over its limit.
+    /// Reserves bytes although the pool is full. The caller must first start to close the connection
+    /// that uses the most memory. Until that connection is closed, the pool is over its limit.
     pub fn reserve_over_limit(&self, bytes: usize) {
         self.used.fetch_add(bytes, Relaxed);
     }
@@ -45,7 +45,7 @@ impl Pool {
         self.used.load(Relaxed)
     }
 
-    pub fn exceeded(&self) -> LimitExceeded {
+    pub fn limit_error(&self) -> LimitExceeded {
         LimitExceeded {
             limit: self.name,
             limit_bytes: self.limit_bytes,

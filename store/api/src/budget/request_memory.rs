@@ -110,12 +110,12 @@ mod tests {
     #[test]
     fn the_number_of_incomplete_short_messages_is_limited_for_unauthenticated_clients() {
         let connection = ConnectionState::new(Budget::new(RefusalCounters::default()));
-        let unfinished = || {
+        let start_request = || {
             let class = ClientClass::Unauthenticated;
             let mut memory = RequestMemory::new(connection.clone(), class, WAITING_CALL_BYTES);
             memory.count_incomplete(SHORT).ok().map(|()| memory)
         };
-        let requests: Vec<_> = std::iter::from_fn(unfinished).collect();
+        let requests: Vec<_> = std::iter::from_fn(start_request).collect();
         let expected = UNAUTHENTICATED_CONNECTION_BYTES / (WAITING_CALL_BYTES + SHORT);
         assert_eq!(requests.len(), expected);
     }

@@ -1,8 +1,8 @@
 //! When all unauthenticated connections together use too much memory, this module closes the one
 //! that uses most.
 //!
-//! A new client with a small request is therefore always served, and a client that fills the pool
-//! loses only its own connections.
+//! A new client with a small request is therefore always served, and a client that uses up this
+//! memory loses only its own connections.
 
 use std::collections::HashMap;
 use std::io;
@@ -31,7 +31,7 @@ pub struct ConnectionHandle {
     authenticated: AtomicBool,
     closing: AtomicBool,
     waker: AtomicWaker,
-    /// Bytes that the connection can still read before other work runs.
+    /// Bytes that the connection can still read before it must let other tasks run.
     readable_bytes: AtomicUsize,
 }
 
@@ -53,7 +53,7 @@ impl Default for ConnectionHandle {
 }
 
 impl ConnectionHandle {
-    /// Closes the connection the next time it is polled, and wakes its task.
+    /// Marks the connection as closing, and wakes its task. The connection closes the next time it is polled.
     pub fn close(&self) {
         self.closing.store(true, Relaxed);
         self.waker.wake();
@@ -98,8 +98,8 @@ impl UnauthenticatedConnections {
         let can_close = |handle: &&Arc<ConnectionHandle>| {
             !handle.is_closing() && !handle.authenticated.load(Relaxed)
         };
-        let open = connections.values().filter(can_close);
-        match open.max_by_key(|handle| handle.pool.used()) {
+        let candidates = connections.values().filter(can_close);
+        match candidates.max_by_key(|handle| handle.pool.used()) {
             Some(largest) if largest.pool.used() > requester.pool.used() => {
                 largest.close();
                 true
@@ -111,7 +111,7 @@ impl UnauthenticatedConnections {
 
 impl ConnectionState {
     /// Call this once the client has sent valid credentials. While authentication is off, call it
-    /// for the first RPC that would need them.
+    /// for the first RPC that would need credentials.
     pub fn mark_authenticated(&self) {
         if !self.is_authenticated() {
             self.handle.authenticated.store(true, Relaxed);
@@ -122,7 +122,7 @@ impl ConnectionState {
         self.handle.authenticated.load(Relaxed)
     }
 
-    /// How many bytes the connection can read now. At 0, it must let other work run first. `None`
+    /// How many bytes the connection can read now. At 0, it must let other tasks run first. `None`
     /// means no limit.
     pub fn readable_bytes(&self) -> Option<usize> {
         (!self.is_authenticated()).then(|| self.handle.readable_bytes.load(Relaxed))
@@ -133,17 +133,16 @@ impl ConnectionState {
         self.handle.readable_bytes.fetch_sub(bytes, Relaxed);
     }
 
-    /// Resets [`ConnectionState::readable_bytes`]. Call this after other work had the chance to run.
+    /// Resets [`ConnectionState::readable_bytes`]. Call this after other tasks had the chance to run.
     pub fn allow_reading(&self) {
         self.handle
             .readable_bytes
             .store(UNAUTHENTICATED_READ_BYTES, Relaxed);
     }
 
-    /// Counts a response to an unauthenticated client. Its headers count until something is written
-    /// to the connection. Its body, if there is one, counts until the returned reservation is
-    /// dropped: drop it when the client has read the body. Closes the connection if a limit is
-    /// exceeded.
+    /// Counts the memory of a response to an unauthenticated client, and closes the connection if a limit is exceeded.
+    /// The headers count until something is written to the connection. The body, if there is one, counts
+    /// until the returned reservation is dropped. Drop the reservation when the client has read the body.
     pub fn count_response(
         self: &Arc<Self>,
         header_bytes: usize,
@@ -152,7 +151,7 @@ impl ConnectionState {
         let mut body_reservation =
             body_bytes.map(|_| Reservation::new(self.clone(), ClientClass::Unauthenticated));
         let bytes = UNREAD_CALL_BYTES + header_bytes;
-        let counted = self
+        let result = self
             .reserve(ClientClass::Unauthenticated, bytes)
             .and_then(|()| {
                 self.handle.unwritten_header_bytes.fetch_add(bytes, Relaxed);
@@ -161,7 +160,7 @@ impl ConnectionState {
                     _ => Ok(()),
                 }
             });
-        if counted.is_err() {
+        if result.is_err() {
             self.handle.close();
         }
         body_reservation
@@ -208,18 +207,18 @@ mod tests {
     #[test]
     fn an_unauthenticated_client_that_does_not_read_is_disconnected() {
         let budget = Budget::new(RefusalCounters::default());
-        let (reads, stalled) = (
+        let (reader, non_reader) = (
             ConnectionState::new(budget.clone()),
             ConnectionState::new(budget.clone()),
         );
         for _ in 0..UNAUTHENTICATED_CONNECTION_BYTES / UNREAD_CALL_BYTES {
-            reads.count_response(100, None);
-            reads.release_headers();
-            stalled.count_response(100, None);
+            reader.count_response(100, None);
+            reader.release_headers();
+            non_reader.count_response(100, None);
         }
-        assert!(!reads.handle.is_closing());
-        assert!(stalled.handle.is_closing());
-        drop((reads, stalled));
+        assert!(!reader.handle.is_closing());
+        assert!(non_reader.handle.is_closing());
+        drop((reader, non_reader));
         assert_eq!(budget.unauthenticated_pool.used(), 0);
     }
 }

@@ -29,7 +29,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Default)]
 pub struct UnreadResponses {
     unread: AtomicUsize,
-    /// Bytes written since the connection began. It can wrap around.
+    /// The number of bytes written since the connection began. The number can wrap around.
     written: AtomicUsize,
     /// Bytes of complete responses that were added since the last write to the socket.
     unread_since_write: AtomicUsize,
@@ -47,7 +47,7 @@ pub struct UnreadBytes {
 
 impl UnreadBytes {
     /// For a complete response, which the client should read immediately. Use [`UnreadBytes::new`]
-    /// for a stream: it can stay unread until the client needs its messages.
+    /// for a stream: a client may leave a stream unread until it needs the messages.
     pub fn complete(connection: &Arc<ConnectionState>, bytes: usize) -> UnreadBytes {
         connection
             .responses
@@ -99,21 +99,21 @@ impl ConnectionState {
         }
     }
 
-    /// Whether the client sends requests but does not read the responses.
+    /// Whether new requests must wait, because the client does not read the responses to its earlier requests.
     pub fn is_paused(&self) -> bool {
         let unread_since_write = self.responses.unread_since_write.load(Relaxed);
         unread_since_write > PAUSE_BYTES_UNDER_PRESSURE
             && (unread_since_write > PAUSE_BYTES || self.budget().has_too_much_unread())
     }
 
-    /// Waits until the client has read something. The waiting request counts against the limit of
-    /// its connection, because many requests can wait. An unauthenticated connection does not wait: it
-    /// is closed.
+    /// Waits until the client has read something. Each waiting request uses memory, and many requests
+    /// can wait. So the request counts against the memory limit of its connection. An unauthenticated
+    /// connection does not wait: it is closed.
     pub async fn wait_until_resumed(self: &Arc<Self>) -> Result<(), LimitExceeded> {
         if !self.is_authenticated() {
             self.count_refusal(names::UNREAD_RESPONSES);
             self.handle.close();
-            return Err(self.handle.pool.exceeded());
+            return Err(self.handle.pool.limit_error());
         }
         let mut reservation = Reservation::new(self.clone(), ClientClass::Authenticated);
         reservation.grow(WAITING_CALL_BYTES)?;
@@ -130,8 +130,8 @@ impl ConnectionState {
 impl Drop for UnreadBytes {
     fn drop(&mut self) {
         self.record_written(self.bytes);
-        let large = &self.connection.budget().large_responses;
-        large.fetch_sub(usize::from(self.is_large), Relaxed);
+        let large_responses = &self.connection.budget().large_responses;
+        large_responses.fetch_sub(usize::from(self.is_large), Relaxed);
     }
 }
 
@@ -145,8 +145,8 @@ async fn monitor_reader(connection: Arc<ConnectionState>) {
         let unread = responses.unread.load(Relaxed);
         if unread < LARGE_RESPONSE_BYTES {
             responses.monitored.store(false, Relaxed);
-            // `UnreadBytes::new` starts no task while `monitored` is true. If it added data just
-            // before the line above, this task must continue.
+            // `UnreadBytes::new` starts no task while `monitored` is true. If that function added data
+            // just before `monitored` became false, this task must continue.
             if responses.unread.load(Relaxed) < LARGE_RESPONSE_BYTES
                 || responses.monitored.swap(true, Relaxed)
             {
@@ -261,17 +261,17 @@ mod tests {
     async fn the_time_limit_is_shorter_when_much_is_unread() {
         let budget = Budget::new(RefusalCounters::default());
         let connections = [0; 2].map(|_| ConnectionState::new(budget.clone()));
-        let stalled = UnreadBytes::new(&connections[0], UNREAD_BYTES);
+        let unread_response = UnreadBytes::new(&connections[0], UNREAD_BYTES);
         assert!(
             !budget.must_delay_large_responses(),
-            "a single large response is not delayed"
+            "a single unread large response must not delay other responses"
         );
         let _other = UnreadBytes::new(&connections[1], LARGE_RESPONSE_BYTES);
         assert!(budget.must_delay_large_responses());
         let started = tokio::time::Instant::now();
         tokio::time::sleep(UNREAD_TIME_SHORT + CHECK_INTERVAL).await;
         assert!(must_close(&connections[0]) && must_close(&connections[1]));
-        drop(stalled);
+        drop(unread_response);
         budget.wait_for_unread_responses().await;
         assert!(started.elapsed() < UNREAD_TIME);
     }

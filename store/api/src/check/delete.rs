@@ -19,11 +19,11 @@ mod tests {
 
     #[test]
     fn a_delete_request_needs_a_key() {
-        let all = DeleteRangeRequest {
+        let with_key = DeleteRangeRequest {
             key: vec![0].into(),
             ..Default::default()
         };
-        assert_eq!(delete_range(&all), Ok(()));
+        assert_eq!(delete_range(&with_key), Ok(()));
         assert_eq!(
             delete_range(&DeleteRangeRequest::default()),
             Err(Error::EmptyKey)

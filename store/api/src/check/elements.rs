@@ -5,10 +5,10 @@ use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_f
 
 use crate::error::Error;
 
-/// The elements of shorter messages are not counted: such a message is small even after decoding.
+/// The elements of a message below this size are not counted: such a message is small even after decoding.
 const COUNTED_FROM_BYTES: usize = 1024;
 
-/// Counting fails for txns that are nested more deeply. They could not be decoded anyway: prost
+/// Counting fails for txns with more levels than this. They could not be decoded anyway: prost
 /// decodes at most 100 nested messages.
 const DEPTH_MAX: usize = 100;
 
@@ -23,7 +23,7 @@ const REQUEST_TXN: u32 = 4;
 pub enum CountMode {
     /// All fields. A repeated field counts once per element.
     Fields,
-    /// The compares and operations of a txn. The number is the maximum length of each list of a txn.
+    /// The compares and operations of a txn. The `usize` is the maximum length of each list of a txn.
     TxnOperations(usize),
 }
 
@@ -40,24 +40,31 @@ impl CountMode {
                 count += 1;
                 Ok(())
             })?,
-            CountMode::TxnOperations(ops_max) => txn(message, ops_max, DEPTH_MAX, &mut count)?,
+            CountMode::TxnOperations(ops_max) => {
+                count_txn(message, ops_max, DEPTH_MAX, &mut count)?;
+            }
         }
         Ok(count)
     }
 }
 
-fn txn(message: &[u8], ops_max: usize, depth: usize, count: &mut usize) -> Result<(), Error> {
-    let depth = depth.checked_sub(1).ok_or(Error::TooManyOps)?;
-    let mut lists = [0_usize; 3];
+fn count_txn(
+    message: &[u8],
+    ops_max: usize,
+    levels_left: usize,
+    count: &mut usize,
+) -> Result<(), Error> {
+    let levels_left = levels_left.checked_sub(1).ok_or(Error::TooManyOps)?;
+    let mut list_lengths = [0_usize; 3];
     each_field(message, |tag, content| {
-        let list = match tag {
-            COMPARE => &mut lists[0],
-            SUCCESS => &mut lists[1],
-            FAILURE => &mut lists[2],
+        let length = match tag {
+            COMPARE => &mut list_lengths[0],
+            SUCCESS => &mut list_lengths[1],
+            FAILURE => &mut list_lengths[2],
             _ => return Ok(()),
         };
-        *list += 1;
-        if *list > ops_max {
+        *length += 1;
+        if *length > ops_max {
             return Err(Error::TooManyOps);
         }
         *count += 1;
@@ -65,17 +72,17 @@ fn txn(message: &[u8], ops_max: usize, depth: usize, count: &mut usize) -> Resul
             return Ok(());
         }
         each_field(content, |tag, content| match tag {
-            REQUEST_TXN => txn(content, ops_max, depth, count),
+            REQUEST_TXN => count_txn(content, ops_max, levels_left, count),
             _ => Ok(()),
         })
     })
 }
 
-/// Calls `found` for each field, with the field number and the content. The content is empty unless
+/// Calls `on_field` for each field, with the field number and the content. The content is empty unless
 /// the field is length-delimited.
 fn each_field(
     mut message: &[u8],
-    mut found: impl FnMut(u32, &[u8]) -> Result<(), Error>,
+    mut on_field: impl FnMut(u32, &[u8]) -> Result<(), Error>,
 ) -> Result<(), Error> {
     while !message.is_empty() {
         let Ok((tag, kind)) = decode_key(&mut message) else {
@@ -85,7 +92,7 @@ fn each_field(
             if skip_field(kind, tag, &mut message, DecodeContext::default()).is_err() {
                 return Ok(());
             }
-            found(tag, &[])?;
+            on_field(tag, &[])?;
             continue;
         }
         let length = decode_varint(&mut message).ok();
@@ -94,7 +101,7 @@ fn each_field(
         else {
             return Ok(());
         };
-        found(tag, content)?;
+        on_field(tag, content)?;
         message = rest;
     }
     Ok(())
@@ -128,17 +135,17 @@ mod tests {
 
     #[test]
     fn a_million_empty_operations_are_refused_at_the_limit() {
-        let count = CountMode::TxnOperations(128);
+        let mode = CountMode::TxnOperations(128);
         for tag in [0x0a, 0x12, 0x1a] {
             let flood = [tag, 0].repeat(1_048_576);
-            assert_eq!(count.count(&flood), Err(Error::TooManyOps));
+            assert_eq!(mode.count(&flood), Err(Error::TooManyOps));
         }
         // The same in a nested txn. 0x22 is the tag of the field `request_txn` of `RequestOp`.
         let mut inner = vec![0x22, 0x80, 0x80, 0x04];
         inner.extend([0x12, 0].repeat(32 * 1024));
         let mut outer = vec![0x12, 0x84, 0x80, 0x04];
         outer.append(&mut inner);
-        assert_eq!(count.count(&outer), Err(Error::TooManyOps));
+        assert_eq!(mode.count(&outer), Err(Error::TooManyOps));
     }
 
     #[test]

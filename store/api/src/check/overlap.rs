@@ -97,20 +97,20 @@ impl<'a> Ranges<'a> {
     fn insert(&mut self, start: &'a [u8], end: End<'a>) {
         let mut from = start;
         let mut until = end;
-        if let Some((before, other_end)) = self.0.range(..=start).next_back()
+        if let Some((other_start, other_end)) = self.0.range(..=start).next_back()
             && other_end.reaches(start)
         {
-            from = before;
+            from = other_start;
             until = until.later(*other_end);
         }
         let overlapping: Vec<_> = self
             .0
             .range(from..)
-            .take_while(|(next, _)| until.reaches(next))
-            .map(|(next, other_end)| (*next, *other_end))
+            .take_while(|(other_start, _)| until.reaches(other_start))
+            .map(|(other_start, other_end)| (*other_start, *other_end))
             .collect();
-        for (next, other_end) in overlapping {
-            self.0.remove(next);
+        for (other_start, other_end) in overlapping {
+            self.0.remove(other_start);
             until = until.later(other_end);
         }
         self.0.insert(from, until);
@@ -131,7 +131,7 @@ impl<'a> Ranges<'a> {
 }
 
 impl<'a> End<'a> {
-    /// Whether the range contains `key`, which must not be before its start.
+    /// Whether the range with this end contains `key`. The key must not be before the start of the range.
     fn covers(self, key: &[u8]) -> bool {
         match self {
             End::Before(end) => key < end,
@@ -139,7 +139,7 @@ impl<'a> End<'a> {
         }
     }
 
-    /// Whether a range that begins at `start` overlaps this one or is adjacent to it.
+    /// Whether a range that begins at `start` overlaps or touches the range with this end.
     fn reaches(self, start: &[u8]) -> bool {
         match self {
             End::Before(end) => start <= end,
@@ -272,7 +272,7 @@ mod tests {
                 assert_eq!(
                     union.contains(key.as_bytes()),
                     expected,
-                    "{key} in rotation {rotation}"
+                    "key {key}, with the order of the ranges rotated by {rotation}"
                 );
             }
         }

@@ -54,8 +54,8 @@ mod tests {
             "unix://",
             "unix:a",
         ] {
-            let refused = peer_urls(&["http://good:1".to_owned(), bad.to_owned()]);
-            assert_eq!(refused, Err(Error::MemberBadUrls), "{bad}");
+            let result = peer_urls(&["http://good:1".to_owned(), bad.to_owned()]);
+            assert_eq!(result, Err(Error::MemberBadUrls), "{bad}");
         }
     }
 }

@@ -4,7 +4,8 @@ use mainstay_proto::etcdserverpb::PutRequest;
 
 use crate::error::Error;
 
-/// The key must not be empty. A request cannot both set and keep a value or a lease.
+/// The key must not be empty. A request with `ignore_value` must not have a value, and a request
+/// with `ignore_lease` must not have a lease.
 pub fn put(request: &PutRequest) -> Result<(), Error> {
     if request.key.is_empty() {
         Err(Error::EmptyKey)
@@ -29,18 +30,18 @@ mod tests {
         };
         assert_eq!(put(&request), Ok(()));
         assert_eq!(put(&PutRequest::default()), Err(Error::EmptyKey));
-        let value = PutRequest {
+        let with_value = PutRequest {
             ignore_value: true,
             value: "v".into(),
             ..request.clone()
         };
-        assert_eq!(put(&value), Err(Error::ValueProvided));
-        let lease = PutRequest {
+        assert_eq!(put(&with_value), Err(Error::ValueProvided));
+        let with_lease = PutRequest {
             ignore_lease: true,
             lease: -1,
             ..request.clone()
         };
-        assert_eq!(put(&lease), Err(Error::LeaseProvided));
+        assert_eq!(put(&with_lease), Err(Error::LeaseProvided));
         let both = PutRequest {
             ignore_value: true,
             ignore_lease: true,

@@ -21,9 +21,9 @@ pub fn range(request: &RangeRequest) -> Result<(), Error> {
     }
 }
 
-/// RangeStream cannot filter keys by revision. It also refuses a sort order, because sorting needs all
-/// keys at once. The exception is ascending by key, which is the natural order. As in etcd, a sort
-/// target without an order is allowed; see `range_stream/sorted.rs`.
+/// RangeStream cannot filter keys by revision. The only sort order that it accepts is ascending by key,
+/// which is the natural order. Any other order would need all keys at once. As in etcd, a sort target
+/// without an order is allowed; see `range_stream/sorted.rs`.
 pub fn range_stream(request: &RangeRequest) -> Result<(), Error> {
     range(request)?;
     let by_key = request.sort_target == SortTarget::Key as i32;
@@ -71,19 +71,19 @@ mod tests {
 
     #[test]
     fn streams_only_support_the_natural_order() {
-        let sorted = |sort_order, sort_target| {
+        let check_sort = |sort_order, sort_target| {
             range_stream(&RangeRequest {
                 sort_order,
                 sort_target,
                 ..request()
             })
         };
-        assert_eq!(sorted(0, 0), Ok(()));
-        assert_eq!(sorted(1, 0), Ok(()));
-        assert_eq!(sorted(0, 4), Ok(()));
-        assert_eq!(sorted(2, 0), Err(Error::StreamSort));
-        assert_eq!(sorted(1, 3), Err(Error::StreamSort));
-        assert_eq!(sorted(0, 9), Err(Error::InvalidSortOption));
+        assert_eq!(check_sort(0, 0), Ok(()));
+        assert_eq!(check_sort(1, 0), Ok(()));
+        assert_eq!(check_sort(0, 4), Ok(()));
+        assert_eq!(check_sort(2, 0), Err(Error::StreamSort));
+        assert_eq!(check_sort(1, 3), Err(Error::StreamSort));
+        assert_eq!(check_sort(0, 9), Err(Error::InvalidSortOption));
         let filtered = RangeRequest {
             max_create_revision: 3,
             ..request()

@@ -86,16 +86,16 @@ mod tests {
 
     #[test]
     fn only_the_longest_list_counts() {
-        let full: Vec<_> = (0..128).map(|n| write(format!("k{n}"))).collect();
-        let both = TxnRequest {
-            success: full.clone(),
-            failure: full.clone(),
+        let puts: Vec<_> = (0..128).map(|n| write(format!("k{n}"))).collect();
+        let at_limit = TxnRequest {
+            success: puts.clone(),
+            failure: puts.clone(),
             ..success(vec![])
         };
-        assert_eq!(txn(&both, 128), Ok(()));
-        let mut more = both;
-        more.failure.push(get("k"));
-        assert_eq!(txn(&more, 128), Err(Error::TooManyOps));
+        assert_eq!(txn(&at_limit, 128), Ok(()));
+        let mut over_limit = at_limit;
+        over_limit.failure.push(get("k"));
+        assert_eq!(txn(&over_limit, 128), Err(Error::TooManyOps));
     }
 
     #[test]
@@ -110,11 +110,11 @@ mod tests {
             deeper = success(vec![nest(deeper)]);
         }
         assert_eq!(txn(&deeper, 128), Err(Error::TooManyOps));
-        let wide = |n| success((0..n).map(|_| get("k")).collect());
-        let siblings = success(vec![nest(wide(126)), nest(wide(126))]);
+        let with_gets = |n| success((0..n).map(|_| get("k")).collect());
+        let siblings = success(vec![nest(with_gets(126)), nest(with_gets(126))]);
         assert_eq!(txn(&siblings, 128), Ok(()));
         assert_eq!(
-            txn(&success(vec![nest(wide(128))]), 128),
+            txn(&success(vec![nest(with_gets(128))]), 128),
             Err(Error::TooManyOps)
         );
     }
@@ -126,11 +126,11 @@ mod tests {
             ..success(vec![])
         };
         assert_eq!(txn(&empty_op, 128), Err(Error::KeyNotFound));
-        let compare = TxnRequest {
+        let empty_compare = TxnRequest {
             compare: vec![Compare::default()],
             ..success(vec![])
         };
-        assert_eq!(txn(&compare, 128), Err(Error::EmptyKey));
+        assert_eq!(txn(&empty_compare, 128), Err(Error::EmptyKey));
         let inner = TxnRequest {
             failure: vec![get("")],
             ..success(vec![])

@@ -1,8 +1,8 @@
 //! Decodes a gRPC request, checks its client, calls the handler, and sends the response.
 //!
 //! A short request that arrives complete is decoded immediately, and its handler checks the
-//! permissions. For any other request the headers are checked first: an unauthenticated client may
-//! use only little memory, so the server first reads only that much of the request.
+//! permissions. For any other request, the headers are checked first. An unauthenticated client may
+//! use only little memory. So the server reads at most a short message before it checks the credentials.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -47,16 +47,16 @@ async fn admit_and_authorize(
 ) -> Result<RequestMetadata, Status> {
     let metadata = admit(context, rpc, &parts.headers, &parts.extensions)?;
     if context.logins.registry().is_enabled() {
-        // Boxed, so that requests are not larger while authentication is off.
+        // Boxed. Otherwise the future of every request would be larger, even while authentication is off.
         Box::pin(authorize_by_method(context, rpc, &metadata)).await?;
     }
     Ok(metadata)
 }
 
 /// While authentication is off, a connection counts as authenticated from its first RPC that would need
-/// credentials. The RPC does not have to succeed. If it had to, a connection that only writes would stay
-/// unauthenticated while the cluster has no quorum. The server reads unauthenticated connections slowly, so the
-/// client would get its errors too late.
+/// credentials. The RPC does not have to succeed. Otherwise a connection that only writes would stay
+/// unauthenticated while the cluster has no quorum, because all its writes fail. The server reads unauthenticated
+/// connections slowly, so the client would get its errors too late.
 fn mark_if_auth_is_off(context: &Context, rpc: &Rpc, connection: &ConnectionState) {
     if !connection.is_authenticated() && !context.logins.registry().is_enabled() {
         mark_unless_public(rpc, connection);
@@ -77,7 +77,7 @@ async fn authorize_by_method(
     rpc: &Rpc,
     metadata: &RequestMetadata,
 ) -> Result<(), Status> {
-    // The permit is not needed here. Handlers that return keys, users or roles ask for their own.
+    // The permit is not needed here. A handler that returns keys, users or roles gets its own permit.
     let _ = match rpc.right {
         Right::Token => {
             context
@@ -110,10 +110,10 @@ pub async fn authenticate(
 
 /// The memory that headers use.
 pub fn header_bytes(headers: &HeaderMap) -> usize {
-    let texts = headers
+    let text_lengths = headers
         .iter()
         .map(|(name, value)| name.as_str().len() + value.len());
-    headers.len() * HEADER_BYTES + texts.sum::<usize>()
+    headers.len() * HEADER_BYTES + text_lengths.sum::<usize>()
 }
 
 /// The memory that a call uses while it waits for its client.
@@ -219,7 +219,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
         let (context, connection, rpc) = (self.context, self.connection, self.rpc);
         let (encoding, mut call) = (self.response_encoding, self.call);
         let (parts, body) = self.request.into_parts();
-        // Dropped at the end, so that the memory of the request counts while it is served.
+        // `messages` lives until this function returns, so that the memory of the request counts while it is served.
         let mut messages =
             MessageReader::new(body, self.encoding, call.received_counter(), request_limits);
         let message = match messages.single_if_complete::<Q>().await {

@@ -36,7 +36,7 @@ pub enum GatewayResponse {
     Stream(ObjectStream),
 }
 
-/// A call through the gateway. Its path belongs to an RPC.
+/// A call of one RPC through the gateway.
 pub struct GatewayCall {
     context: Arc<Context>,
     connection: Arc<ConnectionState>,
@@ -151,8 +151,8 @@ impl GatewayCall {
         to_message(&self.context, object, self.types.request.clone()).await
     }
 
-    /// Converts each JSON object to a message. An invalid object ends the call. The error is stored
-    /// in `input_error`, because the RPC only sees that its client has disconnected.
+    /// Converts each JSON object to a message. An invalid object ends the call. For the RPC this looks
+    /// like a client that has disconnected, so the real error is stored in `input_error`.
     fn messages(
         &self,
         mut input: JsonInput,
@@ -189,17 +189,17 @@ impl GatewayCall {
         timeout: Option<Duration>,
     ) -> ObjectStream {
         Box::pin(async_stream::stream! {
-            let timed_out = async {
+            let timer = async {
                 match timeout {
                     Some(timeout) => tokio::time::sleep(timeout).await,
                     None => std::future::pending().await,
                 }
             };
-            tokio::pin!(timed_out);
+            tokio::pin!(timer);
             let response = self.dispatch(body);
             let mut responses = tokio::select! {
                 response = response => ResponseReader::new(response),
-                () = &mut timed_out => {
+                () = &mut timer => {
                     yield Err(Error::DeadlineExceeded.into());
                     return;
                 }
@@ -207,7 +207,7 @@ impl GatewayCall {
             loop {
                 let next = tokio::select! {
                     next = responses.next() => next,
-                    () = &mut timed_out => Some(Err(Error::DeadlineExceeded.into())),
+                    () = &mut timer => Some(Err(Error::DeadlineExceeded.into())),
                 };
                 let object = match next {
                     None => break,
@@ -225,7 +225,7 @@ impl GatewayCall {
         })
     }
 
-    /// Calls the RPC like a request from the network.
+    /// Calls the RPC in the same way as for a request from the network.
     async fn dispatch(&self, body: RequestBody) -> Response<Body> {
         let path = format!("/{}/{}", self.rpc.service, self.rpc.name);
         let mut request = Request::new(body);

@@ -16,8 +16,8 @@ const TIMEOUT: &str = "grpc-timeout";
 /// Names that gRPC itself uses (`grpc-*`, `content-type`, `te`) are not taken from the request.
 pub fn metadata(headers: &HeaderMap) -> HeaderMap {
     let mut metadata = HeaderMap::new();
-    let content = HeaderValue::from_static("application/grpc");
-    metadata.insert(CONTENT_TYPE, content);
+    let content_type = HeaderValue::from_static("application/grpc");
+    metadata.insert(CONTENT_TYPE, content_type);
     for value in headers.get_all(AUTHORIZATION) {
         metadata.append(AUTHORIZATION, copy(value));
     }
@@ -40,7 +40,7 @@ fn copy(value: &HeaderValue) -> HeaderValue {
     HeaderValue::from_bytes(value.as_bytes()).unwrap_or_else(|_| value.clone())
 }
 
-/// The time limit of the client: the header `Grpc-Timeout`, up to eight digits and a unit.
+/// The time limit that the client sets in the header `Grpc-Timeout`. The value has up to eight digits and a unit.
 pub fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, Status> {
     let Some(value) = headers.get(TIMEOUT) else {
         return Ok(None);
@@ -88,12 +88,12 @@ mod tests {
 
     #[test]
     fn timeouts_need_a_unit() {
-        let read = |text: &str| timeout(&headers(&[(TIMEOUT, text)])).ok().flatten();
-        assert_eq!(read("2S"), Some(Duration::from_secs(2)));
+        let parse = |text: &str| timeout(&headers(&[(TIMEOUT, text)])).ok().flatten();
+        assert_eq!(parse("2S"), Some(Duration::from_secs(2)));
         for wrong in ["", "2s"] {
             let value = HeaderValue::from_bytes(wrong.as_bytes()).unwrap();
-            let one = HeaderMap::from_iter([(HeaderName::from_static(TIMEOUT), value)]);
-            assert!(timeout(&one).is_err(), "{wrong:?}");
+            let request = HeaderMap::from_iter([(HeaderName::from_static(TIMEOUT), value)]);
+            assert!(timeout(&request).is_err(), "{wrong:?}");
         }
         assert_eq!(timeout(&HeaderMap::new()).unwrap(), None);
     }

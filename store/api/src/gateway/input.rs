@@ -56,8 +56,8 @@ impl From<InputError> for Status {
 
 impl JsonInput {
     /// `credentials` identify the client. `call_bytes` is the memory of the call while it waits for
-    /// its first object. `client_can_pause` is true for streams: the time between two objects has
-    /// no limit.
+    /// its first object. `client_can_pause` is true for bidirectional streams: the time between two
+    /// objects has no limit.
     pub fn new(
         context: &Arc<Context>,
         connection: &Arc<ConnectionState>,
@@ -111,8 +111,8 @@ impl JsonInput {
     }
 
     async fn next_chunk(&mut self) -> Result<Option<Bytes>, InputError> {
-        let arrived = self.text.next().now_or_never();
-        let chunk = match arrived {
+        let ready_chunk = self.text.next().now_or_never();
+        let chunk = match ready_chunk {
             Some(chunk) => chunk,
             None => {
                 // Like in gRPC calls, the memory of a short request is counted only if the server
@@ -139,8 +139,8 @@ impl JsonInput {
         })
     }
 
-    /// Counts an incomplete object. Authenticates the client if the object is long, or if the
-    /// memory for unauthenticated clients is used up.
+    /// Counts the memory of an incomplete object. Authenticates the client if the object is long, or
+    /// if the memory for unauthenticated clients is used up.
     async fn count_incomplete(&mut self, bytes: usize) -> Result<(), Status> {
         if bytes <= UNAUTHENTICATED_MESSAGE_BYTES {
             let Err(exceeded) = self.memory.count_incomplete(bytes) else {
@@ -161,8 +161,8 @@ impl JsonInput {
         let Some((headers, extensions)) = self.unverified_credentials.take() else {
             return Ok(());
         };
-        let authenticated = dispatch::authenticate(&self.context, &headers, &extensions).await;
-        if let Err(error) = authenticated {
+        let result = dispatch::authenticate(&self.context, &headers, &extensions).await;
+        if let Err(error) = result {
             self.memory
                 .connection()
                 .count_refusal(names::UNAUTHENTICATED_MESSAGE);

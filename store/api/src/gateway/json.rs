@@ -86,8 +86,8 @@ pub fn from_message(message: Bytes, message_type: MessageDescriptor) -> Result<B
     Ok(out.into())
 }
 
-/// The error for an invalid request. The text of the JSON parser can quote names and values of any
-/// length, so it is shortened.
+/// The error for an invalid request. An error of the JSON parser can quote names and values of any
+/// length, so the error text is shortened.
 pub fn invalid_request(error: impl std::fmt::Display) -> Status {
     let text = format!("json: {error}");
     Status::new(Code::InvalidArgument, shorten(&text))
@@ -152,8 +152,8 @@ mod tests {
     #[test]
     fn both_alphabets_of_base64_are_read() {
         for text in ["+/8=", "+/8", "-_8=", "-_8"] {
-            let read: PutRequest = request(PUT, &format!(r#"{{"value":"{text}"}}"#)).unwrap();
-            assert_eq!(&read.value[..], [0xfb, 0xff], "{text}");
+            let put: PutRequest = request(PUT, &format!(r#"{{"value":"{text}"}}"#)).unwrap();
+            assert_eq!(&put.value[..], [0xfb, 0xff], "{text}");
         }
     }
 
@@ -174,8 +174,8 @@ mod tests {
         ] {
             assert!(request::<PutRequest>(PUT, text).is_err(), "{text}");
         }
-        let both = r#"{"success":[{"request_put":{},"requestRange":{}}]}"#;
-        assert!(request::<TxnRequest>("/etcdserverpb.KV/Txn", both).is_err());
+        let two_ops = r#"{"success":[{"request_put":{},"requestRange":{}}]}"#;
+        assert!(request::<TxnRequest>("/etcdserverpb.KV/Txn", two_ops).is_err());
     }
 
     #[test]

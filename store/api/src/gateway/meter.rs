@@ -25,7 +25,7 @@ impl Meter {
         Meter(Arc::new(Mutex::new(reservation)))
     }
 
-    /// Call this once the client is authenticated, or does not have to be.
+    /// Call this when the client is authenticated, or needs no authentication.
     pub fn mark_authenticated(&self) -> Result<(), LimitExceeded> {
         self.0.lock().mark_authenticated()
     }
@@ -34,7 +34,7 @@ impl Meter {
     pub fn release(&self, message: &Message) {
         let mut reservation = self.0.lock();
         let remaining = match message {
-            // These can arrive between the fragments of another message. The fragments stay in memory.
+            // Pings and pongs can arrive between the fragments of another message. The fragments stay in memory.
             Message::Ping(payload) | Message::Pong(payload) => {
                 let frame = CONTROL_HEADER_BYTES + payload.len();
                 reservation.bytes().saturating_sub(frame)
@@ -61,8 +61,8 @@ impl<I: AsyncRead + Unpin> AsyncRead for MeteredIo<I> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.io).poll_read(cx, buffer))?;
         let received = buffer.filled().len() - before;
-        let counted = self.meter.0.lock().grow(received);
-        Poll::Ready(counted.map_err(io::Error::other))
+        let result = self.meter.0.lock().grow(received);
+        Poll::Ready(result.map_err(io::Error::other))
     }
 }
 
@@ -103,14 +103,14 @@ mod tests {
             io,
             meter: meter.clone(),
         };
-        let mut other = Reservation::new(connection, ClientClass::Authenticated);
-        other.grow(REQUEST_CONNECTION_BYTES - 10).unwrap();
-        let mut read = [0; 8];
+        let mut other_request = Reservation::new(connection, ClientClass::Authenticated);
+        other_request.grow(REQUEST_CONNECTION_BYTES - 10).unwrap();
+        let mut buffer = [0; 8];
         client.write_all(&[1; 32]).await.unwrap();
-        socket.read_exact(&mut read).await.unwrap();
-        assert!(socket.read_exact(&mut read).await.is_err());
+        socket.read_exact(&mut buffer).await.unwrap();
+        assert!(socket.read_exact(&mut buffer).await.is_err());
         meter.release(&Message::text(""));
-        assert!(socket.read_exact(&mut read).await.is_ok());
+        assert!(socket.read_exact(&mut buffer).await.is_ok());
     }
 
     #[test]

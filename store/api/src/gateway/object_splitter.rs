@@ -167,15 +167,15 @@ mod tests {
     #[test]
     fn text_that_is_not_a_json_object_is_refused() {
         for text in ["null", "[{}]", "{}x", "{\"a\":", "{\"a\":\"}"] {
-            let refused = split(&[text.as_bytes()], 100).unwrap_err();
-            assert_eq!(refused.code(), Code::InvalidArgument, "{text}");
+            let refusal = split(&[text.as_bytes()], 100).unwrap_err();
+            assert_eq!(refusal.code(), Code::InvalidArgument, "{text}");
         }
     }
 
     #[test]
     fn an_object_above_the_limit_is_refused() {
-        let refused = split(&[b"{\"a\":\"", &[b'x'; 50]], 40).unwrap_err();
-        assert_eq!(refused.code(), Code::ResourceExhausted);
+        let refusal = split(&[b"{\"a\":\"", &[b'x'; 50]], 40).unwrap_err();
+        assert_eq!(refusal.code(), Code::ResourceExhausted);
         assert_eq!(split(&[b"{\"a\":1}", b"{\"a\":1}"], 7).unwrap().len(), 2);
     }
 }

@@ -88,7 +88,7 @@ mod tests {
     use super::*;
     use crate::grpc::{self, CallMetrics, Encoding};
 
-    async fn all(response: Response<Body>) -> (Vec<Bytes>, Option<Status>) {
+    async fn read_all(response: Response<Body>) -> (Vec<Bytes>, Option<Status>) {
         let mut reader = ResponseReader::new(response);
         let mut messages = Vec::new();
         while let Some(message) = reader.next().await {
@@ -103,10 +103,10 @@ mod tests {
 
     #[tokio::test]
     async fn unary_responses_and_errors_are_read() {
-        let one = grpc::unary(Bytes::from_static(b"\0\0\0\0\x02hi"), Encoding::Identity);
-        assert_eq!(all(one).await.0, ["hi"]);
-        let (none, status) = all(grpc::error_response(&Status::not_found("a\nb"))).await;
-        assert!(none.is_empty());
+        let unary = grpc::unary(Bytes::from_static(b"\0\0\0\0\x02hi"), Encoding::Identity);
+        assert_eq!(read_all(unary).await.0, ["hi"]);
+        let (messages, status) = read_all(grpc::error_response(&Status::not_found("a\nb"))).await;
+        assert!(messages.is_empty());
         assert_eq!(status.unwrap().message(), "a\nb");
     }
 
@@ -121,7 +121,8 @@ mod tests {
         ];
         let call = CallMetrics::new(1, false).start(0);
         let source = Box::pin(futures::stream::iter(messages));
-        let (messages, status) = all(grpc::stream_response(source, Encoding::Identity, call)).await;
+        let response = grpc::stream_response(source, Encoding::Identity, call);
+        let (messages, status) = read_all(response).await;
         assert_eq!(messages, ["one".into(), large, Bytes::new()]);
         assert_eq!(status.unwrap().message(), "gone");
     }

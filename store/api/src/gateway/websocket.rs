@@ -66,7 +66,7 @@ pub fn upgrade<B: Send + 'static>(
     request: Request<B>,
     upgrade_task: &UpgradeTask,
 ) -> Response<Body> {
-    // Without this check, a page of another origin could read everything that needs no token.
+    // Without this check, a web page of another origin could read everything that needs no token.
     let origin = request.headers().get(header::ORIGIN);
     if origin.is_some() && context.access.allowed_origin(origin).is_none() {
         return error_response(&Status::new(
@@ -74,7 +74,7 @@ pub fn upgrade<B: Send + 'static>(
             "mainstay: the origin is not in --cors",
         ));
     }
-    let accept = match handshake(request.headers()) {
+    let accept = match accept_key(request.headers()) {
         Ok(accept) => accept,
         Err(status) => return error_response(&status),
     };
@@ -88,8 +88,8 @@ pub fn upgrade<B: Send + 'static>(
     response_headers.insert(header::SEC_WEBSOCKET_ACCEPT, accept);
     if let Some(token) = token {
         headers.insert(header::AUTHORIZATION, token);
-        let chosen = HeaderValue::from_static(BEARER);
-        response_headers.insert(header::SEC_WEBSOCKET_PROTOCOL, chosen);
+        let subprotocol = HeaderValue::from_static(BEARER);
+        response_headers.insert(header::SEC_WEBSOCKET_PROTOCOL, subprotocol);
     }
     let (context, meter) = (context.clone(), Meter::new(connection));
     let upgrade = hyper::upgrade::on(request);
@@ -122,7 +122,8 @@ pub fn upgrade<B: Send + 'static>(
     response
 }
 
-fn handshake(headers: &HeaderMap) -> Result<HeaderValue, Status> {
+/// Checks the handshake of the client, and returns the value of `Sec-WebSocket-Accept`.
+fn accept_key(headers: &HeaderMap) -> Result<HeaderValue, Status> {
     let version = headers.get(header::SEC_WEBSOCKET_VERSION);
     let key = headers.get(header::SEC_WEBSOCKET_KEY);
     match (version, key) {
@@ -203,7 +204,7 @@ fn frames(
             }
         });
         let result = call.run(&headers, text).await;
-        // A stream can stay open for long. It must not keep these headers in memory.
+        // A stream can stay open for a long time. It must not keep the request headers in memory.
         drop(headers);
         match result {
             Err(status) => yield frame(errors::body(&status)),
@@ -258,10 +259,10 @@ mod tests {
     fn the_handshake_follows_the_rfc() {
         let key = ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==");
         let good = request_with(&[key, ("sec-websocket-version", "13")]);
-        let accept = handshake(good.headers()).unwrap();
+        let accept = accept_key(good.headers()).unwrap();
         assert_eq!(accept, "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
         let old = request_with(&[key, ("sec-websocket-version", "8")]);
-        assert!(handshake(old.headers()).is_err());
+        assert!(accept_key(old.headers()).is_err());
     }
 
     #[test]

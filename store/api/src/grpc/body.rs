@@ -25,7 +25,7 @@ pub type Chunks = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
 /// The body of any response of this server.
 pub struct Body {
     kind: Kind,
-    /// Counts the unread bytes of the body for its connection. `None` for short bodies.
+    /// Adds the body to the unread bytes of its connection. `None` for short bodies.
     read_tracker: Option<ReadTracker>,
     /// Marks an HTTP/1 connection as busy until the body is dropped.
     _active_request: Option<ActiveRequest>,
@@ -37,7 +37,7 @@ pub struct Body {
 struct ReadTracker {
     connection: Arc<ConnectionState>,
     /// Counts the whole body at once, if its content is known from the start.
-    complete: Option<UnreadBytes>,
+    whole_body: Option<UnreadBytes>,
     /// Bytes of small chunks that are not counted yet.
     uncounted_bytes: usize,
 }
@@ -142,9 +142,9 @@ impl Body {
         }
     }
 
-    /// Counts the body for its connection until the client has read it. Short bodies do not count.
+    /// Adds the body to the unread bytes of its connection until the client has read it. Short bodies do not count.
     pub fn count_unread(mut self, connection: &Arc<ConnectionState>) -> Body {
-        let complete = match &self.kind {
+        let whole_body = match &self.kind {
             Kind::Empty | Kind::Ok => return self,
             Kind::Full(bytes) | Kind::Message(bytes) if bytes.len() < UNCOPIED_BYTES => {
                 return self;
@@ -156,7 +156,7 @@ impl Body {
         };
         self.read_tracker = Some(ReadTracker {
             connection: connection.clone(),
-            complete,
+            whole_body,
             uncounted_bytes: 0,
         });
         self
@@ -166,7 +166,7 @@ impl Body {
 impl ReadTracker {
     /// Counts a chunk, together with the small ones before it.
     fn count(&mut self, chunk: &mut Chunk) {
-        chunk.unread = self.complete.take();
+        chunk.unread = self.whole_body.take();
         if chunk.unread.is_some() {
             return;
         }

@@ -36,14 +36,13 @@ pub struct MethodCounters {
 }
 
 impl CallMetrics {
-    /// `methods` is the number of methods.
-    pub fn new(methods: usize, measures_durations: bool) -> Arc<CallMetrics> {
+    pub fn new(method_count: usize, measures_durations: bool) -> Arc<CallMetrics> {
         let counters = |_| MethodCounters {
             seconds: measures_durations.then(Histogram::of_requests),
             ..Default::default()
         };
         Arc::new(CallMetrics {
-            methods: (0..methods).map(counters).collect(),
+            methods: (0..method_count).map(counters).collect(),
             measures_durations,
             received_bytes: AtomicU64::new(0),
             sent_bytes: AtomicU64::new(0),
@@ -143,9 +142,9 @@ impl Call {
         }
     }
 
-    fn count(&self, which: impl Fn(&MethodCounters) -> &AtomicU64) {
+    fn count(&self, select_counter: impl Fn(&MethodCounters) -> &AtomicU64) {
         if let Some(counters) = self.calls.method(self.method) {
-            which(counters).fetch_add(1, Relaxed);
+            select_counter(counters).fetch_add(1, Relaxed);
         }
     }
 }

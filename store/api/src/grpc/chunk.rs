@@ -5,13 +5,13 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use super::PREFIX_BYTES;
 use crate::budget::UnreadBytes;
 
-/// A part of a body. A large message is not copied: it gets its prefix in a separate slice.
+/// A part of a body. A large message is not copied: its gRPC length prefix is sent in a separate slice.
 pub struct Chunk {
     prefix: [u8; PREFIX_BYTES],
     /// Bytes of the prefix that are sent already.
     prefix_sent: usize,
     data: Bytes,
-    /// Counts the chunk as unread until it is written.
+    /// Counts the chunk as unread by the client until it is written to the socket.
     pub unread: Option<UnreadBytes>,
 }
 

@@ -1,4 +1,4 @@
-//! Encodes messages with their prefix.
+//! Encodes messages with their gRPC prefix: the compression flag and the length.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;

@@ -17,7 +17,7 @@ pub enum Encoding {
 }
 
 /// The value of `grpc-accept-encoding` in responses.
-pub const ACCEPTED: HeaderValue = HeaderValue::from_static("gzip");
+pub const ACCEPTED_ENCODINGS: HeaderValue = HeaderValue::from_static("gzip");
 
 impl Encoding {
     /// Reads the header. Fails with the error of grpc-go if the encoding is not supported.
@@ -41,11 +41,11 @@ impl Encoding {
             return self;
         }
         let mut accepted = headers.get_all("grpc-accept-encoding").iter().peekable();
-        let is_missing = accepted.peek().is_none();
+        let header_is_missing = accepted.peek().is_none();
         let mut names = accepted
             .filter_map(|value| value.to_str().ok())
             .flat_map(|value| value.split(','));
-        if is_missing || names.any(|name| name.trim() == "gzip") {
+        if header_is_missing || names.any(|name| name.trim() == "gzip") {
             self
         } else {
             Encoding::Identity
@@ -53,23 +53,23 @@ impl Encoding {
     }
 }
 
-/// Decompresses a message. Fails above `limit` bytes, because a small body can contain a very large
-/// message.
+/// Decompresses a message. Fails if the result is longer than `limit` bytes. The limit is needed
+/// because a small body can contain a very large message.
 pub fn decompress(compressed: &[u8], limit: usize) -> Result<Bytes, Status> {
-    decompress_short(compressed, limit)?.ok_or_else(|| {
+    decompress_if_short(compressed, limit)?.ok_or_else(|| {
         let text = format!("grpc: message after decompression larger than max {limit}");
         Status::new(Code::ResourceExhausted, text)
     })
 }
 
 /// Decompresses a message, or returns `None` if it is longer than `limit` bytes.
-pub fn decompress_short(compressed: &[u8], limit: usize) -> Result<Option<Bytes>, Status> {
+pub fn decompress_if_short(compressed: &[u8], limit: usize) -> Result<Option<Bytes>, Status> {
     let mut message = Vec::new();
     let read_limit = limit as u64 + 1;
-    let read = GzDecoder::new(compressed)
+    let result = GzDecoder::new(compressed)
         .take(read_limit)
         .read_to_end(&mut message);
-    if let Err(error) = read {
+    if let Err(error) = result {
         let text = format!("grpc: failed to decompress the received message: {error}");
         return Err(Status::new(Code::Internal, text));
     }
@@ -94,8 +94,8 @@ mod tests {
         compress(message.clone(), &mut compressed).unwrap();
         assert!(compressed.len() < 1000);
         assert_eq!(decompress(&compressed, 100_000).unwrap(), message);
-        let refused = decompress(&compressed, 99_999).unwrap_err();
-        assert_eq!(refused.code(), Code::ResourceExhausted);
+        let refusal = decompress(&compressed, 99_999).unwrap_err();
+        assert_eq!(refusal.code(), Code::ResourceExhausted);
         assert_eq!(decompress(b"junk", 10).unwrap_err().code(), Code::Internal);
     }
 
@@ -124,10 +124,10 @@ mod tests {
             Encoding::Identity
         );
         headers.insert("grpc-encoding", "snappy".parse().unwrap());
-        let refused = Encoding::from_headers(&headers).unwrap_err();
-        assert_eq!(refused.code(), Code::Unimplemented);
+        let refusal = Encoding::from_headers(&headers).unwrap_err();
+        assert_eq!(refusal.code(), Code::Unimplemented);
         assert_eq!(
-            refused.message(),
+            refusal.message(),
             "grpc: Decompressor is not installed for grpc-encoding \"snappy\""
         );
     }

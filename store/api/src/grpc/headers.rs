@@ -13,15 +13,15 @@ const TIMEOUT: &str = "grpc-timeout";
 /// Whether the content type starts like that of gRPC. This includes `application/grpc-web`, which
 /// is another protocol.
 pub fn resembles_grpc(headers: &HeaderMap) -> bool {
-    let content = headers.get(CONTENT_TYPE);
-    content.is_some_and(|value| value.as_bytes().starts_with(GRPC))
+    let content_type = headers.get(CONTENT_TYPE);
+    content_type.is_some_and(|value| value.as_bytes().starts_with(GRPC))
 }
 
 /// Whether the content type is that of gRPC, alone or followed by a format or parameters. grpc-go has
 /// the same rule.
 pub fn is_valid_content_type(headers: &HeaderMap) -> bool {
-    let content = headers.get(CONTENT_TYPE);
-    let rest = content.and_then(|value| value.as_bytes().strip_prefix(GRPC));
+    let content_type = headers.get(CONTENT_TYPE);
+    let rest = content_type.and_then(|value| value.as_bytes().strip_prefix(GRPC));
     matches!(rest, Some([] | [b'+' | b';', ..]))
 }
 
@@ -102,14 +102,14 @@ mod tests {
 
     #[test]
     fn timeouts_need_a_unit() {
-        let read = |text: &str| timeout(&with(TIMEOUT, text)).ok().flatten();
-        assert_eq!(read("2S"), Some(Duration::from_secs(2)));
-        assert_eq!(read("150m"), Some(Duration::from_millis(150)));
+        let parse = |text: &str| timeout(&with(TIMEOUT, text)).ok().flatten();
+        assert_eq!(parse("2S"), Some(Duration::from_secs(2)));
+        assert_eq!(parse("150m"), Some(Duration::from_millis(150)));
         let longest = Duration::from_secs(99_999_999 * 3600);
-        assert_eq!(read("99999999H"), Some(longest));
+        assert_eq!(parse("99999999H"), Some(longest));
         for wrong in ["", "S", "2", "2s", "-2S", "123456789S", "2é"] {
-            let refused = timeout(&with(TIMEOUT, wrong)).unwrap_err();
-            assert_eq!(refused.code(), Code::Internal, "{wrong:?}");
+            let refusal = timeout(&with(TIMEOUT, wrong)).unwrap_err();
+            assert_eq!(refusal.code(), Code::Internal, "{wrong:?}");
         }
         assert_eq!(timeout(&HeaderMap::new()).unwrap(), None);
     }

@@ -1,7 +1,7 @@
 //! Reads the messages of a request body.
 //!
-//! A message is decoded after it is complete, and after its length, its client and the number of
-//! its elements were checked (`request_limits.rs`).
+//! A message is decoded only when it is complete and has passed three checks: of its length, of its
+//! client, and of the number of its elements (`request_limits.rs`).
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -33,7 +33,7 @@ pub struct MessageReader<B> {
     /// The message of a unary request, until the end of the request has arrived and the client was
     /// checked.
     unary_message: Option<RawMessage>,
-    received: ReceivedCounter,
+    received_counter: ReceivedCounter,
     limits: RequestLimits,
 }
 
@@ -47,7 +47,7 @@ struct RawMessage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestSize {
     Short,
-    /// Compressed, or too large to decode it for an unauthenticated client.
+    /// Compressed, or larger than the limit for unauthenticated clients.
     Long,
 }
 
@@ -58,7 +58,7 @@ where
     pub fn new(
         body: B,
         encoding: Encoding,
-        received: ReceivedCounter,
+        received_counter: ReceivedCounter,
         limits: RequestLimits,
     ) -> Self {
         MessageReader {
@@ -69,7 +69,7 @@ where
             ended: false,
             disconnected: false,
             unary_message: None,
-            received,
+            received_counter,
             limits,
         }
     }
@@ -99,7 +99,7 @@ where
             self.unary_message = Some(RawMessage { flag, bytes });
             return None;
         }
-        self.received.count(message.len());
+        self.received_counter.count(message.len());
         Some(decoded_bytes.and_then(|_| decode(message)))
     }
 
@@ -112,7 +112,7 @@ where
         poll_fn(|cx| {
             while self.next_prefix().is_none() && !self.ended {
                 match self.read_frame(cx) {
-                    Poll::Ready(more) => more?,
+                    Poll::Ready(result) => result?,
                     Poll::Pending => return self.limits.poll_timeout(cx).map(Err),
                 }
             }
@@ -126,7 +126,7 @@ where
         .await
     }
 
-    /// Counts the memory of this call while it waits for its client.
+    /// Counts the memory of this call while it waits for the first message of its client.
     pub fn count_waiting_call(&mut self, class: ClientClass, bytes: usize) -> Result<(), Status> {
         self.limits.count_waiting_call(class, bytes)
     }
@@ -181,7 +181,7 @@ where
         Some((flag, u32::from_be_bytes([a, b, c, d]) as usize))
     }
 
-    /// Decompresses the message only after the end of the request.
+    /// Returns the message of a unary request. Decompresses it only after the end of the request.
     fn poll_single(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, Status>> {
         loop {
             if let Some(decompressed) = ready!(self.limits.poll_decompressed(cx)) {
@@ -258,7 +258,7 @@ where
 
     /// Counts a message in the metrics and against the memory limits, before it is decoded.
     fn count_message(&mut self, message: Bytes) -> Result<Bytes, Status> {
-        self.received.count(message.len());
+        self.received_counter.count(message.len());
         self.limits.count_complete(&message)?;
         Ok(message)
     }
@@ -370,7 +370,7 @@ fn decode<T: Message + Default>(bytes: Bytes) -> Result<T, Status> {
     })
 }
 
-/// The end of the error text of prost for messages nested deeper than 100.
+/// If messages are nested deeper than 100 levels, the error text of prost ends with these words.
 const NESTED_TOO_DEEP: &str = "recursion limit reached";
 
 fn truncated() -> Status {

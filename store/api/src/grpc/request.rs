@@ -31,7 +31,7 @@ pub struct RequestBody(Kind);
 
 enum Kind {
     Network(Incoming),
-    /// One message with its prefix.
+    /// One message with its gRPC length prefix.
     Single(Option<Bytes>),
     /// Messages with their prefixes, created on demand.
     Stream(Pin<Box<dyn Stream<Item = Result<Bytes, Disconnected>> + Send>>),
@@ -81,7 +81,8 @@ impl Drop for RequestBody {
     }
 }
 
-/// Reads a body to its end, but not more than a client can send before it sees the response.
+/// Reads and discards a body. Stops at its end, or after as many bytes as a client can send before it sees
+/// the response.
 async fn discard(mut body: Incoming) {
     let mut bytes = 0;
     while bytes <= DISCARDED_REQUEST_BYTES

@@ -50,7 +50,7 @@ impl RequestLimits {
         Ok(self.memory.count_incomplete(0)?)
     }
 
-    /// Call this once the client is authenticated.
+    /// Call this after the client has been authenticated.
     pub fn mark_authenticated(&mut self) -> Result<(), Status> {
         Ok(self.memory.mark_authenticated()?)
     }
@@ -76,7 +76,7 @@ impl RequestLimits {
         Err(Status::new(Code::ResourceExhausted, text))
     }
 
-    /// Counts this many bytes for the current message, in addition to the call itself.
+    /// Counts this many bytes for the current message, in addition to the memory of the call.
     pub fn count_message_bytes(&mut self, bytes: usize) -> Result<(), Status> {
         Ok(self.memory.count_incomplete(bytes)?)
     }
@@ -87,7 +87,7 @@ impl RequestLimits {
         Ok(decoded_bytes(message.len(), elements))
     }
 
-    /// Counts a complete message before it is decoded.
+    /// Counts the memory that a complete message will use after it is decoded. Call this before decoding.
     pub fn count_complete(&mut self, message: &[u8]) -> Result<(), Status> {
         let bytes = self.decoded_bytes(message)?;
         Ok(self.memory.count_complete(bytes)?)
@@ -97,18 +97,17 @@ impl RequestLimits {
     /// and [`RequestLimits::poll_decompressed`] returns the message later.
     pub fn decompress(&mut self, compressed: Bytes) -> Result<Option<Bytes>, Status> {
         if let Some(message) =
-            gzip::decompress_short(&compressed, UNAUTHENTICATED_MESSAGE_BYTES.min(self.limit))?
+            gzip::decompress_if_short(&compressed, UNAUTHENTICATED_MESSAGE_BYTES.min(self.limit))?
         {
             return Ok(Some(message));
         }
-        // The message is longer than unauthenticated clients may send. So fail unless the client is authenticated.
+        // The message is above the limit for unauthenticated clients. So fail unless the client is authenticated.
         self.check_length(UNAUTHENTICATED_MESSAGE_BYTES + 1)?;
         let (connection, limit) = (self.memory.connection().clone(), self.limit);
         self.decompression = Some(Box::pin(async move {
             let _permit = connection.budget().decompressions.acquire().await;
-            let decompressed =
-                tokio::task::spawn_blocking(move || gzip::decompress(&compressed, limit));
-            decompressed.await.unwrap_or_else(|error| {
+            let task = tokio::task::spawn_blocking(move || gzip::decompress(&compressed, limit));
+            task.await.unwrap_or_else(|error| {
                 let text = format!("grpc: failed to decompress the received message: {error}");
                 Err(Status::new(Code::Internal, text))
             })

@@ -1,17 +1,18 @@
-//! `/health`: true or false with a reason, for load balancers and old probes.
+//! `/health`: true or false with a reason, for load balancers and for probes that do not use `/livez` or `/readyz`.
 
 use http::{Method, Response, StatusCode};
 use mainstay_proto::etcdserverpb::{AlarmMember, AlarmType};
 
-use super::{only_get, query_values, readyz};
+use super::{query_values, readyz, refuse_unless_get};
 use crate::context::Context;
 use crate::grpc::{Body, text};
 
-/// Fails if any member has an alarm, if there is no leader, or if a read fails. `exclude` ignores an
-/// alarm. With `serializable=true`, no leader is needed, and the read uses only the local store.
+/// Fails if any member has an alarm, if there is no leader, or if a read fails. Alarms that are named
+/// in the query parameter `exclude` are ignored. With `serializable=true`, no leader is needed, and the
+/// read uses only the local store.
 pub async fn respond(context: &Context, method: &Method, query: &str) -> Response<Body> {
-    if let Some(refused) = only_get(method) {
-        return refused;
+    if let Some(refusal) = refuse_unless_get(method) {
+        return refusal;
     }
     let serializable = query_values(query, "serializable")
         .first()
@@ -23,7 +24,7 @@ pub async fn respond(context: &Context, method: &Method, query: &str) -> Respons
             Some("RAFT NO LEADER".to_owned())
         }
         None => {
-            let read = readyz::read(context, serializable).await;
+            let read = readyz::try_read(context, serializable).await;
             read.err().map(|error| format!("RANGE ERROR:{error}"))
         }
     };
@@ -42,12 +43,12 @@ pub async fn respond(context: &Context, method: &Method, query: &str) -> Respons
 }
 
 fn alarm_reason(alarms: &[AlarmMember], excluded: &[String]) -> Option<String> {
-    let name = |alarm: &AlarmMember| {
+    let name_of = |alarm: &AlarmMember| {
         AlarmType::try_from(alarm.alarm).map_or("UNKNOWN", |known| known.as_str_name())
     };
-    let active = alarms.iter().map(name);
-    let mut relevant = active.filter(|name| !excluded.iter().any(|other| other == name));
-    relevant.next().map(|name| format!("ALARM {name}"))
+    let names = alarms.iter().map(name_of);
+    let mut relevant_names = names.filter(|name| !excluded.iter().any(|other| other == name));
+    relevant_names.next().map(|name| format!("ALARM {name}"))
 }
 
 fn body(health: bool, reason: &str) -> String {

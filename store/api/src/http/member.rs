@@ -14,7 +14,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Method, Response, header};
 use serde_json::{Value, json};
 
-use super::{only_get, query_values};
+use super::{query_values, refuse_unless_get};
 use crate::context::Context;
 use crate::grpc::Body;
 use crate::logins::credentials::ClientAddress;
@@ -25,7 +25,7 @@ pub struct InactiveMember {
     pub name: String,
     pub member: u64,
     pub cluster: u64,
-    /// Term and index of the last log entry, which show how recent its log is. `None` if the log is
+    /// Term and index of the last log entry. They show how recent the log is. `None` if the log is
     /// empty or cannot be read.
     pub log_end: Option<(u64, u64)>,
     /// The incarnation that the data belongs to, as numbered by the intent file. 0 without an intent file.
@@ -38,8 +38,8 @@ pub fn respond(
     query: &str,
     client: Option<&ClientAddress>,
 ) -> Response<Body> {
-    if let Some(refused) = only_get(method) {
-        return refused;
+    if let Some(refusal) = refuse_unless_get(method) {
+        return refusal;
     }
     let watch = query_values(query, "watch")
         .iter()

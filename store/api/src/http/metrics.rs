@@ -1,9 +1,9 @@
-//! `/metrics`: the metrics of etcd with the same meaning, and our own.
+//! `/metrics`: the metrics of etcd, and our own. A metric of etcd has the same meaning as in etcd.
 //!
-//! The page starts with the metrics that `crate::metrics` counts. Each file here adds one group of
-//! values that other components have. Every metric of etcd is present, because tests and dashboards
-//! query it. Metrics of things that do not exist in this server are zero; see `always_zero.rs` and
-//! `runtime.rs`.
+//! The page starts with the metrics that `crate::metrics` counts. Each submodule adds one group of
+//! values that it reads from other components. Every metric of etcd is present, because tests and
+//! dashboards query it. Metrics of things that do not exist in this server are zero; see
+//! `always_zero.rs` and `runtime.rs`.
 
 mod always_zero;
 mod calls;
@@ -56,24 +56,24 @@ fn compress(page: &[u8]) -> io::Result<Bytes> {
     Ok(compressed.into())
 }
 
-/// Follows the rule of the Prometheus handler: the encoding with the highest `q` wins, and no
-/// compression if two are equal.
+/// Follows the rule of the Prometheus handler: the encoding with the highest `q` wins. If `gzip` and
+/// `identity` have the same `q`, the page is not compressed.
 fn wants_gzip(headers: &HeaderMap) -> bool {
-    let (mut uncompressed, mut gzip) = (None, None);
+    let (mut identity_q, mut gzip_q) = (None, None);
     for value in headers.get_all(header::ACCEPT_ENCODING) {
         for item in value.to_str().unwrap_or_default().split(',') {
             let (name, parameters) = item.split_once(';').unwrap_or((item, ""));
             let weight = parameters.trim().strip_prefix("q=");
             let weight: f32 = weight.map_or(1.0, |text| text.parse().unwrap_or(0.0));
             let name = name.trim();
-            for (offer, best) in [("identity", &mut uncompressed), ("gzip", &mut gzip)] {
+            for (offer, best) in [("identity", &mut identity_q), ("gzip", &mut gzip_q)] {
                 if (name == "*" || name.eq_ignore_ascii_case(offer)) && Some(weight) > *best {
                     *best = Some(weight);
                 }
             }
         }
     }
-    gzip > uncompressed && gzip > Some(0.0)
+    gzip_q > identity_q && gzip_q > Some(0.0)
 }
 
 fn page(context: &Context) -> String {
@@ -98,17 +98,18 @@ fn page(context: &Context) -> String {
         "Log lines that were dropped because the queue was full.",
     )
     .value(context.log_dropped.load(Relaxed));
-    let mut refused = text.counter(
+    let mut refusals = text.counter(
         "mainstay_refused_total",
         "Connections, requests and streams that were refused or ended, by limit.",
     );
     for (limit, count) in context.refusals.all() {
-        refused.labelled(&[("limit", limit)], count);
+        refusals.labelled(&[("limit", limit)], count);
     }
     text.finish()
 }
 
-/// Adds up the counts of buckets whose bounds start at `first_bound` and double.
+/// Returns the bound and the cumulative count of each bucket. The bounds start at `first_bound`. Each further
+/// bound is twice the previous one.
 fn cumulative_buckets(first_bound: f64, counts: &[AtomicU64]) -> Vec<(f64, u64)> {
     let (mut buckets, mut bound, mut total) = (Vec::new(), first_bound, 0);
     for count in counts {

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 /// The page is rendered at most this many times within [`WINDOW`].
-const PAGES_MAX: u32 = 10;
+const RENDERS_MAX: u32 = 10;
 const WINDOW: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
@@ -18,7 +18,7 @@ pub struct PageCache(Mutex<Option<CachedPage>>);
 
 struct CachedPage {
     window_start: Instant,
-    count: u32,
+    renders: u32,
     page: Page,
 }
 
@@ -48,14 +48,14 @@ impl PageCache {
     /// Returns the page, newly rendered or at most half a second old.
     pub fn get(&self, render: impl FnOnce() -> Bytes) -> Page {
         let mut cached = self.0.lock();
-        let (window_start, count) = match &*cached {
+        let (window_start, renders) = match &*cached {
             Some(cached) if cached.window_start.elapsed() < WINDOW => {
-                (cached.window_start, cached.count)
+                (cached.window_start, cached.renders)
             }
             _ => (Instant::now(), 0),
         };
         if let Some(cached) = &*cached
-            && count >= PAGES_MAX
+            && renders >= RENDERS_MAX
         {
             return cached.page.clone();
         }
@@ -65,7 +65,7 @@ impl PageCache {
         };
         *cached = Some(CachedPage {
             window_start,
-            count: count + 1,
+            renders: renders + 1,
             page: page.clone(),
         });
         page
@@ -78,17 +78,17 @@ mod tests {
 
     #[test]
     fn most_of_many_requests_get_a_cached_page() {
-        let (cache, mut rendered) = (PageCache::default(), 0);
+        let (cache, mut renders) = (PageCache::default(), 0);
         for _ in 0..1000 {
             cache.get(|| {
-                rendered += 1;
+                renders += 1;
                 Bytes::from("page")
             });
         }
         let windows = 2;
         assert!(
-            (PAGES_MAX..=windows * PAGES_MAX).contains(&rendered),
-            "{rendered}"
+            (RENDERS_MAX..=windows * RENDERS_MAX).contains(&renders),
+            "the page was rendered {renders} times"
         );
     }
 }

@@ -3,7 +3,7 @@
 use http::{Method, Response, StatusCode};
 use mainstay_proto::etcdserverpb::{AlarmType, RangeRequest};
 
-use super::{only_get, query_values};
+use super::{query_values, refuse_unless_get};
 use crate::context::Context;
 use crate::error::Error;
 use crate::grpc::{Body, text};
@@ -30,15 +30,16 @@ pub fn find(path: &str) -> Option<CheckSelection> {
     }
 }
 
-/// Runs the checks. `exclude` skips some of them, `verbose` lists those that passed.
+/// Runs the checks. The query parameter `exclude` names checks to skip. With the query parameter
+/// `verbose`, a successful response lists the checks that passed.
 pub async fn respond(
     context: &Context,
     method: &Method,
     query: &str,
     selection: CheckSelection,
 ) -> Response<Body> {
-    if let Some(refused) = only_get(method) {
-        return refused;
+    if let Some(refusal) = refuse_unless_get(method) {
+        return refusal;
     }
     let excluded = query_values(query, "exclude");
     let mut lines = String::new();
@@ -62,9 +63,9 @@ pub async fn respond(
     text(StatusCode::OK, head + "ok\n")
 }
 
-/// Tests whether a read succeeds. It reads the key `\0`, which need not exist. The read is linearizable
+/// Tests whether a read of the key `\0` succeeds. The key need not exist. The read is linearizable
 /// unless `serializable` is true.
-pub async fn read(context: &Context, serializable: bool) -> Result<(), Error> {
+pub async fn try_read(context: &Context, serializable: bool) -> Result<(), Error> {
     if !serializable {
         context
             .node
@@ -96,8 +97,10 @@ async fn run(context: &Context, check: Check) -> Result<(), String> {
             }
             Ok(())
         }
-        CheckTest::LocalRead => read(context, true).await.map_err(|error| error.to_string()),
-        CheckTest::ClusterRead => read(context, false)
+        CheckTest::LocalRead => try_read(context, true)
+            .await
+            .map_err(|error| error.to_string()),
+        CheckTest::ClusterRead => try_read(context, false)
             .await
             .map_err(|error| error.to_string()),
         CheckTest::NotLearner if context.node.is_learner() => {
@@ -149,13 +152,13 @@ mod tests {
     fn excluded_checks_are_skipped_unless_requested_by_path() {
         let all = find("/readyz").unwrap();
         let excluded = ["linearizable_read".to_owned(), "unknown".to_owned()];
-        let left: Vec<_> = CHECKS
+        let remaining: Vec<_> = CHECKS
             .iter()
             .filter(|check| all.includes(check, &excluded))
             .map(|c| c.name)
             .collect();
         assert_eq!(
-            left,
+            remaining,
             ["data_corruption", "serializable_read", "non_learner"]
         );
         let one = find("/readyz/linearizable_read").unwrap();

@@ -3,7 +3,7 @@
 use http::{HeaderValue, Method, Response, header};
 use serde_json::{Value, json};
 
-use super::{metrics::process, only_get};
+use super::{metrics::process, refuse_unless_get};
 use crate::context::Context;
 use crate::grpc::Body;
 
@@ -14,8 +14,8 @@ const SECRET_FLAGS: [&str; 2] = ["discovery-password", "discovery-user"];
 const HIDDEN: &str = "***";
 
 pub fn respond(context: &Context, method: &Method) -> Response<Body> {
-    if let Some(refused) = only_get(method) {
-        return refused;
+    if let Some(refusal) = refuse_unless_get(method) {
+        return refusal;
     }
     let page = context
         .variables_page
@@ -31,8 +31,8 @@ fn variables(context: &Context) -> Value {
     json!({
         "cmdline": without_secrets(std::env::args_os().map(|argument| argument.to_string_lossy().into_owned())),
         "file_descriptor_limit": process::fd_limit_of_process(),
-        // Go has different numbers for the heap and for memory from the system. Here both are the
-        // resident memory.
+        // Go has different numbers for the heap and for memory from the system. This server
+        // reports its resident memory for both.
         "memstats": {
             "Alloc": process::resident_bytes_of_process(),
             "Sys": process::resident_bytes_of_process(),
@@ -70,10 +70,10 @@ fn without_passwords(text: &str) -> String {
     let mut parts = text.split("://");
     let mut out = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let authority = part.find([',', '/', '?']).unwrap_or(part.len());
+        let authority_end = part.find([',', '/', '?']).unwrap_or(part.len());
         out.push_str("://");
         match part
-            .get(..authority)
+            .get(..authority_end)
             .and_then(|authority| authority.rfind('@'))
         {
             Some(at) => {
@@ -86,7 +86,7 @@ fn without_passwords(text: &str) -> String {
     out
 }
 
-/// The fields of etcd's raft status that also exist here.
+/// The fields of etcd's raft status that also exist in this server.
 fn raft(context: &Context) -> Value {
     let (own_id, status) = (context.node.member_id(), context.node.status());
     let role = match status.leader {

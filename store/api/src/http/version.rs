@@ -2,13 +2,13 @@
 
 use http::{HeaderValue, Method, Response, header};
 
-use super::only_get;
+use super::refuse_unless_get;
 use crate::context::{Context, SERVER_VERSION};
 use crate::grpc::Body;
 
 pub fn respond(context: &Context, method: &Method) -> Response<Body> {
-    if let Some(refused) = only_get(method) {
-        return refused;
+    if let Some(refusal) = refuse_unless_get(method) {
+        return refusal;
     }
     let cluster = context.applied_state.cluster_version();
     let content = body(cluster.as_deref(), &context.storage_version());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
 use zeroize::Zeroizing;
 
-/// The header with the token. Without it, `authorization` is used.
+/// The header with the token. If it is missing, the header `authorization` is used.
 const TOKEN: &str = "token";
 /// An optional prefix of the token in both headers.
 const BEARER: &str = "Bearer ";
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn the_token_header_comes_before_authorization_and_both_can_have_a_bearer_prefix() {
+    fn the_token_header_overrides_authorization_and_both_can_have_a_bearer_prefix() {
         let token = |pairs: &[(&'static str, &'static [u8])]| {
             let credentials = Credentials::from_request(&headers(pairs), &Extensions::new());
             credentials.token().map(|token| token.map(str::to_owned))
@@ -119,8 +119,8 @@ mod tests {
         let direct = Credentials::from_request(&headers(&[]), &extensions);
         assert_eq!(direct.certificate_name(), Some("alice"));
         let gateway = headers(&[(GATEWAY_HEADER, b"application/json")]);
-        let through = Credentials::from_request(&gateway, &extensions);
-        assert_eq!(through.certificate_name(), None);
+        let via_gateway = Credentials::from_request(&gateway, &extensions);
+        assert_eq!(via_gateway.certificate_name(), None);
         let nobody = Credentials::from_request(&headers(&[]), &Extensions::new());
         assert_eq!(nobody.certificate_name(), None);
     }

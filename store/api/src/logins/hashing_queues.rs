@@ -2,8 +2,8 @@
 //!
 //! A user that has logged in from an address before is *trusted* there and has its own queue. Each
 //! address has one queue for all its untrusted users. The queues take turns, and only the first
-//! request of a queue is served. So a request waits for at most one request of each other queue,
-//! and the request of a trusted user waits for at most one untrusted request per thread.
+//! request of a queue is served. So this first request waits for at most one request of each other
+//! queue. If its user is trusted, it waits for at most one untrusted request per thread.
 
 use std::sync::Arc;
 
@@ -121,22 +121,22 @@ mod tests {
     #[test]
     fn the_number_of_active_queues_is_limited() {
         let queues = HashingQueues::new(1);
-        let many: Vec<_> = (0..=HASHING_QUEUES).map(|_| queues.queue()).collect();
-        let entries: Vec<_> = many.iter().map(|queue| queue.add_entry()).collect();
-        let refused = entries.iter().filter(|entry| entry.is_err()).count();
-        assert_eq!(refused, 1);
+        let all_queues: Vec<_> = (0..=HASHING_QUEUES).map(|_| queues.queue()).collect();
+        let entries: Vec<_> = all_queues.iter().map(|queue| queue.add_entry()).collect();
+        let refusals = entries.iter().filter(|entry| entry.is_err()).count();
+        assert_eq!(refusals, 1);
     }
 
     #[tokio::test]
     async fn queues_take_turns() {
         let queues = HashingQueues::new(1);
         let (flood, newcomer) = (queues.queue(), queues.queue());
-        let served = flood.wait().await.unwrap();
+        let first_turn = flood.wait().await.unwrap();
         let mut second = Box::pin(flood.wait());
         let mut other = Box::pin(newcomer.wait());
         assert!(second.as_mut().now_or_never().is_none());
         assert!(other.as_mut().now_or_never().is_none());
-        drop(served);
+        drop(first_turn);
         // `second` arrived before `other`, but `other` became the first request of its queue earlier.
         let other = other.now_or_never().expect("the other queue is next");
         assert!(second.as_mut().now_or_never().is_none());

@@ -1,6 +1,6 @@
-//! Signed tokens (`--auth-token jwt,…`). Every member with the key can verify them, and they
-//! expire. A token contains the auth revision at which it was signed. After any change of users
-//! or roles, it no longer gives access to keys, as in etcd.
+//! Signed tokens (`--auth-token jwt,…`). Every member with the key can verify them. A token
+//! has an expiry time, and contains the auth revision at which it was signed. After any change of
+//! users or roles, the token no longer gives access to keys, as in etcd.
 
 mod keys;
 mod signature;
@@ -22,9 +22,9 @@ pub use signature::SIGN_METHODS;
 pub enum JwtError {
     #[error("unknown sign-method {0:?}")]
     Method(String),
-    #[error("it needs priv-key, the secret that signs and verifies tokens")]
+    #[error("this sign-method needs priv-key, the secret that signs and verifies tokens")]
     NoSecret,
-    #[error("it needs priv-key, or pub-key to only verify tokens")]
+    #[error("jwt needs priv-key to sign tokens, or pub-key if it only verifies them")]
     NoKey,
     #[error("{0} is not a valid key for {1}")]
     Key(&'static str, String),
@@ -90,13 +90,13 @@ impl Jwt {
             revision,
             exp: expires_at.map_or(0, |at| at.as_secs()),
         };
-        let failed = |reason: &dyn std::fmt::Display| {
+        let log_failure = |reason: &dyn std::fmt::Display| {
             tracing::error!(%reason, "a token could not be signed");
             Error::Internal
         };
-        let mut token = self.message(&claims).map_err(|error| failed(&error))?;
+        let mut token = self.message(&claims).map_err(|error| log_failure(&error))?;
         let signature = key.sign(token.as_bytes());
-        let signature = signature.map_err(|error| failed(&error))?;
+        let signature = signature.map_err(|error| log_failure(&error))?;
         token.push('.');
         URL_SAFE_NO_PAD.encode_string(signature, &mut token);
         Ok(token)
@@ -116,7 +116,7 @@ impl Jwt {
     pub fn verify(&self, token: &str) -> Option<(String, u64)> {
         let (message, signature) = token.rsplit_once('.')?;
         let (header, claims) = message.split_once('.')?;
-        // The token must not choose the algorithm: a public key must never be used as a secret.
+        // The token must not choose the algorithm. Otherwise an attacker could choose HS256 and use the public key as the secret.
         let header: Header = decode(header)?;
         let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
         if header.alg != self.method
@@ -157,7 +157,7 @@ mod tests {
 
     /// A key pair for a method.
     fn pair(method: &str) -> (Option<Vec<u8>>, Vec<u8>) {
-        let key_pair = match method {
+        let algorithm = match method {
             "ES256" => &PKCS_ECDSA_P256_SHA256,
             "ES384" => &PKCS_ECDSA_P384_SHA384,
             "ES512" => &PKCS_ECDSA_P521_SHA512,
@@ -165,7 +165,7 @@ mod tests {
             other if other.starts_with("HS") => return (None, b"a secret of any length".to_vec()),
             _ => return (Some(RSA_PUBLIC.to_vec()), RSA.to_vec()),
         };
-        let key_pair = KeyPair::generate_for(key_pair).unwrap();
+        let key_pair = KeyPair::generate_for(algorithm).unwrap();
         let public = key_pair.public_key_pem().into_bytes();
         (Some(public), key_pair.serialize_pem().into_bytes())
     }
@@ -183,8 +183,8 @@ mod tests {
             if let Some(public) = public {
                 let verifier = Jwt::new(method, Some(&public), None, TTL).unwrap();
                 assert!(verifier.verify(&token).is_some(), "{method}");
-                let refused = verifier.sign("alice", 9).err();
-                assert_eq!(refused, Some(Error::VerifyOnly), "{method}");
+                let error = verifier.sign("alice", 9).err();
+                assert_eq!(error, Some(Error::VerifyOnly), "{method}");
             }
             let (head, tail) = token.rsplit_once('.').unwrap();
             let mut forged: Vec<char> = tail.chars().collect();
@@ -203,8 +203,8 @@ mod tests {
         // A public key used as a secret gives no access.
         let (public, private) = pair("RS256");
         let rsa = Jwt::new("RS256", public.as_deref(), Some(&private), TTL).unwrap();
-        let confused = Jwt::new("HS256", None, public.as_deref(), TTL).unwrap();
-        assert_eq!(rsa.verify(&confused.sign("root", 9).unwrap()), None);
+        let attacker = Jwt::new("HS256", None, public.as_deref(), TTL).unwrap();
+        assert_eq!(rsa.verify(&attacker.sign("root", 9).unwrap()), None);
         assert_eq!(rsa.verify("eyJhbGciOiJub25lIn0.e30."), None);
         assert_eq!(rsa.verify(""), None);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
@@ -247,16 +247,16 @@ mod tests {
 
     #[test]
     fn errors_about_keys_do_not_contain_the_keys() {
-        let refused = |method, public, private| Jwt::new(method, public, private, TTL).err();
-        let method = refused("none", None, None);
-        assert_eq!(method, Some(JwtError::Method("none".into())));
-        assert_eq!(refused("HS256", Some(RSA), None), Some(JwtError::NoSecret));
-        assert_eq!(refused("RS256", None, None), Some(JwtError::NoKey));
-        let invalid = refused("ES256", None, Some(RSA));
+        let error_of = |method, public, private| Jwt::new(method, public, private, TTL).err();
+        let unknown = error_of("none", None, None);
+        assert_eq!(unknown, Some(JwtError::Method("none".into())));
+        assert_eq!(error_of("HS256", Some(RSA), None), Some(JwtError::NoSecret));
+        assert_eq!(error_of("RS256", None, None), Some(JwtError::NoKey));
+        let invalid = error_of("ES256", None, Some(RSA));
         assert_eq!(invalid, Some(JwtError::Key("priv-key", "ES256".into())));
         let (public, _) = pair("ES256");
         let (_, private) = pair("ES256");
-        let other = refused("ES256", public.as_deref(), Some(&private));
-        assert_eq!(other, Some(JwtError::Mismatch));
+        let mismatch = error_of("ES256", public.as_deref(), Some(&private));
+        assert_eq!(mismatch, Some(JwtError::Mismatch));
     }
 }

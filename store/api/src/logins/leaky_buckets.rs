@@ -1,7 +1,7 @@
 //! Counts recent failures by key in leaky buckets. The number of buckets is limited.
 //!
-//! Buckets become empty at a constant speed. So levels and amounts are durations: the time until
-//! that much has leaked.
+//! Buckets become empty at a constant speed. So levels and amounts are durations. For example, a
+//! level of 10 seconds means that the bucket is empty in 10 seconds.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
@@ -85,15 +85,15 @@ mod tests {
     #[test]
     fn empty_buckets_are_removed_first_and_then_the_lowest() {
         let (mut buckets, now) = (LeakyBuckets::new(3), Instant::now());
-        for (key, shares) in [(1, 1), (2, 6), (3, 3)] {
-            assert!((0..shares).all(|_| buckets.add(&key, now, AMOUNT)));
+        for (key, failures) in [(1, 1), (2, 6), (3, 3)] {
+            assert!((0..failures).all(|_| buckets.add(&key, now, AMOUNT)));
         }
         assert!(buckets.add(&4, now, AMOUNT), "the lowest bucket is removed");
         assert_eq!(buckets.len(), 3);
         assert!(!buckets.add(&2, now, AMOUNT), "the full bucket is kept");
         let later = now + Duration::from_secs(31);
         assert!(buckets.add(&5, later, AMOUNT));
-        assert_eq!(buckets.len(), 2, "two are empty");
+        assert_eq!(buckets.len(), 2, "the two empty buckets are removed");
         buckets.subtract(&5, later, AMOUNT);
         assert_eq!(buckets.len(), 1, "an empty bucket is not stored");
     }

@@ -20,11 +20,11 @@ use crate::limits::{HASHING_NICENESS, HASHING_THREADS, PASSWORD_BYTES};
 const BCRYPT_BYTES: usize = 72;
 const SALT_BYTES: usize = 16;
 /// The salt for unknown users. Their passwords are hashed too, so that the response takes as long
-/// as for others.
+/// as for existing users.
 const UNKNOWN_USER_SALT: [u8; SALT_BYTES] = [0; SALT_BYTES];
 
-/// Memory in KiB, passes and lanes of Argon2id: the minimum that OWASP recommends, which suits two
-/// cores.
+/// Memory in KiB, passes and lanes of Argon2id: the minimum that OWASP recommends. These values suit
+/// a machine with two cores.
 const ARGON2_KIB: u32 = 19 * 1024;
 const ARGON2_PASSES: u32 = 2;
 const ARGON2_LANES: u32 = 1;
@@ -32,13 +32,13 @@ const ARGON2_LANES: u32 = 1;
 /// The algorithm for new passwords. A stored hash names its algorithm, so hashes of both algorithms can
 /// always be verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PasswordHash {
+pub enum PasswordAlgorithm {
     Bcrypt { cost: u32 },
     Argon2id,
 }
 
 pub struct Passwords {
-    algorithm: PasswordHash,
+    algorithm: PasswordAlgorithm,
     /// `None` if the threads could not be started.
     pool: Option<Pool>,
     slots: Arc<Semaphore>,
@@ -59,7 +59,7 @@ fn lower_priority() {
 }
 
 impl Passwords {
-    pub fn new(algorithm: PasswordHash) -> Passwords {
+    pub fn new(algorithm: PasswordAlgorithm) -> Passwords {
         let pool = Pool::with_setup(names::PASSWORDS, threads(), lower_priority);
         let pool = pool.inspect_err(|error| {
             tracing::error!(%error, "cannot start the threads that hash passwords: logins with passwords will fail");
@@ -85,8 +85,8 @@ impl Passwords {
             .await?
     }
 
-    /// Whether the password matches the hash. Without a hash the result is false, but it takes the
-    /// same time. Waits until the request is first in its queue.
+    /// Whether the password matches the hash. Without a hash the result is false, but the check
+    /// takes the same time. Waits until the request is first in its queue.
     pub async fn verify(
         &self,
         password: Zeroizing<String>,
@@ -130,39 +130,42 @@ impl Passwords {
     }
 }
 
-fn check_length(algorithm: PasswordHash, password: &str) -> Result<(), Error> {
+fn check_length(algorithm: PasswordAlgorithm, password: &str) -> Result<(), Error> {
     match algorithm {
-        PasswordHash::Bcrypt { .. } if password.len() > BCRYPT_BYTES => {
+        PasswordAlgorithm::Bcrypt { .. } if password.len() > BCRYPT_BYTES => {
             Err(Error::PasswordTooLongForBcrypt)
         }
-        PasswordHash::Argon2id if password.len() > PASSWORD_BYTES => Err(Error::PasswordTooLong),
+        PasswordAlgorithm::Argon2id if password.len() > PASSWORD_BYTES => {
+            Err(Error::PasswordTooLong)
+        }
         _ => Ok(()),
     }
 }
 
 fn hash_with_salt(
-    algorithm: PasswordHash,
+    algorithm: PasswordAlgorithm,
     password: &str,
     salt: [u8; SALT_BYTES],
 ) -> Result<Bytes, Error> {
-    let failed = |error: String| {
+    let log_failure = |error: String| {
         tracing::error!(error, "a password could not be hashed");
         Error::Internal
     };
     match algorithm {
-        PasswordHash::Bcrypt { cost } => {
+        PasswordAlgorithm::Bcrypt { cost } => {
             let hash = bcrypt::hash_with_salt(password, cost, salt);
-            let hash = hash.map_err(|error| failed(error.to_string()))?;
+            let hash = hash.map_err(|error| log_failure(error.to_string()))?;
             // Label the hash with the version `2a`, as Go does. The label does not change the algorithm.
             Ok(hash.format_for_version(bcrypt::Version::TwoA).into())
         }
-        PasswordHash::Argon2id => {
+        PasswordAlgorithm::Argon2id => {
             let hash = argon2().and_then(|argon2| {
                 argon2
                     .hash_password_with_salt(password.as_bytes(), &salt)
                     .ok()
             });
-            let hash = hash.ok_or_else(|| failed("argon2 refused its parameters".to_owned()))?;
+            let hash =
+                hash.ok_or_else(|| log_failure("argon2 refused its parameters".to_owned()))?;
             Ok(hash.to_string().into())
         }
     }
@@ -189,7 +192,7 @@ fn matches(password: &str, hash: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    const FAST: PasswordHash = PasswordHash::Bcrypt { cost: 4 };
+    const FAST: PasswordAlgorithm = PasswordAlgorithm::Bcrypt { cost: 4 };
 
     fn secret(text: &str) -> Zeroizing<String> {
         Zeroizing::new(text.to_owned())
@@ -197,12 +200,12 @@ mod tests {
 
     #[tokio::test]
     async fn both_algorithms_are_verified_whichever_is_configured() {
-        for (stored, other) in [
-            (FAST, PasswordHash::Argon2id),
-            (PasswordHash::Argon2id, FAST),
+        for (stored, configured) in [
+            (FAST, PasswordAlgorithm::Argon2id),
+            (PasswordAlgorithm::Argon2id, FAST),
         ] {
             let hash = Passwords::new(stored).hash(secret("right")).await.unwrap();
-            let passwords = Passwords::new(other);
+            let passwords = Passwords::new(configured);
             let queue = HashingQueues::new(1).queue();
             let verify = |text: &str| passwords.verify(secret(text), Some(hash.clone()), &queue);
             assert!(verify("right").await.unwrap(), "{stored:?}");
@@ -213,7 +216,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_empty_password_can_match_and_an_invalid_hash_cannot() {
-        let passwords = Passwords::new(PasswordHash::Argon2id);
+        let passwords = Passwords::new(PasswordAlgorithm::Argon2id);
         let hash_of_empty = Passwords::new(FAST).hash(secret("")).await.unwrap();
         assert!(hash_of_empty.starts_with(b"$2a$04$"));
         let queue = HashingQueues::new(1).queue();
@@ -228,13 +231,13 @@ mod tests {
     async fn passwords_above_the_limit_are_refused() {
         let bcrypt = Passwords::new(FAST);
         let long = "x".repeat(BCRYPT_BYTES + 1);
-        let refused = bcrypt.hash(secret(&long)).await;
-        assert_eq!(refused, Err(Error::PasswordTooLongForBcrypt));
+        let result = bcrypt.hash(secret(&long)).await;
+        assert_eq!(result, Err(Error::PasswordTooLongForBcrypt));
         let hash = bcrypt.hash(secret(&long[1..])).await.unwrap();
         let longer = "x".repeat(PASSWORD_BYTES + 1);
-        let argon = Passwords::new(PasswordHash::Argon2id);
-        let refused = argon.hash(secret(&longer)).await;
-        assert_eq!(refused, Err(Error::PasswordTooLong));
+        let argon = Passwords::new(PasswordAlgorithm::Argon2id);
+        let result = argon.hash(secret(&longer)).await;
+        assert_eq!(result, Err(Error::PasswordTooLong));
         // bcrypt compares only the first 72 bytes, so without the limit this password would match the hash.
         assert_eq!(
             bcrypt
@@ -244,23 +247,23 @@ mod tests {
         );
     }
 
-    /// Blocks the blocking threads of the runtime, and hashes a password. Then blocks a hashing
-    /// thread, and runs a task on the blocking threads.
+    /// The shared pool is the pool of `spawn_blocking`. The test keeps this pool busy and hashes a
+    /// password. Then it keeps a hashing thread busy and runs a task in the shared pool.
     #[test]
     fn hashing_and_the_shared_pool_do_not_block_each_other() {
-        let shared = tokio::runtime::Builder::new_current_thread()
+        let runtime = tokio::runtime::Builder::new_current_thread()
             .max_blocking_threads(1)
             .build()
             .unwrap();
-        shared.block_on(async {
+        runtime.block_on(async {
             let passwords = Passwords::new(FAST);
-            let (release, held) = std::sync::mpsc::channel::<()>();
-            let busy = tokio::task::spawn_blocking(move || held.recv());
+            let (release, release_signal) = std::sync::mpsc::channel::<()>();
+            let busy = tokio::task::spawn_blocking(move || release_signal.recv());
             assert!(passwords.hash(secret("x")).await.is_ok());
             release.send(()).unwrap();
             busy.await.unwrap().unwrap();
-            let (release, held) = std::sync::mpsc::channel::<()>();
-            let hashing = passwords.run(move || held.recv());
+            let (release, release_signal) = std::sync::mpsc::channel::<()>();
+            let hashing = passwords.run(move || release_signal.recv());
             tokio::pin!(hashing);
             assert!(futures::poll!(&mut hashing).is_pending());
             tokio::task::spawn_blocking(|| ()).await.unwrap();
@@ -274,8 +277,8 @@ mod tests {
         let nice = || rustix::process::nice(0).unwrap();
         let passwords = Passwords::new(FAST);
         let own_niceness = nice();
-        let hashing = passwords.run(nice).await.unwrap();
-        assert_eq!(hashing, (own_niceness + HASHING_NICENESS).min(19));
+        let hashing_niceness = passwords.run(nice).await.unwrap();
+        assert_eq!(hashing_niceness, (own_niceness + HASHING_NICENESS).min(19));
         assert_eq!(nice(), own_niceness);
     }
 }

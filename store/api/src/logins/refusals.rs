@@ -1,4 +1,4 @@
-//! Counts logins that are refused before their password is checked, by reason.
+//! Counts logins that are refused before their password is checked. Each reason has its own counter.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Writes at most one log line per interval, because there can be thousands of refusals per second.
+/// At most one log line is written per interval, because there can be thousands of refusals per second.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Why a login is refused.
@@ -23,7 +23,7 @@ pub enum Reason {
 impl Reason {
     pub const ALL: [Reason; 3] = [Reason::LongName, Reason::ManyFailures, Reason::ManyWaiting];
 
-    /// The value of the label `reason`.
+    /// The value of the metric label `reason`.
     pub fn label(self) -> &'static str {
         match self {
             Reason::LongName => "name too long",

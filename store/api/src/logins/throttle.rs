@@ -63,7 +63,7 @@ fn network(address: Option<IpAddr>) -> IpAddr {
 }
 
 impl Throttle {
-    /// `attempts_per_minute` 0 means no limit.
+    /// If `attempts_per_minute` is 0, there is no limit.
     pub fn new(attempts_per_minute: u32) -> Throttle {
         Throttle {
             attempts_per_minute,
@@ -90,15 +90,15 @@ impl Throttle {
         let name: String = user.chars().take(NAME_CHARACTERS).collect();
         let user_at_address = (network(address), name.into());
         let mut state = self.state.lock();
-        let trusted = state.trusted_users.get(&user_at_address).cloned();
-        let is_untrusted = trusted.is_none();
-        if let Some(amount) = self.amount()
+        let own_queue = state.trusted_users.get(&user_at_address).cloned();
+        let is_untrusted = own_queue.is_none();
+        if let Some(amount) = self.amount_per_failure()
             && !state.count_failure(&user_at_address, is_untrusted, now, amount)
         {
             return None;
         }
         let queue =
-            trusted.unwrap_or_else(|| state.queue(user_at_address.0, &self.untrusted_queues));
+            own_queue.unwrap_or_else(|| state.queue(user_at_address.0, &self.untrusted_queues));
         drop(state);
         Some(Attempt {
             throttle: self,
@@ -109,14 +109,14 @@ impl Throttle {
     }
 
     /// What one failure adds to a bucket. `None` without a limit.
-    fn amount(&self) -> Option<Duration> {
+    fn amount_per_failure(&self) -> Option<Duration> {
         WINDOW.checked_div(self.attempts_per_minute)
     }
 }
 
 impl State {
     /// Counts the login as a failure in advance; a successful login subtracts it again. Returns false
-    /// if a limit refuses the login. Such a login is not stored in any table.
+    /// if a limit refuses the login. A refused login is not stored in any table.
     fn count_failure(
         &mut self,
         user_at_address: &UserAtAddress,
@@ -124,18 +124,18 @@ impl State {
         now: Instant,
         amount: Duration,
     ) -> bool {
-        let part = amount / UNTRUSTED_FACTOR;
+        let address_amount = amount / UNTRUSTED_FACTOR;
         if is_untrusted
             && !self
                 .untrusted_failures_by_address
-                .add(&user_at_address.0, now, part)
+                .add(&user_at_address.0, now, address_amount)
         {
             return false;
         }
         let is_allowed = self.failures_by_user.add(user_at_address, now, amount);
         if !is_allowed && is_untrusted {
             self.untrusted_failures_by_address
-                .subtract(&user_at_address.0, now, part);
+                .subtract(&user_at_address.0, now, address_amount);
         }
         is_allowed
     }
@@ -186,15 +186,17 @@ impl Attempt<'_> {
 
     fn record_success_at(self, now: Instant) {
         let mut state = self.throttle.state.lock();
-        if let Some(amount) = self.throttle.amount() {
+        if let Some(amount) = self.throttle.amount_per_failure() {
             state
                 .failures_by_user
                 .subtract(&self.user_at_address, now, amount);
             if self.is_untrusted {
-                let part = amount / UNTRUSTED_FACTOR;
-                state
-                    .untrusted_failures_by_address
-                    .subtract(&self.user_at_address.0, now, part);
+                let address_amount = amount / UNTRUSTED_FACTOR;
+                state.untrusted_failures_by_address.subtract(
+                    &self.user_at_address.0,
+                    now,
+                    address_amount,
+                );
             }
         }
         state.trust(self.user_at_address, &self.throttle.trusted_queues);
@@ -209,7 +211,8 @@ mod tests {
         Some(IpAddr::from([192, 0, 2, last]))
     }
 
-    fn failures(
+    /// Tries logins that all fail. Returns how many of them the throttle has allowed.
+    fn fail_logins(
         (throttle, now): (&Throttle, Instant),
         user: &str,
         address: Option<IpAddr>,
@@ -219,7 +222,7 @@ mod tests {
         allowed.count() as u32
     }
 
-    fn success((throttle, now): (&Throttle, Instant), user: &str, address: Option<IpAddr>) {
+    fn log_in((throttle, now): (&Throttle, Instant), user: &str, address: Option<IpAddr>) {
         let attempt = throttle.attempt_at(now, user, address);
         attempt
             .expect("the login is allowed")
@@ -230,11 +233,11 @@ mod tests {
     fn failures_of_one_user_at_one_address_are_limited() {
         let (throttle, now) = (Throttle::new(6), Instant::now());
         let at = (&throttle, now);
-        assert_eq!(failures(at, "a", address(1), 1000), 6);
-        assert_eq!(failures(at, "a", address(2), 1), 1, "another address");
-        assert_eq!(failures(at, "b", address(1), 1), 1, "another user");
+        assert_eq!(fail_logins(at, "a", address(1), 1000), 6);
+        assert_eq!(fail_logins(at, "a", address(2), 1), 1, "another address");
+        assert_eq!(fail_logins(at, "b", address(1), 1), 1, "another user");
         let later = (&throttle, now + Duration::from_secs(21));
-        assert_eq!(failures(later, "a", address(1), 1000), 2);
+        assert_eq!(fail_logins(later, "a", address(1), 1000), 2);
     }
 
     #[test]
@@ -242,26 +245,26 @@ mod tests {
         let (throttle, unlimited) = (Throttle::new(6), Throttle::new(0));
         let now = Instant::now();
         let at = (&throttle, now);
-        (0..1000).for_each(|_| success(at, "a", address(1)));
-        assert_eq!(failures(at, "a", address(1), 1000), 6);
-        assert_eq!(failures((&unlimited, now), "a", None, 1000), 1000);
+        (0..1000).for_each(|_| log_in(at, "a", address(1)));
+        assert_eq!(fail_logins(at, "a", address(1), 1000), 6);
+        assert_eq!(fail_logins((&unlimited, now), "a", None, 1000), 1000);
     }
 
     #[test]
     fn guesses_with_many_names_are_limited_per_address() {
         let throttle = Throttle::new(6);
         let at = (&throttle, Instant::now());
-        success(at, "friend", address(1));
+        log_in(at, "friend", address(1));
         let allowed: u32 = (0..1000)
-            .map(|number| failures(at, &number.to_string(), address(1), 1))
+            .map(|number| fail_logins(at, &number.to_string(), address(1), 1))
             .sum();
         assert_eq!(allowed, 6 * UNTRUSTED_FACTOR);
         assert_eq!(
             throttle.state.lock().failures_by_user.len(),
             allowed as usize
         );
-        assert_eq!(failures(at, "friend", address(1), 1), 1);
-        assert_eq!(failures(at, "newcomer", address(2), 1), 1);
+        assert_eq!(fail_logins(at, "friend", address(1), 1), 1);
+        assert_eq!(fail_logins(at, "newcomer", address(2), 1), 1);
     }
 
     #[test]
@@ -274,10 +277,10 @@ mod tests {
             let throttle = Throttle::new(6);
             let at = (&throttle, Instant::now());
             for number in 0..1000 {
-                failures(at, &number.to_string(), parsed(flood), 1);
+                fail_logins(at, &number.to_string(), parsed(flood), 1);
             }
-            assert_eq!(failures(at, "newcomer", parsed(same), 1), 0, "{same}");
-            assert_eq!(failures(at, "newcomer", parsed(other), 1), 1, "{other}");
+            assert_eq!(fail_logins(at, "newcomer", parsed(same), 1), 0, "{same}");
+            assert_eq!(fail_logins(at, "newcomer", parsed(other), 1), 1, "{other}");
         }
     }
 
@@ -289,7 +292,7 @@ mod tests {
         let first = queue("a", address(1));
         assert!(Arc::ptr_eq(&first, &queue("b", address(1))));
         assert!(!Arc::ptr_eq(&first, &queue("a", address(2))));
-        success((&throttle, now), "a", address(1));
+        log_in((&throttle, now), "a", address(1));
         let trusted = queue("a", address(1));
         assert!(!Arc::ptr_eq(&first, &trusted));
         assert!(Arc::ptr_eq(&trusted, &queue("a", address(1))));
@@ -301,10 +304,10 @@ mod tests {
         let at = (&throttle, Instant::now());
         let hosts = THROTTLED_USERS.max(THROTTLED_NETWORKS) as u32 + 9;
         for host in 0..hosts {
-            failures(at, "a", Some(IpAddr::from(host.to_be_bytes())), 1);
+            fail_logins(at, "a", Some(IpAddr::from(host.to_be_bytes())), 1);
         }
         for number in 0..TRUSTED_USERS + 9 {
-            success(at, &number.to_string(), address(2));
+            log_in(at, &number.to_string(), address(2));
         }
         let state = throttle.state.lock();
         assert!(state.failures_by_user.len() <= THROTTLED_USERS);

@@ -1,4 +1,4 @@
-//! Durations of apply, snapshots from the leader, and compactions.
+//! Durations of apply, of receiving snapshots from the leader, and of compactions.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -12,8 +12,8 @@ use super::{Buckets, Histogram, Registry};
 /// Requests above this duration count as slow: `--warning-apply-duration` of etcd.
 const SLOW_APPLY: Duration = Duration::from_millis(100);
 
-/// Durations by operation. The requests of a batch are applied together, so each counts with the
-/// duration of the batch.
+/// Durations by operation. The requests of a batch are applied together, so each request is
+/// recorded with the duration of the whole batch.
 pub struct ApplyMetrics {
     seconds: HistogramVec,
     /// Two series for each [`Operation`]: index 0 for failed requests, index 1 for successful ones.
@@ -62,7 +62,7 @@ pub struct InstallMetrics {
     pub in_progress: IntGauge,
     /// The time from receiving the first file until the new store is open.
     pub receive_durations: Histogram,
-    /// Checking, syncing and opening the files. This is a part of `receive_durations`.
+    /// The time to check, sync and open the files. It is a part of `receive_durations`.
     pub sync_durations: Histogram,
 }
 

@@ -9,6 +9,7 @@ use super::Registry;
 /// A check of `/livez` or `/readyz`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Check {
+    /// The endpoint that has this check: `livez` or `readyz`.
     pub kind: &'static str,
     pub name: &'static str,
     pub test: CheckTest,
@@ -35,7 +36,7 @@ const fn check(kind: &'static str, name: &'static str, test: CheckTest) -> Check
 }
 
 pub struct CheckCounters {
-    last: IntGaugeVec,
+    last_result: IntGaugeVec,
     totals: IntCounterVec,
     /// For each check that has run: its last result, and how often it failed and passed.
     series: [OnceLock<(IntGauge, [IntCounter; 2])>; CHECKS.len()],
@@ -44,7 +45,7 @@ pub struct CheckCounters {
 impl CheckCounters {
     pub fn new(registry: &Registry) -> Self {
         CheckCounters {
-            last: registry.gauges(
+            last_result: registry.gauges(
                 "etcd_server_healthcheck",
                 "The result of each kind of healthcheck.",
                 &["name", "type"],
@@ -60,13 +61,13 @@ impl CheckCounters {
 
     /// Counts a result. `check` is the index in [`CHECKS`].
     pub fn count(&self, check: usize, passed: bool) {
-        let (last, totals) = self.series[check].get_or_init(|| {
+        let (last_result, totals) = self.series[check].get_or_init(|| {
             let Check { kind, name, .. } = CHECKS[check];
             let total = |status| self.totals.with_label_values(&[name, status, kind]);
-            let last = self.last.with_label_values(&[name, kind]);
-            (last, ["error", "success"].map(total))
+            let last_result = self.last_result.with_label_values(&[name, kind]);
+            (last_result, ["error", "success"].map(total))
         });
-        last.set(passed.into());
+        last_result.set(passed.into());
         totals[usize::from(passed)].inc();
     }
 }

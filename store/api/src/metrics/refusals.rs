@@ -15,8 +15,8 @@ type Counter = Arc<AtomicU64>;
 pub struct RefusalCounters(Arc<Mutex<BTreeMap<&'static str, Counter>>>);
 
 impl RefusalCounters {
-    /// Counts one refusal. `limit` becomes the label `limit` of `mainstay_refused_total`, so it
-    /// must come from the code and never from a request.
+    /// Counts one refusal. The argument becomes the label `limit` of `mainstay_refused_total`, so
+    /// it must come from the code and never from a request.
     pub fn count(&self, limit: &'static str) {
         self.counter(limit).fetch_add(1, Relaxed);
     }
@@ -30,8 +30,9 @@ impl RefusalCounters {
     /// All limits with the number of their refusals, sorted by name.
     pub fn all(&self) -> Vec<(&'static str, u64)> {
         let counters = self.0.lock();
-        let read = counters.iter();
-        read.map(|(limit, count)| (*limit, count.load(Relaxed)))
+        let entries = counters.iter();
+        entries
+            .map(|(limit, count)| (*limit, count.load(Relaxed)))
             .collect()
     }
 }
@@ -42,12 +43,12 @@ mod tests {
 
     #[test]
     fn a_limit_is_on_the_page_before_it_refuses_anything() {
-        let refused = RefusalCounters::default();
-        let counter = refused.counter("b");
-        refused.clone().count("a");
-        assert_eq!(refused.all(), [("a", 1), ("b", 0)]);
+        let refusals = RefusalCounters::default();
+        let counter = refusals.counter("b");
+        refusals.clone().count("a");
+        assert_eq!(refusals.all(), [("a", 1), ("b", 0)]);
         counter.fetch_add(2, Relaxed);
-        refused.count("b");
-        assert_eq!(refused.all(), [("a", 1), ("b", 3)]);
+        refusals.count("b");
+        assert_eq!(refusals.all(), [("a", 1), ("b", 3)]);
     }
 }

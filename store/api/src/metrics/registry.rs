@@ -1,7 +1,8 @@
 //! Creates counters, gauges and histograms with the crate `prometheus`.
 //!
-//! The operator uses `prometheus-client`, which does not fit here. It cannot write summaries, or
-//! counters whose names do not end with `_total`, and etcd has both. Its histograms also take a lock.
+//! The operator uses `prometheus-client`, but that crate does not suit the server. etcd has summaries,
+//! and counters whose names do not end with `_total`. `prometheus-client` can write neither. Its
+//! histograms also take a lock.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Measurements of the log, the store and apply.
+//! Measurements of the log, of the store, and of applying log entries.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub struct StorageMetrics {
     /// Each write is one batch.
     pub wal_write: Histogram,
     pub backend_commit: Histogram,
-    /// Includes padding. This is a gauge in etcd too, although its name ends with `_total`.
+    /// The bytes written to the log, including padding. This is a gauge in etcd too, although its name ends with `_total`.
     pub wal_bytes: IntGauge,
     pub wal_records: IntCounter,
     pub wal_batches: IntCounter,
@@ -34,9 +34,9 @@ impl Observer for StorageMetrics {
         self.installs.in_progress.set(in_progress.into());
     }
 
-    fn received(&self, took: Duration, synced: Duration) {
+    fn snapshot_received(&self, took: Duration, sync_time: Duration) {
         self.installs.receive_durations.observe(took);
-        self.installs.sync_durations.observe(synced);
+        self.installs.sync_durations.observe(sync_time);
     }
 }
 

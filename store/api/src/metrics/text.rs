@@ -1,4 +1,4 @@
-//! Collects the samples of one page. The crate `prometheus` writes them in the text format.
+//! Collects the samples for one page of metrics. The crate `prometheus` writes them in the text format.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub struct MetricsText(BTreeMap<String, MetricFamily>);
 /// Adds samples to one metric.
 pub struct Family<'a>(&'a mut MetricFamily);
 
-/// Names and values.
+/// The name and the value of each label.
 type Labels<'a> = &'a [(&'a str, &'a str)];
 
 impl MetricsText {
@@ -51,7 +51,7 @@ impl MetricsText {
     pub fn finish(self) -> String {
         let mut text = String::new();
         for family in self.0.into_values() {
-            // This fails only for a metric without samples, and then it writes nothing.
+            // Encoding fails only for a metric without samples. The encoder then writes nothing.
             let _ = TextEncoder.encode_utf8(&[family], &mut text);
         }
         text

@@ -50,12 +50,12 @@ async fn propose_change(
     }
 }
 
-/// Reads users and roles linearizably. Checks the permission with the same registry that it
-/// returns, because apply can publish another one at any time.
+/// Reads users and roles linearizably. Apply can publish a new registry at any time, so this function
+/// identifies the caller and checks its permissions with the same registry that it returns.
 async fn read_registry(
     context: &Context,
     metadata: &RequestMetadata,
-    require: impl FnOnce(&PermissionCheck<'_>) -> Result<(), AuthError>,
+    check_permission: impl FnOnce(&PermissionCheck<'_>) -> Result<(), AuthError>,
 ) -> Result<Arc<Registry>, Status> {
     context.read_barrier().await?;
     let (caller, registry) = context
@@ -68,7 +68,7 @@ async fn read_registry(
             caller: &caller,
             leases: &context.leases,
         };
-        require(&check).map_err(Error::from)?;
+        check_permission(&check).map_err(Error::from)?;
     }
     Ok(registry)
 }
@@ -123,13 +123,13 @@ pub async fn authenticate(
             .logins
             .verify(&name, &password, &metadata.credentials)
             .await?;
-        if let Some(signed) = context.logins.sign_token(&name, &verified).await {
+        if let Some(token) = context.logins.sign_token(&name, &verified).await {
             return Ok(AuthenticateResponse {
                 header: Some(context.header()),
-                token: signed?.to_string(),
+                token: token?.to_string(),
             });
         }
-        // If users have changed while the password was verified, verify it again.
+        // If users have changed since the password was verified, the loop verifies the password again.
         if let Some(response) = propose_token(&context, &name, verified).await? {
             return Ok(response);
         }
@@ -149,10 +149,10 @@ async fn propose_token(
         token_hash: Bytes::copy_from_slice(&new_token.hash()),
         auth_revision: verified.auth_revision,
     });
-    let proposed = context
+    let proposal = context
         .node
         .propose_for(Caller::Unauthenticated, body, context.deadline());
-    match proposed.await {
+    match proposal.await {
         Ok(Outcome::Authenticated { index, revision }) => Ok(Some(AuthenticateResponse {
             header: Some(header::at(&context.node, revision)),
             token: new_token.token(index),

@@ -1,9 +1,10 @@
 //! Checks the permission for a long-running call again when users or roles change.
 //!
 //! etcd checks only at the start, so a stream continues after its user has lost the permission.
-//! Here the call ends with the error that a new call would get. The user of the call is determined
-//! at its start: the call continues after its token has expired. But a call with a token ends when
-//! the password of its user changes.
+//! Mainstay ends the call with the error that a new call would get.
+//!
+//! The user is identified when the call starts, so the call continues after its token has expired.
+//! But a call with a token ends when the password of the user changes.
 
 use std::sync::Arc;
 
@@ -65,8 +66,8 @@ impl AuthMonitor {
         self.changes.borrow_and_update().clone()
     }
 
-    /// Returns the user of the call with the auth revision of `registry`. So only the permissions in
-    /// this registry matter, not the age of the credentials.
+    /// Returns the user of the call, as if the credentials had been verified at the auth revision of
+    /// `registry`. So only the permissions in this registry matter, not the age of the credentials.
     pub async fn current_caller(&mut self, registry: &Registry) -> Result<Caller, Error> {
         let initial_caller = match &self.initial_caller {
             Some(caller) => caller.clone(),
@@ -93,8 +94,8 @@ impl AuthMonitor {
     {
         loop {
             let registry = self.changed().await;
-            if let Err(refused) = self.check(&registry, &require).await {
-                return refused;
+            if let Err(refusal) = self.check(&registry, &require).await {
+                return refusal;
             }
         }
     }
@@ -166,12 +167,12 @@ impl AuthMonitor {
                     // Apply may have changed the permission while the message was read.
                     return match self.check_if_changed(require).await {
                         Ok(()) => message,
-                        Err(refused) => Some(Err(refused.into())),
+                        Err(refusal) => Some(Err(refusal.into())),
                     };
                 }
             };
-            if let Err(refused) = self.check(&registry, require).await {
-                return Some(Err(refused.into()));
+            if let Err(refusal) = self.check(&registry, require).await {
+                return Some(Err(refusal.into()));
             }
         }
     }

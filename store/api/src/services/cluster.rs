@@ -115,10 +115,10 @@ fn header(context: &Context) -> Option<ResponseHeader> {
 
 fn members(context: &Context) -> Vec<pb::Member> {
     let members = context.node.members().into_iter();
-    members.map(to_response).collect()
+    members.map(member_to_proto).collect()
 }
 
-fn to_response(member: Member) -> pb::Member {
+fn member_to_proto(member: Member) -> pb::Member {
     pb::Member {
         id: member.id,
         name: member.name,

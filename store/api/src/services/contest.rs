@@ -1,9 +1,9 @@
 //! The common part of locks and elections. Contenders are keys with the same prefix. Each key has
 //! the lease of its owner. The key that was created first has won.
 //!
-//! The rules are those of the etcd client library, so its sessions, mutexes and elections work
-//! together with the keys created here. A contender watches the key that was created just before
-//! its own. So a deletion wakes only one contender.
+//! This module follows the rules of the etcd client library, so its keys work together with the
+//! sessions, mutexes and elections of that library. A contender watches the key that was created
+//! just before its own. So a deletion wakes only one contender.
 
 mod keys;
 
@@ -36,7 +36,7 @@ const SESSION_SECONDS: i64 = 60;
 #[derive(Clone, Copy, Debug)]
 pub struct Session {
     pub lease: i64,
-    /// The lease was created here, and the client does not know it yet.
+    /// Whether [`Session::open`] has created the lease. The client does not know such a lease yet.
     is_new: bool,
 }
 
@@ -61,8 +61,9 @@ impl Session {
     }
 }
 
-/// The key of a contender. If this value is dropped before [`Contender::keep_key`] is called, the
-/// key is deleted: the client has disconnected or gets an error, so it would never learn that it has won.
+/// The key of a contender. Dropping this value deletes the key, unless [`Contender::keep_key`] was called.
+/// The key must not stay if the client has disconnected or gets an error: the client would never learn that
+/// it has won.
 pub struct Contender {
     context: Arc<Context>,
     metadata: RequestMetadata,
@@ -149,14 +150,14 @@ impl Contender {
         let mut auth_monitor = AuthMonitor::new(self.context.clone(), self.metadata.clone());
         let first_key = first_key_request(&self.prefix);
         // A contender must be allowed to write its own key and to read those of others.
-        let require = |check: &PermissionCheck<'_>| {
+        let check_rights = |check: &PermissionCheck<'_>| {
             check.range(&first_key)?;
             check.keys(Access::Write, &self.key, b"")
         };
         auth_monitor.begin().await?;
         tokio::select! {
             biased;
-            refused = auth_monitor.wait_until_denied(require) => return Err(refused.into()),
+            refusal = auth_monitor.wait_until_denied(check_rights) => return Err(refusal.into()),
             result = self.wait_for_earlier_keys() => result?,
         }
         match self.still_has_key().await? {
@@ -220,9 +221,9 @@ impl Drop for Contender {
                 log_failure(lease::revoke(context, metadata, request).await.err());
             });
         } else if revision != 0 {
-            // If the revision is unknown (0), the key stays until its lease ends, as in etcd. Deleting it
-            // is not safe: a client that tries again with this lease gets the same key, and may have won
-            // already.
+            // If the revision is unknown (0), the key stays until its lease ends, as in etcd. Deleting the
+            // key without its revision is not safe: a client that tries again with this lease gets the same
+            // key, and may have won already.
             runtime.spawn(async move {
                 log_failure(resign(context, metadata, &key, revision).await.err())
             });
@@ -296,7 +297,7 @@ mod tests {
         let status = with_code_unknown(Error::LeaseNotFound.into());
         assert_eq!(status.code(), Code::Unknown);
         assert_eq!(status.message(), Error::LeaseNotFound.text());
-        let late = with_code_unknown(Error::DeadlineExceeded.into());
-        assert_eq!(late.code(), Code::DeadlineExceeded);
+        let timeout = with_code_unknown(Error::DeadlineExceeded.into());
+        assert_eq!(timeout.code(), Code::DeadlineExceeded);
     }
 }

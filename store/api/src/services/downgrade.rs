@@ -29,10 +29,10 @@ pub async fn downgrade(
     let encoded_bytes = request.encoded_len();
     match DowngradeAction::try_from(request.action) {
         Ok(DowngradeAction::Validate) => {
-            target(&context, &request).await?;
+            validated_target(&context, &request).await?;
         }
         Ok(DowngradeAction::Enable) => {
-            let target_version = target(&context, &request).await?.to_string();
+            let target_version = validated_target(&context, &request).await?.to_string();
             propose(&context, &metadata, target_version, encoded_bytes).await?;
         }
         Ok(DowngradeAction::Cancel) => {
@@ -62,7 +62,10 @@ pub fn info(context: &Context) -> DowngradeInfo {
 }
 
 /// Returns the version in the request, if the cluster can be downgraded to it now.
-async fn target(context: &Context, request: &DowngradeRequest) -> Result<Version, Status> {
+async fn validated_target(
+    context: &Context,
+    request: &DowngradeRequest,
+) -> Result<Version, Status> {
     let target = parse(&request.version)?;
     context.read_barrier().await?;
     check_target(&cluster_version(context)?, &target)?;
@@ -114,9 +117,9 @@ mod tests {
 
     #[test]
     fn versions_are_read_as_in_etcd() {
-        let six = Version::new(3, 6, 0);
+        let expected = Version::new(3, 6, 0);
         for good in ["3.6", "3.6.0", "3.6.9", "3.6.1-rc.2"] {
-            assert_eq!(parse(good), Ok(six.clone()), "{good}");
+            assert_eq!(parse(good), Ok(expected.clone()), "{good}");
         }
         for wrong in ["", "v3.6", "3", "3.x", "3.6.0.0", "3*.9"] {
             assert_eq!(parse(wrong), Err(Error::WrongDowngradeFormat), "{wrong}");
@@ -125,11 +128,11 @@ mod tests {
 
     #[test]
     fn only_a_downgrade_by_one_minor_version_is_allowed() {
-        let now = Version::new(3, 7, 0);
-        assert_eq!(check_target(&now, &Version::new(3, 6, 0)), Ok(()));
+        let current = Version::new(3, 7, 0);
+        assert_eq!(check_target(&current, &Version::new(3, 6, 0)), Ok(()));
         for (major, minor) in [(3, 7), (3, 5), (3, 8), (2, 6), (4, 6)] {
-            let refused = check_target(&now, &Version::new(major, minor, 0));
-            assert_eq!(refused, Err(Error::InvalidDowngradeTarget));
+            let result = check_target(&current, &Version::new(major, minor, 0));
+            assert_eq!(result, Err(Error::InvalidDowngradeTarget));
         }
         let first = Version::new(3, 0, 0);
         assert!(check_target(&first, &first).is_err());

@@ -28,7 +28,7 @@ pub async fn check(
     }
 }
 
-/// Sends the status once. It does not change while the process runs.
+/// Sends the status only once, because the status does not change while the process runs.
 pub async fn watch<B: IncomingBody>(
     context: Arc<Context>,
     mut messages: MessageReader<B>,
@@ -57,10 +57,10 @@ mod tests {
 
     #[test]
     fn only_the_whole_server_has_a_status() {
-        let named = HealthCheckRequest {
+        let kv_request = HealthCheckRequest {
             service: "etcdserverpb.KV".into(),
         };
-        assert_eq!(status_of(&named), ServingStatus::ServiceUnknown);
+        assert_eq!(status_of(&kv_request), ServingStatus::ServiceUnknown);
         assert_eq!(
             status_of(&HealthCheckRequest::default()),
             ServingStatus::Serving

@@ -46,8 +46,8 @@ impl KeyWatch {
         })
     }
 
-    /// Returns the next event with its response header. Returns `None` if the watch was cancelled,
-    /// because the next revision is compacted. The caller must then read the store again.
+    /// Returns the next event with its response header. Returns `None` if the hub has cancelled the
+    /// watch because the next revision is compacted. The caller must then read the store again.
     pub async fn next(&mut self) -> Result<Option<(ResponseHeader, Event)>, Status> {
         loop {
             if let Some(event) = self.events.pop_front() {

@@ -137,12 +137,12 @@ pub async fn txn(
     request: TxnRequest,
 ) -> Result<TxnResponse, Status> {
     let started = Instant::now();
-    let result = txn_ops(&context, metadata, request).await;
+    let result = run_txn(&context, metadata, request).await;
     context.metrics.txn_seconds.observe(started, result.is_ok());
     result
 }
 
-async fn txn_ops(
+async fn run_txn(
     context: &Context,
     metadata: RequestMetadata,
     request: TxnRequest,

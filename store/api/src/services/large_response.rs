@@ -149,17 +149,17 @@ mod tests {
     }
 
     #[test]
-    fn many_small_records_and_compressed_responses_count_as_long_earlier() {
+    fn many_small_records_make_a_response_long_and_gzip_has_a_lower_limit() {
         let leases = LeaseLeasesResponse {
             leases: vec![LeaseStatus { id: 1 }; 100_000],
             ..Default::default()
         };
         assert!(!is_short(&leases, Encoding::Identity));
-        let one = RangeResponse {
+        let range = RangeResponse {
             kvs: vec![kv(INLINE_COMPRESSED_BYTES)],
             ..Default::default()
         };
-        assert!(is_short(&one, Encoding::Identity));
-        assert!(!is_short(&one, Encoding::Gzip));
+        assert!(is_short(&range, Encoding::Identity));
+        assert!(!is_short(&range, Encoding::Gzip));
     }
 }

@@ -1,5 +1,5 @@
 //! The Lease service. Granting and revoking are log entries. Renewals and queries go to the leader,
-//! because only the leader measures the time.
+//! because only the leader measures the remaining time of leases.
 
 use std::sync::Arc;
 
@@ -144,7 +144,7 @@ pub async fn time_to_live(
         context.read_barrier().await?;
         let permit =
             permit_keys_of_leases(&context, &metadata, Access::Read, vec![request.id]).await?;
-        // `Leases::keys` waits for the batch that is being applied, and the list can be long.
+        // Use a scan thread: `Leases::keys` waits for the batch that is being applied, and a lease can have many keys.
         let leases = context.leases.clone();
         let keys = context.scan(move |_| Ok(leases.keys(request.id)));
         let keys = keys.await?.unwrap_or_default();
@@ -197,16 +197,16 @@ async fn permit_keys_of_leases(
         return Ok(permit);
     }
     let leases = context.leases.clone();
-    let checked = context.scan(move |_| {
+    let scan = context.scan(move |_| {
         let check = PermissionCheck {
             registry: &registry,
             caller: &caller,
             leases: &leases,
         };
-        let each = ids.iter().try_for_each(|id| check.lease(*id, access));
-        Ok(each.map_err(Error::from)?)
+        let result = ids.iter().try_for_each(|id| check.lease(*id, access));
+        Ok(result.map_err(Error::from)?)
     });
-    checked.await?;
+    scan.await?;
     Ok(permit)
 }
 
@@ -216,14 +216,14 @@ async fn permit_listed_keys(
     metadata: &RequestMetadata,
     keys: &[Bytes],
 ) -> Result<(), Status> {
-    let require = |check: &PermissionCheck<'_>| {
+    let check_keys = |check: &PermissionCheck<'_>| {
         if check.root().is_ok() {
             return Ok(());
         }
         let mut keys = keys.iter();
         keys.try_for_each(|key| check.keys(Access::Read, key, b""))
     };
-    let _ = context.permit(metadata, require).await?;
+    let _ = context.permit(metadata, check_keys).await?;
     Ok(())
 }
 

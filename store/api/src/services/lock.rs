@@ -1,4 +1,5 @@
-//! The Lock service: the first contender owns the lock while its key exists.
+//! The Lock service: each client that wants a lock creates a key. The client with the oldest key owns the lock
+//! until that key is deleted.
 
 use std::sync::Arc;
 

@@ -46,10 +46,10 @@ pub async fn alarm(
 
 /// The status of this member. It does not ask other members.
 pub async fn status(context: Arc<Context>, _: StatusRequest) -> Result<StatusResponse, Status> {
-    let node = context.node.status();
+    let status = context.node.status();
     let size = context.store().size();
     let mut errors = Vec::new();
-    if node.leader.is_none() {
+    if status.leader.is_none() {
         errors.push(Error::NoLeader.text().to_owned());
     }
     errors.extend(context.applied_state.alarms().iter().map(alarm_text));
@@ -57,22 +57,22 @@ pub async fn status(context: Arc<Context>, _: StatusRequest) -> Result<StatusRes
         header: Some(context.header()),
         version: SERVER_VERSION.to_owned(),
         db_size: size.files_bytes,
-        leader: node.leader.unwrap_or(0),
+        leader: status.leader.unwrap_or(0),
         raft_index: context.node.metrics().committed_index,
-        raft_term: node.term,
-        raft_applied_index: node.applied_index,
+        raft_term: status.term,
+        raft_applied_index: status.applied_index,
         errors,
         // Never 0, because tools divide by this value.
         db_size_in_use: size.logical_bytes.max(1),
-        is_learner: node.learner,
+        is_learner: status.learner,
         storage_version: context.storage_version(),
         db_size_quota: context.quota_bytes,
         downgrade_info: Some(downgrade::info(&context)),
     })
 }
 
-/// Formats an alarm as `etcdctl endpoint status` shows it. As in any protobuf text, zero fields are
-/// left out.
+/// Formats an alarm as `etcdctl endpoint status` shows it. As in any protobuf text, fields with
+/// the value 0 are left out.
 fn alarm_text(alarm: &AlarmMember) -> String {
     let member = (alarm.member_id != 0).then(|| format!("memberID:{}", alarm.member_id));
     let kind = (alarm.alarm != 0).then(|| format!("alarm:{}", alarm_name(alarm.alarm)));

@@ -1,5 +1,6 @@
-//! Reads keys of the local store and encodes the response: short reads on the client thread, long
-//! ones on a scan thread. A short read can still return large values; `large_response.rs` handles these.
+//! Reads keys of the local store and encodes the response. A short read runs on the client thread, which serves
+//! the connection. A long read runs on a scan thread. A short read can still have a large response, which
+//! `large_response.rs` encodes.
 
 use bytes::Bytes;
 use mainstay_mvcc::Store;
@@ -102,37 +103,40 @@ mod tests {
             revision: 5,
             ..key.clone()
         }));
-        let all = RangeRequest {
+        let all_keys = RangeRequest {
             range_end: vec![0].into(),
             ..key
         };
-        assert!(!is_short(&all));
+        assert!(!is_short(&all_keys));
         assert!(is_short(&RangeRequest {
             count_only: true,
-            ..all.clone()
+            ..all_keys.clone()
         }));
         assert!(!is_short(&RangeRequest {
             count_only: true,
             revision: 5,
-            ..all.clone()
+            ..all_keys.clone()
         }));
-        let head = RangeRequest {
+        let first_keys = RangeRequest {
             limit: 8,
-            ..all.clone()
+            ..all_keys.clone()
         };
-        assert!(is_short(&head));
-        assert!(!is_short(&RangeRequest { limit: 9, ..all }));
+        assert!(is_short(&first_keys));
+        assert!(!is_short(&RangeRequest {
+            limit: 9,
+            ..all_keys
+        }));
         assert!(!is_short(&RangeRequest {
             sort_order: 2,
-            ..head.clone()
+            ..first_keys.clone()
         }));
         assert!(!is_short(&RangeRequest {
             min_mod_revision: 1,
-            ..head.clone()
+            ..first_keys.clone()
         }));
         assert!(!is_short(&RangeRequest {
             revision: 1,
-            ..head
+            ..first_keys
         }));
     }
 }

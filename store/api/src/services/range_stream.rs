@@ -1,6 +1,6 @@
 //! The RangeStream RPC: sends a long list in chunks. All chunks are read at the same revision.
 //!
-//! A chunk is read when the transport needs it, so a slow client uses the memory of one chunk.
+//! A chunk is read when the transport needs it, so a slow client keeps only one chunk in memory.
 
 mod sorted;
 
@@ -56,14 +56,14 @@ fn chunks(
             .scan(move |store| Cursor::open(store, request, target_bytes))
             .await?;
         loop {
-            let (next, chunk, is_last) = context
+            let (advanced_cursor, chunk, is_last) = context
                 .scan(move |_| {
                     let mut cursor = cursor;
                     let (chunk, is_last) = cursor.chunk(ids)?;
                     Ok((cursor, chunk, is_last))
                 })
                 .await?;
-            cursor = next;
+            cursor = advanced_cursor;
             yield chunk;
             if is_last {
                 break;
@@ -72,7 +72,7 @@ fn chunks(
     }
 }
 
-/// The position of a stream.
+/// The position of a stream in its range of keys.
 struct Cursor {
     pinned: PinnedRead,
     request: RangeRequest,
@@ -86,8 +86,8 @@ struct Cursor {
     sent_keys: i64,
     /// The maximum number of keys in the next chunk.
     chunk_keys: usize,
-    /// The target size of a chunk in bytes. If a chunk misses it by more than a factor of two,
-    /// `chunk_keys` is adjusted for the next chunk.
+    /// The target size of a chunk in bytes. If a chunk has less than half or more than twice this
+    /// size, `chunk_keys` is adjusted for the next chunk.
     target_bytes: usize,
 }
 
@@ -126,7 +126,7 @@ impl Cursor {
     }
 
     /// Returns the complete list, if it must be sorted and is short enough.
-    fn sorted(&self) -> Result<Option<Vec<KeyValue>>, Status> {
+    fn read_sorted(&self) -> Result<Option<Vec<KeyValue>>, Status> {
         let Some(by) = sorted::target(&self.request).filter(|_| self.sent_keys == 0) else {
             return Ok(None);
         };
@@ -149,7 +149,7 @@ impl Cursor {
             .chunk_keys
             .min(usize::try_from(left).unwrap_or(usize::MAX));
         let mut response = RangeResponse::default();
-        if let Some(kvs) = self.sorted()? {
+        if let Some(kvs) = self.read_sorted()? {
             response.kvs = kvs;
         } else if max_keys > 0 {
             response.kvs = self
@@ -168,7 +168,7 @@ impl Cursor {
         }
         let is_last = self.sent_keys >= self.keys_to_send || response.kvs.len() < max_keys;
         let bytes = response.encoded_len();
-        self.chunk_keys = next_chunk(self.chunk_keys, bytes, self.target_bytes);
+        self.chunk_keys = next_chunk_keys(self.chunk_keys, bytes, self.target_bytes);
         if is_last {
             let revision = self.pinned.store_revision();
             response.header = Some(ResponseHeader { revision, ..ids });
@@ -182,9 +182,9 @@ impl Cursor {
     }
 }
 
-/// Returns the number of keys for the next chunk. It doubles if the last chunk had less than half of
-/// `target_bytes`, and halves if that chunk had more than twice `target_bytes`.
-fn next_chunk(keys: usize, bytes: usize, target_bytes: usize) -> usize {
+/// Returns the number of keys for the next chunk. The number doubles if the previous chunk had less
+/// than half of `target_bytes`. It halves if that chunk had more than twice `target_bytes`.
+fn next_chunk_keys(keys: usize, bytes: usize, target_bytes: usize) -> usize {
     if bytes < target_bytes / 2 {
         keys.saturating_mul(2)
     } else if bytes > target_bytes.saturating_mul(2) {
@@ -200,10 +200,10 @@ mod tests {
 
     #[test]
     fn chunks_grow_and_shrink_towards_the_target() {
-        assert_eq!(next_chunk(10, 100, 1000), 20);
-        assert_eq!(next_chunk(20, 500, 1000), 20);
-        assert_eq!(next_chunk(20, 2000, 1000), 20);
-        assert_eq!(next_chunk(20, 2001, 1000), 10);
-        assert_eq!(next_chunk(1, 9000, 1000), 1);
+        assert_eq!(next_chunk_keys(10, 100, 1000), 20);
+        assert_eq!(next_chunk_keys(20, 500, 1000), 20);
+        assert_eq!(next_chunk_keys(20, 2000, 1000), 20);
+        assert_eq!(next_chunk_keys(20, 2001, 1000), 10);
+        assert_eq!(next_chunk_keys(1, 9000, 1000), 1);
     }
 }

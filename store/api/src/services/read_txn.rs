@@ -22,7 +22,7 @@ pub async fn run(
     let permit = context
         .permit(metadata, |check| check.txn(&request))
         .await?;
-    let mut response = if is_quick(&request) {
+    let mut response = if is_short_txn(&request) {
         mainstay_apply::read_txn(&context.store(), &request).map_err(Error::from)?
     } else {
         context
@@ -41,7 +41,7 @@ fn is_serializable(request: &TxnRequest) -> bool {
 
 /// Whether the txn is short enough for the client thread. The number of keys is limited, because each
 /// key can have a value of the maximum size.
-fn is_quick(request: &TxnRequest) -> bool {
+fn is_short_txn(request: &TxnRequest) -> bool {
     ranges(request).all(is_short)
         && ranges(request).map(max_keys).sum::<i64>() <= INLINE_LIST_KEYS
         && request
@@ -99,24 +99,27 @@ mod tests {
             key: "k".into(),
             ..Default::default()
         };
-        let all = RangeRequest {
+        let all_keys = RangeRequest {
             range_end: vec![0].into(),
             ..key.clone()
         };
-        assert!(is_quick(&txn(vec![key.clone()])));
-        assert!(!is_quick(&txn(vec![key.clone(), all.clone()])));
-        let head = RangeRequest { limit: 5, ..all };
-        assert!(is_quick(&txn(vec![head.clone(), key.clone()])));
-        assert!(!is_quick(&txn(vec![head.clone(), head])));
+        assert!(is_short_txn(&txn(vec![key.clone()])));
+        assert!(!is_short_txn(&txn(vec![key.clone(), all_keys.clone()])));
+        let five_keys = RangeRequest {
+            limit: 5,
+            ..all_keys
+        };
+        assert!(is_short_txn(&txn(vec![five_keys.clone(), key.clone()])));
+        assert!(!is_short_txn(&txn(vec![five_keys.clone(), five_keys])));
         assert!(
-            !is_quick(&txn(vec![key.clone(); 9])),
-            "nine values can have 13 MiB"
+            !is_short_txn(&txn(vec![key.clone(); 9])),
+            "nine values can have 13 MiB together, which is too much for the client thread"
         );
         let compare = Compare {
             range_end: vec![0].into(),
             ..Default::default()
         };
-        assert!(!is_quick(&TxnRequest {
+        assert!(!is_short_txn(&TxnRequest {
             compare: vec![compare],
             ..txn(vec![key])
         }));

@@ -22,10 +22,10 @@ use crate::rights::Method;
 
 type ReflectionResponse =
     Pin<Box<dyn Future<Output = Result<Response<TonicBody>, Infallible>> + Send>>;
-/// A service of tonic. The type that tonic returns cannot be named.
+/// A reflection service of tonic, wrapped in a function because the type that tonic returns cannot be named.
 type Reflection = Box<dyn Fn(Request<TonicBody>) -> ReflectionResponse + Send + Sync>;
 
-/// Both API versions. They are built by the first call, because most members never need them.
+/// The services for both API versions. The first call builds them, because most members never need them.
 static SERVICES: OnceCell<Option<Services>> = OnceCell::const_new();
 /// The senders that end the open streams, oldest first. The number of streams is limited, because
 /// every client can open them, and responses are much longer than requests. At the limit, a new
@@ -40,7 +40,7 @@ struct Services {
 
 /// Answers a reflection stream.
 pub async fn respond<B: IncomingBody>(method: Method, request: Request<B>) -> Response<Body> {
-    let revoked = register_stream();
+    let eviction = register_stream();
     let services = SERVICES.get_or_init(|| async {
         // Decoding all descriptors takes too long for the client thread.
         let built = tokio::task::spawn_blocking(build).await;
@@ -59,17 +59,17 @@ pub async fn respond<B: IncomingBody>(method: Method, request: Request<B>) -> Re
     };
     match service(request.map(TonicBody::new)).await {
         Ok(response) => response.map(|body| {
-            let revoked = Some(revoked);
-            Body::tonic(TonicBody::new(ReflectionBody { body, revoked }))
+            let eviction = Some(eviction);
+            Body::tonic(TonicBody::new(ReflectionBody { body, eviction }))
         }),
         Err(never) => match never {},
     }
 }
 
-/// Ends the oldest stream if there are too many. The returned receiver becomes ready when the new
-/// stream must end.
+/// Registers a new stream, and ends the oldest stream if there are too many. The returned receiver
+/// becomes ready when the new stream must end.
 fn register_stream() -> oneshot::Receiver<()> {
-    let (revoke, revoked) = oneshot::channel();
+    let (evict, eviction) = oneshot::channel();
     let mut open = OPEN_STREAMS.lock();
     open.retain(|stream| !stream.is_closed());
     if open.len() >= CONCURRENT_REFLECTION_STREAMS
@@ -77,15 +77,15 @@ fn register_stream() -> oneshot::Receiver<()> {
     {
         let _ = oldest.send(());
     }
-    open.push_back(revoke);
-    revoked
+    open.push_back(evict);
+    eviction
 }
 
-/// The responses of a stream, until it must make room for another.
+/// The responses of a stream. They end early if the stream must make room for a newer stream.
 struct ReflectionBody {
     body: TonicBody,
     /// `None` once the stream was ended.
-    revoked: Option<oneshot::Receiver<()>>,
+    eviction: Option<oneshot::Receiver<()>>,
 }
 
 impl http_body::Body for ReflectionBody {
@@ -96,11 +96,11 @@ impl http_body::Body for ReflectionBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let Some(revoked) = &mut self.revoked else {
+        let Some(eviction) = &mut self.eviction else {
             return Poll::Ready(None);
         };
-        if Pin::new(revoked).poll(cx).is_ready() {
-            self.revoked = None;
+        if Pin::new(eviction).poll(cx).is_ready() {
+            self.eviction = None;
             let end = grpc::trailers(&Error::TooManyRequests.into());
             return Poll::Ready(Some(Ok(Frame::trailers(end))));
         }
@@ -108,7 +108,7 @@ impl http_body::Body for ReflectionBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.revoked.is_none() || self.body.is_end_stream()
+        self.eviction.is_none() || self.body.is_end_stream()
     }
 }
 

@@ -1,8 +1,8 @@
 //! The Snapshot RPC: streams the store of this member as an etcd database file.
 //!
-//! The file is written to the disk first, outside the client thread: its format cannot be streamed,
+//! The file is written to the disk first, outside the client thread: etcd's file format cannot be streamed,
 //! and a slow client must not keep a RocksDB snapshot open. The file has no name, so it disappears
-//! with its last handle, even after a crash. `snapshot/storage.rs` decides where it is stored.
+//! with its last handle, even after a crash. `snapshot/storage.rs` decides where the file is stored.
 
 mod storage;
 
@@ -47,17 +47,17 @@ fn messages_of_backup(
     async_stream::try_stream! {
         let mut backup = build(&context).await?;
         loop {
-            let (next, read) = run_blocking(move || {
+            let (backup_after_read, messages) = run_blocking(move || {
                 let mut backup = backup;
-                let read = backup.read()?;
-                Ok((backup, read))
+                let messages = backup.read()?;
+                Ok((backup, messages))
             })
             .await?;
-            backup = next;
-            if read.is_empty() {
+            backup = backup_after_read;
+            if messages.is_empty() {
                 break;
             }
-            for message in read {
+            for message in messages {
                 yield message;
             }
         }
@@ -75,8 +75,8 @@ struct Backup {
     checksum: Hasher,
     /// The storage version in every message.
     version: String,
-    /// Only a backup that is stored in memory keeps its permit while it is sent. This limits the number
-    /// of such backups.
+    /// The permit from `Context::backup_permits`. Only a backup that is stored in memory keeps its permit
+    /// while it is sent. This limits the number of such backups.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -103,14 +103,14 @@ impl Drop for CancelOnDrop {
 }
 
 async fn build(context: &Context) -> Result<Backup, Status> {
-    let Ok(permit) = context.snapshots.clone().acquire_owned().await else {
+    let Ok(permit) = context.backup_permits.clone().acquire_owned().await else {
         return Err(Error::Stopped.into());
     };
     let (store, scratch) = (context.store(), context.scratch_dir.clone());
     let record_bytes = u64::try_from(store.size().logical_bytes).unwrap_or(0);
     // Reserve the space before reading the free space, because another backup can start meanwhile.
-    let reserved = ReservedSpace::new(&context.reserved_disk_bytes, record_bytes);
-    let free_bytes = storage::free_bytes(&scratch).map(|free| reserved.available(free));
+    let reservation = ReservedSpace::new(&context.reserved_disk_bytes, record_bytes);
+    let free_bytes = storage::free_bytes(&scratch).map(|free| reservation.available(free));
     let Some(storage) = storage::choose(record_bytes, free_bytes) else {
         tracing::warn!(
             free_bytes,
@@ -124,11 +124,11 @@ async fn build(context: &Context) -> Result<Backup, Status> {
     let cancel_token = cancel.0.clone();
     let version = context.storage_version();
     let started = Instant::now();
-    let reserved = (storage == BackupStorage::Disk).then_some(reserved);
+    let reservation = (storage == BackupStorage::Disk).then_some(reservation);
     let backup = run_blocking(move || {
         // The reservation is released when the file is complete. From then on, the free space that the
         // disk reports no longer includes the space of this file.
-        let _reserved = reserved;
+        let _reservation = reservation;
         let file = storage::open(storage, &scratch)?;
         let file = export(&store, file, &cancel_token)?;
         let bytes = file.metadata()?.len();
@@ -163,14 +163,14 @@ impl Backup {
     /// Returns the next messages, or none at the end.
     fn read(&mut self) -> Result<Vec<Bytes>, mainstay_snapshot::Error> {
         let left = self.bytes.saturating_sub(self.sent_bytes);
-        let want = usize::try_from(left).unwrap_or(usize::MAX);
-        let mut buffer = vec![0; want.min(BACKUP_READ_BYTES)];
+        let remaining_bytes = usize::try_from(left).unwrap_or(usize::MAX);
+        let mut buffer = vec![0; remaining_bytes.min(BACKUP_READ_BYTES)];
         self.file.read_exact_at(&mut buffer, self.sent_bytes)?;
         self.checksum.add(&buffer);
-        let mut read = Bytes::from(buffer);
-        let mut messages = Vec::with_capacity(read.len().div_ceil(BACKUP_MESSAGE_BYTES));
-        while !read.is_empty() {
-            let blob = read.split_to(read.len().min(BACKUP_MESSAGE_BYTES));
+        let mut data = Bytes::from(buffer);
+        let mut messages = Vec::with_capacity(data.len().div_ceil(BACKUP_MESSAGE_BYTES));
+        while !data.is_empty() {
+            let blob = data.split_to(data.len().min(BACKUP_MESSAGE_BYTES));
             self.sent_bytes += blob.len() as u64;
             messages.push(self.message(self.bytes - self.sent_bytes, blob));
         }
@@ -183,15 +183,15 @@ where
     T: Send + 'static,
     F: FnOnce() -> Result<T, mainstay_snapshot::Error> + Send + 'static,
 {
-    let failed = |error: String| {
+    let log_failure = |error: String| {
         tracing::error!(error, "a backup failed");
         Status::from(Error::Internal)
     };
     match tokio::task::spawn_blocking(work).await {
-        Ok(Ok(done)) => Ok(done),
+        Ok(Ok(value)) => Ok(value),
         // The client has disconnected.
         Ok(Err(mainstay_snapshot::Error::Cancelled)) => Err(Error::ContextCanceled.into()),
-        Ok(Err(error)) => Err(failed(error.to_string())),
-        Err(error) => Err(failed(error.to_string())),
+        Ok(Err(error)) => Err(log_failure(error.to_string())),
+        Err(error) => Err(log_failure(error.to_string())),
     }
 }

@@ -1,8 +1,8 @@
 //! The Watch service: passes requests to a stream of the hub, and sends the events as the hub has
 //! encoded them.
 //!
-//! The hub limits the memory of a slow client. This service has only one frame of the hub in memory,
-//! and reads the next one when the transport needs it.
+//! The hub limits how much memory the member uses for a slow client. This service has only one frame
+//! of the hub in memory, and reads the next one when the transport needs it.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::metadata::RequestMetadata;
 
-/// The texts with which etcd refuses a new watch. The hub gets them from here, because the crate of
+/// The texts with which etcd refuses a new watch. They are defined in this crate, because the crate of
 /// the hub must not contain texts of etcd.
 pub fn reasons() -> CancelReasons {
     CancelReasons {
@@ -28,8 +28,8 @@ pub fn reasons() -> CancelReasons {
     }
 }
 
-/// Serves one stream until the client disconnects. As in etcd, the stream continues after a
-/// half-close.
+/// Serves one stream until the client disconnects. As in etcd, the stream continues after the client
+/// has closed its sending side (half-close).
 pub async fn watch<B: IncomingBody>(
     context: Arc<Context>,
     messages: MessageReader<B>,
@@ -81,7 +81,7 @@ async fn pass_requests<B: IncomingBody>(
                     is_request_open = false;
                     Ok(())
                 }
-                Err(status) => return canceled(status),
+                Err(status) => return final_status(status),
             },
             registry = rights.changed() => rights.recheck(&control, registry).await,
         };
@@ -103,9 +103,9 @@ async fn wait_until_published(context: &Context) {
     }
 }
 
-/// When the client has disconnected, the stream ends with the error of etcd. The client cannot
-/// receive this error; it only appears in the metrics.
-fn canceled(status: Status) -> Status {
+/// If the client has disconnected, replaces the status with etcd's error "watch canceled". The client
+/// cannot receive this error; it only appears in the metrics.
+fn final_status(status: Status) -> Status {
     if status.code() == tonic::Code::Cancelled {
         Error::WatchCanceled.into()
     } else {
@@ -132,10 +132,10 @@ mod tests {
     }
 
     #[test]
-    fn disconnecting_cancels_the_watches() {
-        let disconnected = canceled(Error::ContextCanceled.into());
+    fn a_disconnect_gives_the_status_watch_canceled() {
+        let disconnected = final_status(Error::ContextCanceled.into());
         assert_eq!(disconnected.message(), "etcdserver: watch canceled");
-        let other = canceled(Status::internal("x"));
+        let other = final_status(Status::internal("x"));
         assert_eq!(other.message(), "x");
     }
 }

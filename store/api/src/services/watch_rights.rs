@@ -2,8 +2,8 @@
 //! change (see `auth_monitor.rs`). A refused watch ends, but its stream continues.
 //!
 //! After a change of users or roles, the stream sends no events until its watches are checked again.
-//! Apply publishes the change before any later write, so a user gets no event that was written after
-//! the user lost the permission.
+//! The applier publishes the change before any later write, so a user gets no event that was written
+//! after the user lost the permission.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ impl<'a> WatchRights<'a> {
         self.auth_monitor.changed().await
     }
 
-    /// Checks the permission for a request and passes it to the hub. Ignores empty requests, and
+    /// Checks the permission and passes the request to the hub. Ignores empty requests, and
     /// request types that this version of the server does not know.
     pub async fn check_and_forward(
         &mut self,
@@ -112,12 +112,12 @@ impl<'a> WatchRights<'a> {
                 .recheck_permissions(|_, _| false, reason(Error::UserEmpty))
                 .await;
         }
-        let allowed = move |key: &[u8], range_end: &[u8]| {
-            let permits = registry.check_access(&caller, Access::Read, key, range_end);
-            permits.is_ok()
+        let is_allowed = move |key: &[u8], range_end: &[u8]| {
+            let result = registry.check_access(&caller, Access::Read, key, range_end);
+            result.is_ok()
         };
         control
-            .recheck_permissions(allowed, reason(Error::PermissionDenied))
+            .recheck_permissions(is_allowed, reason(Error::PermissionDenied))
             .await
     }
 }

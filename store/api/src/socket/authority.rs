@@ -1,6 +1,7 @@
-//! Accepts every `:authority` that grpc-go accepts. The h2 crate resets a stream whose authority is
-//! not valid in a URI (<https://github.com/hyperium/h2/pull/487>), but as the authority, clients
-//! send the path of a unix socket, a list of endpoints, or nothing. gRPC does not use the authority.
+//! Accepts every value of the HTTP/2 header `:authority` that grpc-go accepts. This header normally has
+//! the host and port of the server, and gRPC does not use it. Some clients send the path of a unix
+//! socket, a list of endpoints, or an empty value instead. But the h2 crate resets a stream whose
+//! authority is not valid in a URI (<https://github.com/hyperium/h2/pull/487>).
 //!
 //! We overwrite an invalid authority in place. The new text is as long as the old one, both when
 //! encoded and when decoded. So the frame keeps its length and the HPACK tables of both sides keep
@@ -25,7 +26,8 @@ const IGNORED_NAME_INDEX: u8 = 55;
 /// One byte that encodes a complete header: `accept-charset` from the static table, with an empty value.
 const IGNORED_HEADER: u8 = 0x80 | 15;
 
-/// The maximum number of pseudo headers in a request, including changes of the table size.
+/// We look for the authority in at most this many fields. Only pseudo headers and changes of the table
+/// size can come before the authority.
 const FIELDS_MAX: usize = 6;
 
 /// Characters that are valid in an authority, by the length of their Huffman code in bits.
@@ -50,19 +52,19 @@ pub fn fix_authority(head: FrameHeader, bytes: &mut [u8]) -> Result<bool, TooMan
     Ok(true)
 }
 
-/// Like `fix_authority`, for headers in several frames. These are rare, so copying them is acceptable.
+/// Like `fix_authority`, for headers in several frames. This case is rare, so copying the headers is acceptable.
 fn fix_split_headers(head: FrameHeader, bytes: &mut [u8]) -> Result<bool, TooMany> {
     let Some(parts) = parts(head, bytes) else {
         return Ok(false);
     };
-    let whole = parts.iter().filter_map(|part| bytes.get(part.clone()));
-    let mut block = whole.collect::<Vec<_>>().concat();
+    let fragments = parts.iter().filter_map(|part| bytes.get(part.clone()));
+    let mut block = fragments.collect::<Vec<_>>().concat();
     if fix_block(&mut block)? {
-        let mut left = block.into_iter();
+        let mut fixed_bytes = block.into_iter();
         for part in parts {
             let to = bytes.get_mut(part).unwrap_or_default();
             to.iter_mut()
-                .zip(&mut left)
+                .zip(&mut fixed_bytes)
                 .for_each(|(to, from)| *to = from);
         }
     }
@@ -84,8 +86,8 @@ fn parts(head: FrameHeader, bytes: &[u8]) -> Option<Vec<Range<usize>>> {
         if head.ends_headers() {
             return Some(parts);
         }
-        let following = bytes.get(end..end + HEAD_BYTES)?;
-        match Frames::starting_after(0).next(following) {
+        let next_head_bytes = bytes.get(end..end + HEAD_BYTES)?;
+        match Frames::starting_after(0).next(next_head_bytes) {
             (_, Some(next)) if next.kind == Kind::Continuation => {
                 (at, head) = (end + HEAD_BYTES, next);
             }
@@ -94,7 +96,7 @@ fn parts(head: FrameHeader, bytes: &[u8]) -> Option<Vec<Range<usize>>> {
     }
 }
 
-/// The range of the headers in a payload, without padding and priority.
+/// The range of the headers, without padding and priority, for a payload that starts at the offset `at`.
 fn part(head: FrameHeader, payload: &[u8], at: usize) -> Range<usize> {
     let (mut start, mut end) = (at, at + payload.len());
     if head.kind == Kind::Headers {
@@ -173,19 +175,20 @@ fn fill(block: &mut [u8], range: Range<usize>, with: &[u8]) -> bool {
     }
 }
 
-/// Returns a Huffman-encoded authority whose length is `bytes`, and `characters` after decoding.
+/// Returns a valid authority, Huffman-encoded. It has the given number of characters, and its encoding
+/// has the given number of bytes.
 fn huffman_authority(characters: usize, bytes: usize) -> Option<Vec<u8>> {
     let bits = 8 * bytes;
     let eight_bit_characters = bits.checked_sub(5 * characters)? / 3;
     let mut text = vec![FIVE_BITS; characters];
     text.iter_mut()
         .take(eight_bit_characters)
-        .for_each(|one| *one = EIGHT_BITS);
+        .for_each(|character| *character = EIGHT_BITS);
     if eight_bit_characters > characters {
         let thirteen_bit_characters = (bits - 8 * characters) / 5;
         text.iter_mut()
             .take(thirteen_bit_characters)
-            .for_each(|one| *one = THIRTEEN_BITS);
+            .for_each(|character| *character = THIRTEEN_BITS);
     }
     let mut encoded = Vec::with_capacity(bytes);
     encode(&text, &mut encoded).ok()?;
@@ -234,7 +237,7 @@ mod tests {
 
     fn authority(block: &[u8]) -> Vec<u8> {
         let Some((Field::Literal { value, .. }, _)) = fields::read(block, 2) else {
-            panic!("{block:?}");
+            panic!("expected a literal field in {block:?}");
         };
         value.read(block).unwrap()
     }
@@ -251,10 +254,14 @@ mod tests {
                 let mut fixed = block.clone();
                 assert!(fix_authority(head(4, block.len()), &mut fixed).unwrap());
                 let text = authority(&fixed);
-                assert_eq!(text.len(), invalid.len(), "{invalid} {is_huffman}");
+                assert_eq!(
+                    text.len(),
+                    invalid.len(),
+                    "{invalid}, Huffman: {is_huffman}"
+                );
                 assert!(
                     Authority::try_from(text.as_slice()).is_ok(),
-                    "{invalid} {is_huffman}"
+                    "{invalid}, Huffman: {is_huffman}"
                 );
                 assert_eq!(fixed.len(), block.len());
             }
@@ -312,10 +319,18 @@ mod tests {
         }
         let mut fixed = bytes.clone();
         assert!(fix_authority(first, &mut fixed).unwrap());
-        let second = bytes.len() - right.len();
-        let joined = [&[0, 0x83][..], &fixed[7..7 + left.len()], &fixed[second..]].concat();
+        let right_at = bytes.len() - right.len();
+        let joined = [
+            &[0, 0x83][..],
+            &fixed[7..7 + left.len()],
+            &fixed[right_at..],
+        ]
+        .concat();
         assert!(Authority::try_from(authority(&joined).as_slice()).is_ok());
         assert_eq!(fixed[..7], bytes[..7]);
-        assert_eq!(fixed[7 + left.len()..second], bytes[7 + left.len()..second]);
+        assert_eq!(
+            fixed[7 + left.len()..right_at],
+            bytes[7 + left.len()..right_at]
+        );
     }
 }

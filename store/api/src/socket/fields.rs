@@ -5,9 +5,9 @@ use std::ops::Range;
 use httlib_huffman::{DecoderSpeed, decode};
 
 /// Indices in the static table: of `:authority`, of the last pseudo header, and of the last entry.
-const AUTHORITY: usize = 1;
-const STATIC_PSEUDO: usize = 14;
-const STATIC_TABLE: usize = 61;
+const AUTHORITY_INDEX: usize = 1;
+const LAST_PSEUDO_INDEX: usize = 14;
+const LAST_STATIC_INDEX: usize = 61;
 
 const AUTHORITY_NAME: &[u8] = b":authority";
 
@@ -38,7 +38,7 @@ pub enum Name {
     HpackString(HpackString),
 }
 
-/// A header field.
+/// One item of a header block: a header field, or a change of the size of the dynamic table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Field {
     /// The index of name and value in the static or dynamic table of HPACK.
@@ -46,10 +46,10 @@ pub enum Field {
     Literal {
         name: Name,
         value: HpackString,
-        /// Whether name and value are added to the table of this connection.
+        /// Whether name and value are added to the dynamic table of this connection.
         added_to_table: bool,
     },
-    /// Changes the size of the table. This is not a header field.
+    /// Changes the size of the dynamic table.
     Resize,
 }
 
@@ -61,7 +61,7 @@ impl Field {
             | Field::Literal {
                 name: Name::Index(index),
                 ..
-            } => *index == AUTHORITY,
+            } => *index == AUTHORITY_INDEX,
             Field::Literal {
                 name: Name::HpackString(name),
                 ..
@@ -77,7 +77,7 @@ impl Field {
             | Field::Literal {
                 name: Name::Index(index),
                 ..
-            } => *index <= STATIC_PSEUDO || *index > STATIC_TABLE,
+            } => *index <= LAST_PSEUDO_INDEX || *index > LAST_STATIC_INDEX,
             Field::Literal {
                 name: Name::HpackString(name),
                 ..
@@ -91,7 +91,7 @@ pub fn count(block: &[u8]) -> usize {
     std::iter::successors(Some(0), |at| read(block, *at).map(|(_, next)| next)).count() - 1
 }
 
-/// Reads the field at `at`. Returns it with the position of the next one.
+/// Reads the field at position `at`. Also returns the position of the next field.
 pub fn read(block: &[u8], at: usize) -> Option<(Field, usize)> {
     let first = *block.get(at)?;
     if first & 0x80 != 0 {

@@ -12,18 +12,18 @@ const STRIKES_MAX: u32 = 2;
 /// The minimum time between pings while there is no call. It is long, because nothing has to be kept
 /// alive without a call (grpc-go: `defaultPingTimeout`).
 const IDLE_MIN_TIME: Duration = Duration::from_secs(2 * 60 * 60);
-/// The meaning of `--grpc-keepalive-min-time=0` in grpc-go.
+/// The minimum time between pings with `--grpc-keepalive-min-time=0`, as in grpc-go.
 const DEFAULT_MIN_TIME: Duration = Duration::from_secs(5 * 60);
 
-/// Calls that a client can reset within [`FLOOD_TIME`] (CVE-2023-44487). This is twice the limit
-/// for open calls, because a client that exits cancels all of them.
+/// How many calls a client can reset within [`FLOOD_TIME`] (CVE-2023-44487). This is twice the limit
+/// for open calls, because a client cancels all its open calls when it exits.
 const RESETS_MAX: u32 = 20_000;
 /// How many control frames a client can send within [`FLOOD_TIME`]: settings, priorities, empty data
 /// frames, unknown frames and unnecessary window updates.
 const CONTROL_FRAMES_MAX: u32 = 10_000;
 const FLOOD_TIME: Duration = Duration::from_secs(10);
 /// Window updates that a client needs per data frame: one for the stream, one for the connection.
-const WINDOW_UPDATES_OF_DATA: u32 = 2;
+const WINDOW_UPDATES_PER_DATA_FRAME: u32 = 2;
 
 /// Why a connection is closed with GOAWAY.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ struct FloodCounter {
 
 impl FloodCounter {
     /// Counts a frame. Returns false if more than `max` frames have arrived within [`FLOOD_TIME`].
-    /// Reads the clock only for the first frame and above the limit.
+    /// Reads the clock only for the first frame and for a frame that exceeds the limit.
     fn try_count(&mut self, max: u32) -> bool {
         self.count += 1;
         if self.count == 1 {
@@ -80,7 +80,7 @@ impl FloodCounter {
     }
 }
 
-/// The frames of one connection.
+/// Checks the frames of one connection against the limits.
 pub struct FrameLimits {
     min_ping_interval: Duration,
     last_ping: Option<Instant>,
@@ -149,7 +149,7 @@ impl FrameLimits {
             Kind::Headers | Kind::Data => {
                 self.sent_since_ping = true;
                 if head.kind == Kind::Data {
-                    let more = WINDOW_UPDATES_OF_DATA;
+                    let more = WINDOW_UPDATES_PER_DATA_FRAME;
                     self.window_updates = self.window_updates.saturating_add(more);
                 }
                 if head.ends_stream() {
@@ -235,14 +235,14 @@ mod tests {
             (WINDOW_UPDATE, CONTROL_FRAMES_MAX, TooMany::ControlFrames),
         ] {
             let mut limits = FrameLimits::new(Duration::from_secs(5));
-            let mut passed = 0;
-            let end = loop {
+            let mut accepted_frames = 0;
+            let error = loop {
                 match limits.count_received(head(frame)) {
-                    Ok(()) => passed += 1,
-                    Err(end) => break end,
+                    Ok(()) => accepted_frames += 1,
+                    Err(error) => break error,
                 }
             };
-            assert_eq!((passed, end), (max, too_many));
+            assert_eq!((accepted_frames, error), (max, too_many));
         }
     }
 

@@ -63,7 +63,7 @@ pub struct Frames {
 }
 
 impl Frames {
-    /// The first frame starts after this many bytes.
+    /// Expects the first frame after this many bytes.
     pub fn starting_after(bytes: usize) -> Frames {
         Frames {
             head: [0; HEAD_BYTES],
@@ -100,11 +100,11 @@ impl Frames {
             *to = *from;
         }
         self.head_bytes += part.len();
-        let head = (self.head_bytes == HEAD_BYTES).then(|| self.complete());
+        let head = (self.head_bytes == HEAD_BYTES).then(|| self.finish_head());
         (skipped + part.len(), head)
     }
 
-    fn complete(&mut self) -> FrameHeader {
+    fn finish_head(&mut self) -> FrameHeader {
         let [a, b, c, kind, flags, d, e, f, g] = self.head;
         self.head_bytes = 0;
         self.skip = u32::from_be_bytes([0, a, b, c]) as usize;
@@ -131,23 +131,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heads_are_found_however_the_bytes_are_split() {
+    fn heads_are_found_for_any_split_of_the_bytes() {
         let bytes =
             b"xx\0\0\x03\x00\x01\x80\0\0\x05abc\0\0\0\x01\x04\0\0\0\x07\0\0\x01\x06\x01\0\0\0\0z";
-        let mut whole = Vec::new();
+        let mut heads = Vec::new();
         let mut frames = Frames::starting_after(2);
-        frames.for_each_header(bytes, |head| whole.push(head));
+        frames.for_each_header(bytes, |head| heads.push(head));
         assert!(frames.is_at_frame_boundary());
-        let kinds: Vec<(Kind, u32)> = whole.iter().map(|head| (head.kind, head.stream)).collect();
+        let kinds: Vec<(Kind, u32)> = heads.iter().map(|head| (head.kind, head.stream)).collect();
         let expected = [(Kind::Data, 5), (Kind::Headers, 7), (Kind::Ping, 0)];
         assert_eq!(kinds, expected);
-        assert!(whole[0].ends_stream() && !whole[1].ends_stream() && whole[2].is_ack());
+        assert!(heads[0].ends_stream() && !heads[1].ends_stream() && heads[2].is_ack());
         for size in 1..bytes.len() {
-            let (mut frames, mut cut) = (Frames::starting_after(2), Vec::new());
+            let (mut frames, mut heads_from_pieces) = (Frames::starting_after(2), Vec::new());
             for piece in bytes.chunks(size) {
-                frames.for_each_header(piece, |head| cut.push(head));
+                frames.for_each_header(piece, |head| heads_from_pieces.push(head));
             }
-            assert_eq!(cut, whole, "in pieces of {size}");
+            assert_eq!(heads_from_pieces, heads, "in pieces of {size} bytes");
         }
         let mut frames = Frames::starting_after(0);
         frames.for_each_header(&bytes[2..6], |_| {});

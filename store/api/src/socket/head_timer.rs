@@ -75,13 +75,14 @@ impl HeadTimer {
         head.set_bytes(head.bytes + count)
     }
 
-    /// Call this after the head of each HTTP/2 frame, and after all headers of a request.
+    /// Stops the timer and marks the connection as HTTP/2. Call this function after the head of each
+    /// HTTP/2 frame, and after all headers of a request.
     pub fn complete(&mut self) {
         self.is_http2 = true;
         self.head = None;
     }
 
-    /// Counts `bytes` of incomplete headers over HTTP/2.
+    /// Records the current size of the incomplete headers of an HTTP/2 request.
     pub fn count_headers(
         &mut self,
         connection: &Arc<ConnectionState>,
@@ -96,7 +97,7 @@ impl HeadTimer {
         head.set_bytes(bytes)
     }
 
-    /// Ready when a head has taken too long. The socket calls this when it has no more data.
+    /// Returns an error when a head has taken too long. The socket calls this when it has no more data.
     pub fn check(
         &mut self,
         cx: &mut Context<'_>,

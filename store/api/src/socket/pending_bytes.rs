@@ -6,7 +6,7 @@ use tokio::io::ReadBuf;
 #[derive(Default)]
 pub struct PendingBytes {
     bytes: Vec<u8>,
-    /// How many of them can be passed on.
+    /// How many of the pending bytes can be passed on.
     ready_bytes: usize,
 }
 
@@ -28,24 +28,24 @@ impl PendingBytes {
         self.bytes.is_empty() || self.bytes.len() < buffer.remaining()
     }
 
-    /// Copies the bytes to the buffer, so that the next read adds its bytes after them.
-    /// Returns their number.
+    /// Copies the pending bytes to the buffer, so that the next read appends to them.
+    /// Returns the number of copied bytes.
     pub fn copy_to(&self, buffer: &mut ReadBuf<'_>) -> usize {
         buffer.put_slice(&self.bytes);
         self.bytes.len()
     }
 
-    /// Moves the bytes from position `from` on out of the buffer. They replace the pending bytes.
+    /// Cuts the buffer at position `from`. The bytes that are cut off replace the pending bytes.
     pub fn take_from(&mut self, buffer: &mut ReadBuf<'_>, from: usize) {
         self.bytes.clear();
-        let kept = buffer.filled().get(from..).unwrap_or_default();
-        if !kept.is_empty() {
-            self.bytes.extend_from_slice(kept);
+        let tail = buffer.filled().get(from..).unwrap_or_default();
+        if !tail.is_empty() {
+            self.bytes.extend_from_slice(tail);
             buffer.set_filled(from);
         }
     }
 
-    /// Replaces the bytes. `ready_bytes` of them can be passed on.
+    /// Replaces the pending bytes, and sets how many of them can be passed on.
     pub fn set(&mut self, bytes: Vec<u8>, ready_bytes: usize) {
         (self.bytes, self.ready_bytes) = (bytes, ready_bytes);
     }

@@ -48,11 +48,11 @@ pub fn delete_range(request: &DeleteRangeRequest) -> Vec<KeyValue> {
 }
 
 pub fn txn(request: &TxnRequest, read_only: bool) -> Vec<KeyValue> {
-    let compared = request.compare.iter().map(|compare| &compare.key[..]);
-    let operations = request.success.iter().filter_map(key_of);
+    let compare_keys = request.compare.iter().map(|compare| &compare.key[..]);
+    let success_keys = request.success.iter().filter_map(key_of);
     vec![
-        KeyValue::new("compare_first_key", first(compared)),
-        KeyValue::new("success_first_key", first(operations)),
+        KeyValue::new("compare_first_key", first_key(compare_keys)),
+        KeyValue::new("success_first_key", first_key(success_keys)),
         KeyValue::new("success_first_type", first_type(&request.success)),
         KeyValue::new("success_first_lease", first_lease(&request.success)),
         KeyValue::new("compare_len", count(&request.compare)),
@@ -83,7 +83,7 @@ pub fn lease(id: i64) -> Vec<KeyValue> {
 
 pub fn watch(request: &WatchCreateRequest) -> Vec<KeyValue> {
     // Before etcd creates this span, it replaces an empty key by the first possible key. It also
-    // replaces the `range_end` for "all keys from this one on" by an empty one.
+    // replaces the range end `\0` (no upper bound) by an empty range end.
     let key: &[u8] = match request.key.is_empty() {
         true => b"\0",
         false => &request.key,
@@ -103,7 +103,7 @@ pub fn watch(request: &WatchCreateRequest) -> Vec<KeyValue> {
 }
 
 /// The first non-empty key.
-fn first<'a>(mut keys: impl Iterator<Item = &'a [u8]>) -> String {
+fn first_key<'a>(mut keys: impl Iterator<Item = &'a [u8]>) -> String {
     keys.find(|key| !key.is_empty())
         .map(text)
         .unwrap_or_default()
@@ -131,11 +131,11 @@ fn first_type(operations: &[RequestOp]) -> &'static str {
 
 /// The lease of the first put, or -1.
 fn first_lease(operations: &[RequestOp]) -> i64 {
-    let mut puts = operations.iter().filter_map(|op| match &op.request {
+    let mut leases = operations.iter().filter_map(|op| match &op.request {
         Some(Request::RequestPut(put)) => Some(put.lease),
         _ => None,
     });
-    puts.next().unwrap_or(-1)
+    leases.next().unwrap_or(-1)
 }
 
 #[cfg(test)]

@@ -56,7 +56,12 @@ fn harness_with_auth() -> Harness {
         grant("alice", "tenant"),
         Body::AuthEnable(AuthEnable {}),
     ]);
-    assert!(replies.expect("a batch").iter().all(Result::is_ok));
+    assert!(
+        replies
+            .expect("the batch is applied")
+            .iter()
+            .all(Result::is_ok)
+    );
     harness
 }
 
@@ -91,7 +96,7 @@ fn txn(request: Request) -> TxnRequest {
 }
 
 #[test]
-fn a_nested_operation_needs_the_same_permission() {
+fn an_operation_needs_the_same_permission_at_every_depth_of_a_txn() {
     let mut harness = harness_with_auth();
     let alice = user(&harness, "alice");
     let read = |key: &str, end: &str| {
@@ -108,15 +113,15 @@ fn a_nested_operation_needs_the_same_permission() {
             prev_kv,
         })
     };
-    let prev = |key: &str| PutRequest {
+    let put_with_prev = |key: &str| PutRequest {
         prev_kv: true,
         ..put(key)
     };
     let cases = [
         (Request::RequestPut(put("a")), true),
         (Request::RequestPut(put("c")), false),
-        (Request::RequestPut(prev("a")), false),
-        (Request::RequestPut(prev("b")), true),
+        (Request::RequestPut(put_with_prev("a")), false),
+        (Request::RequestPut(put_with_prev("b")), true),
         (read("b", "d"), true),
         (read("a", ""), false),
         (read("b", "\0"), false),
@@ -128,20 +133,20 @@ fn a_nested_operation_needs_the_same_permission() {
     for (request, allowed) in cases {
         let mut nested = txn(request.clone());
         for depth in 1..=16 {
-            let refused = refusal(&mut harness, &alice, Body::Txn(nested.clone()));
+            let error = refusal(&mut harness, &alice, Body::Txn(nested.clone()));
             let expected = (!allowed).then_some(Error::Denied);
-            assert_eq!(refused, expected, "{request:?} at depth {depth}");
+            assert_eq!(error, expected, "{request:?} at depth {depth}");
             nested = txn(Request::RequestTxn(nested));
         }
     }
-    let mut compares = txn(Request::RequestPut(put("a")));
-    compares.compare.push(Compare {
+    let mut request = txn(Request::RequestPut(put("a")));
+    request.compare.push(Compare {
         key: "a".into(),
         ..Compare::default()
     });
-    let refused = refusal(&mut harness, &alice, Body::Txn(compares));
+    let error = refusal(&mut harness, &alice, Body::Txn(request));
     assert_eq!(
-        refused,
+        error,
         Some(Error::Denied),
         "a compare needs read permission"
     );
@@ -152,26 +157,34 @@ fn using_a_lease_needs_write_permission_for_all_its_keys() {
     let mut harness = harness_with_auth();
     let (root, alice) = (user(&harness, ROOT), user(&harness, "alice"));
     let grant = LeaseGrantRequest { id: 7, ttl: 60 };
-    let unauthenticated = refusal(
+    let error = refusal(
         &mut harness,
         &Caller::Unauthenticated,
         Body::LeaseGrant(grant),
     );
-    assert_eq!(unauthenticated, Some(Error::UserEmpty));
+    assert_eq!(error, Some(Error::UserEmpty));
     assert_eq!(refusal(&mut harness, &alice, Body::LeaseGrant(grant)), None);
-    let leased = |key: &str| PutRequest {
+    let lease_put = |key: &str| PutRequest {
         lease: 7,
         ..put(key)
     };
-    assert_eq!(refusal(&mut harness, &alice, Body::Put(leased("a"))), None);
-    assert_eq!(refusal(&mut harness, &root, Body::Put(leased("x"))), None);
-    let refused = refusal(&mut harness, &alice, Body::Put(leased("b")));
     assert_eq!(
-        refused,
+        refusal(&mut harness, &alice, Body::Put(lease_put("a"))),
+        None
+    );
+    assert_eq!(
+        refusal(&mut harness, &root, Body::Put(lease_put("x"))),
+        None
+    );
+    let error = refusal(&mut harness, &alice, Body::Put(lease_put("b")));
+    assert_eq!(
+        error,
         Some(Error::Denied),
         "alice may not write the key x, which is attached to the lease"
     );
-    let nested = txn(Request::RequestTxn(txn(Request::RequestPut(leased("b")))));
+    let nested = txn(Request::RequestTxn(txn(Request::RequestPut(lease_put(
+        "b",
+    )))));
     assert_eq!(
         refusal(&mut harness, &alice, Body::Txn(nested)),
         Some(Error::Denied)
@@ -188,12 +201,12 @@ fn using_a_lease_needs_write_permission_for_all_its_keys() {
     let grant = LeaseGrantRequest { id: 8, ttl: 60 };
     harness
         .reply_to(&alice, Body::LeaseGrant(grant))
-        .expect("a lease");
-    let expired = Body::LeaseRevoke(LeaseRevoke {
+        .expect("alice may grant a lease");
+    let revoke_expired = Body::LeaseRevoke(LeaseRevoke {
         id: 8,
         expired_in_term: harness.term,
     });
-    let reply = harness.reply_to(&Caller::Member, expired);
+    let reply = harness.reply_to(&Caller::Member, revoke_expired);
     assert!(
         matches!(reply, Ok(Outcome::LeaseRevoke { .. })),
         "{reply:?}"
@@ -210,11 +223,11 @@ fn alarms_do_not_change_permissions() {
             member_id: 1,
             alarm,
         };
-        let refused = refusal(&mut harness, &alice, Body::Alarm(raise));
-        assert_eq!(refused, Some(Error::Denied));
+        let error = refusal(&mut harness, &alice, Body::Alarm(raise));
+        assert_eq!(error, Some(Error::Denied));
         harness
             .reply_to(&root, Body::Alarm(raise))
-            .expect("an alarm");
+            .expect("root may raise an alarm");
         for (caller, error) in [
             (&alice, Error::Denied),
             (&Caller::Unauthenticated, Error::UserEmpty),
@@ -241,32 +254,37 @@ fn permissions_are_checked_at_the_entry_and_old_credentials_are_refused() {
     let (root, old_alice) = (user(&harness, ROOT), user(&harness, "alice"));
     harness
         .reply_to(&old_alice, Body::Put(put("a")))
-        .expect("a put");
+        .expect("alice may write the key a");
     let delete = AuthUserDeleteRequest {
         name: "alice".into(),
     };
     harness
         .reply_to(&root, Body::UserDelete(delete))
-        .expect("a deletion");
+        .expect("root may delete a user");
     // This put was proposed before the deletion, but comes after it in the log.
-    let refused = refusal(&mut harness, &old_alice, Body::Put(put("a")));
-    assert_eq!(refused, Some(Error::OldRevision));
-    let new_alice = user(&harness, "alice");
+    let error = refusal(&mut harness, &old_alice, Body::Put(put("a")));
+    assert_eq!(error, Some(Error::OldRevision));
+    // Credentials at the current auth revision do not help, because alice no longer exists.
+    let deleted_alice = user(&harness, "alice");
     assert_eq!(
-        refusal(&mut harness, &new_alice, Body::Put(put("a"))),
+        refusal(&mut harness, &deleted_alice, Body::Put(put("a"))),
         Some(Error::Denied)
     );
-    let unknown = refusal(&mut harness, &new_alice, Body::AuthDisable(AuthDisable {}));
-    assert_eq!(unknown, Some(Error::UserNotFound));
+    let error = refusal(
+        &mut harness,
+        &deleted_alice,
+        Body::AuthDisable(AuthDisable {}),
+    );
+    assert_eq!(error, Some(Error::UserNotFound));
 }
 
-/// A signed token contains the auth revision at which the token was created. The only way to revoke the
-/// token is to refuse auth revisions from before the last password change of its user.
+/// A signed token contains the auth revision at which the token was created. There is only one way to revoke
+/// the token: refuse it if this revision is older than the last password change of the user.
 #[test]
 fn credentials_become_invalid_with_a_new_password_or_a_deleted_user() {
     let mut harness = harness_with_auth();
     let disable = || Body::AuthDisable(AuthDisable {});
-    let password = |name: &str| {
+    let new_password = |name: &str| {
         Body::UserChangePassword(UserChangePassword {
             name: name.into(),
             password_hash: "$2a$other".into(),
@@ -276,7 +294,7 @@ fn credentials_become_invalid_with_a_new_password_or_a_deleted_user() {
     let grant = || Body::LeaseGrant(LeaseGrantRequest { ttl: 60, id: 0 });
     // The credentials of root stay valid when another user gets a new password, and when a role is added.
     for change in [
-        password("alice"),
+        new_password("alice"),
         Body::RoleAdd(AuthRoleAddRequest { name: "r".into() }),
     ] {
         assert_eq!(refusal(&mut harness, &root, change), None);
@@ -285,8 +303,8 @@ fn credentials_become_invalid_with_a_new_password_or_a_deleted_user() {
         refusal(&mut harness, &alice, grant()),
         Some(Error::OldRevision)
     );
-    assert_eq!(refusal(&mut harness, &root, password(ROOT)), None);
-    for call in [disable(), password("alice"), grant()] {
+    assert_eq!(refusal(&mut harness, &root, new_password(ROOT)), None);
+    for call in [disable(), new_password("alice"), grant()] {
         assert_eq!(refusal(&mut harness, &root, call), Some(Error::OldRevision));
     }
     // Old credentials stay invalid after a restart, and also for a new user with the same name.
@@ -391,9 +409,9 @@ proptest! {
     ) {
         let mut harness = harness_with_auth();
         let root = user(&harness, ROOT);
-        let valid = |(key, end): &&(String, String)| end.is_empty() || key < end;
+        let is_valid = |(key, end): &&(String, String)| end.is_empty() || key < end;
         let mut granted = vec![Interval::of(b"b", b"d")];
-        for (key, end) in ranges.iter().filter(valid) {
+        for (key, end) in ranges.iter().filter(is_valid) {
             let body = Body::RoleGrantPermission(AuthRoleGrantPermissionRequest {
                 name: "tenant".into(),
                 perm: Some(Permission {
@@ -402,18 +420,18 @@ proptest! {
                     range_end: end.clone().into(),
                 }),
             });
-            harness.reply_to(&root, body).expect("a grant");
+            harness.reply_to(&root, body).expect("root may grant a permission");
             granted.push(Interval::of(key.as_bytes(), end.as_bytes()));
         }
         let union: KeySet = granted.into_iter().collect();
         let alice = user(&harness, "alice");
         let registry = harness.auth.registry();
-        let permits = registry.check_access(
+        let result = registry.check_access(
             &alice,
             mainstay_auth::Access::Read,
             requested.as_bytes(),
             end.as_bytes(),
         );
-        prop_assert_eq!(permits.is_ok(), union.covers(requested.as_bytes(), end.as_bytes()));
+        prop_assert_eq!(result.is_ok(), union.covers(requested.as_bytes(), end.as_bytes()));
     }
 }

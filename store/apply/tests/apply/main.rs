@@ -1,5 +1,5 @@
-//! Tests apply with a real store: replies, state, and the state after a restart must follow etcd's
-//! rules.
+//! These tests apply log entries to a real store. The replies, the state, and the state after a restart
+//! must follow etcd's rules.
 
 mod auth;
 mod malformed_entries;

@@ -1,4 +1,4 @@
-//! With any entry, apply replies, refuses or stops with an error. It never panics.
+//! Applying an entry never panics. The applier executes the entry, refuses it, or stops with an error.
 
 use bytes::Bytes;
 use mainstay_apply::{CommittedEntry, EntryPayload};

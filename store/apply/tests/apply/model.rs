@@ -28,7 +28,7 @@ struct Model {
 }
 
 /// Executes the writes of one command on a copy of the model.
-struct Writing<'a> {
+struct Draft<'a> {
     before: &'a Model,
     after: Model,
     wrote: bool,
@@ -41,7 +41,7 @@ fn header(revision: i64) -> Option<ResponseHeader> {
     })
 }
 
-fn inside(key: &[u8], from: &[u8], end: &[u8]) -> bool {
+fn is_in_range(key: &[u8], from: &[u8], end: &[u8]) -> bool {
     if end.is_empty() {
         key == from
     } else {
@@ -52,26 +52,26 @@ fn inside(key: &[u8], from: &[u8], end: &[u8]) -> bool {
 impl Model {
     fn apply(&mut self, body: &Body) -> Reply {
         let before = self.clone();
-        let mut writing = Writing {
+        let mut draft = Draft {
             before: &before,
             after: self.clone(),
             wrote: false,
         };
         let outcome = match body {
             Body::Put(request) => {
-                writing.check_put(request)?;
-                Outcome::Put(writing.put(request)?)
+                draft.check_put(request)?;
+                Outcome::Put(draft.put(request)?)
             }
-            Body::DeleteRange(request) => Outcome::DeleteRange(writing.delete(request)),
+            Body::DeleteRange(request) => Outcome::DeleteRange(draft.delete(request)),
             Body::Txn(request) => {
                 let path = before.path(request);
-                writing.check(request, &path)?;
-                let mut response = writing.txn(request, &path)?;
-                response.header = header(writing.revision());
+                draft.check(request, &path)?;
+                let mut response = draft.txn(request, &path)?;
+                response.header = header(draft.revision());
                 Outcome::Txn(response)
             }
             Body::LeaseGrant(request) => {
-                if !writing.after.leases.insert(request.id) {
+                if !draft.after.leases.insert(request.id) {
                     return Err(ApplyError::LeaseExists);
                 }
                 let (id, ttl) = (request.id, request.ttl.max(1));
@@ -84,27 +84,27 @@ impl Model {
                 })
             }
             Body::LeaseRevoke(LeaseRevoke { id, .. }) => {
-                if !writing.after.leases.remove(id) {
+                if !draft.after.leases.remove(id) {
                     return Err(ApplyError::LeaseNotFound);
                 }
-                let len = writing.after.kvs.len();
-                writing.after.kvs.retain(|_, kv| kv.lease != *id);
-                writing.wrote = writing.after.kvs.len() < len;
+                let keys_before = draft.after.kvs.len();
+                draft.after.kvs.retain(|_, kv| kv.lease != *id);
+                draft.wrote = draft.after.kvs.len() < keys_before;
                 Outcome::LeaseRevoke {
-                    revision: writing.revision(),
+                    revision: draft.revision(),
                 }
             }
-            other => panic!("{other:?} is not generated"),
+            other => panic!("the test never generates {other:?}"),
         };
-        let revision = writing.revision();
-        *self = writing.after;
+        let revision = draft.revision();
+        *self = draft.after;
         self.revision = revision;
         Ok(outcome)
     }
 
     fn range(&self, request: &RangeRequest) -> RangeResponse {
-        let hit = |kv: &&KeyValue| inside(&kv.key, &request.key, &request.range_end);
-        let kvs: Vec<_> = self.kvs.values().filter(hit).cloned().collect();
+        let in_range = |kv: &&KeyValue| is_in_range(&kv.key, &request.key, &request.range_end);
+        let kvs: Vec<_> = self.kvs.values().filter(in_range).cloned().collect();
         RangeResponse {
             header: None,
             count: kvs.len() as i64,
@@ -122,7 +122,7 @@ impl Model {
         let kvs = self.range(&request).kvs;
         let is_value = compare.target == CompareTarget::Value as i32;
         let matches = |kv: &KeyValue| {
-            let order = match compare.target_union.as_ref().expect("always generated") {
+            let order = match compare.target_union.as_ref().expect("the field is set") {
                 TargetUnion::Version(version) => kv.version.cmp(version),
                 TargetUnion::CreateRevision(revision) => kv.create_revision.cmp(revision),
                 TargetUnion::ModRevision(revision) => kv.mod_revision.cmp(revision),
@@ -144,9 +144,9 @@ impl Model {
 
     /// For each txn, depth first, whether its compares succeed.
     fn path(&self, request: &TxnRequest) -> Vec<bool> {
-        let taken = request.compare.iter().all(|compare| self.holds(compare));
-        let mut path = vec![taken];
-        for op in if taken {
+        let succeeded = request.compare.iter().all(|compare| self.holds(compare));
+        let mut path = vec![succeeded];
+        for op in if succeeded {
             &request.success
         } else {
             &request.failure
@@ -159,22 +159,22 @@ impl Model {
     }
 }
 
-impl Writing<'_> {
+impl Draft<'_> {
     fn revision(&self) -> i64 {
         self.before.revision + i64::from(self.wrote)
     }
 
     fn check(&self, request: &TxnRequest, path: &[bool]) -> Result<(), ApplyError> {
-        self.check_list(request, &mut path.iter().copied())
+        self.check_branch(request, &mut path.iter().copied())
     }
 
-    fn check_list(
+    fn check_branch(
         &self,
         request: &TxnRequest,
         path: &mut dyn Iterator<Item = bool>,
     ) -> Result<(), ApplyError> {
         for op in branch(request, path) {
-            match op.request.as_ref().expect("always generated") {
+            match op.request.as_ref().expect("the field is set") {
                 Request::RequestRange(range) if range.revision > self.before.revision => {
                     return Err(ApplyError::FutureRevision);
                 }
@@ -185,7 +185,7 @@ impl Writing<'_> {
                         return Err(ApplyError::KeyNotFound);
                     }
                 }
-                Request::RequestTxn(inner) => self.check_list(inner, path)?,
+                Request::RequestTxn(inner) => self.check_branch(inner, path)?,
                 _ => {}
             }
         }
@@ -201,7 +201,7 @@ impl Writing<'_> {
 
     fn put(&mut self, put: &PutRequest) -> Result<PutResponse, ApplyError> {
         let prev = self.after.kvs.get(&put.key).cloned();
-        let main = self.before.revision + 1;
+        let revision = self.before.revision + 1;
         let prev_if = |keep: bool| match keep {
             true => prev.as_ref().map(Some).ok_or(ApplyError::KeyNotFound),
             false => Ok(None),
@@ -210,8 +210,8 @@ impl Writing<'_> {
         let lease = prev_if(put.ignore_lease)?.map_or(put.lease, |kv| kv.lease);
         let kv = KeyValue {
             key: put.key.clone(),
-            create_revision: prev.as_ref().map_or(main, |kv| kv.create_revision),
-            mod_revision: main,
+            create_revision: prev.as_ref().map_or(revision, |kv| kv.create_revision),
+            mod_revision: revision,
             version: prev.as_ref().map_or(1, |kv| kv.version + 1),
             value,
             lease,
@@ -227,9 +227,9 @@ impl Writing<'_> {
 
     fn delete(&mut self, request: &DeleteRangeRequest) -> DeleteRangeResponse {
         let (from, end) = (&request.key, &request.range_end);
-        let hit = |kv: &&KeyValue| inside(&kv.key, from, end);
-        let deleted_kvs: Vec<_> = self.after.kvs.values().filter(hit).cloned().collect();
-        self.after.kvs.retain(|key, _| !inside(key, from, end));
+        let in_range = |kv: &&KeyValue| is_in_range(&kv.key, from, end);
+        let deleted_kvs: Vec<_> = self.after.kvs.values().filter(in_range).cloned().collect();
+        self.after.kvs.retain(|key, _| !is_in_range(key, from, end));
         self.wrote |= !deleted_kvs.is_empty();
         let deleted = deleted_kvs.len() as i64;
         let prev_kvs = if request.prev_kv {
@@ -245,10 +245,10 @@ impl Writing<'_> {
     }
 
     fn txn(&mut self, request: &TxnRequest, path: &[bool]) -> Result<TxnResponse, ApplyError> {
-        self.txn_list(request, &mut path.iter().copied())
+        self.run_branch(request, &mut path.iter().copied())
     }
 
-    fn txn_list(
+    fn run_branch(
         &mut self,
         request: &TxnRequest,
         path: &mut dyn Iterator<Item = bool>,
@@ -257,7 +257,7 @@ impl Writing<'_> {
         let succeeded = std::ptr::eq(list, &request.success);
         let mut responses = Vec::new();
         for op in list {
-            let response = match op.request.as_ref().expect("always generated") {
+            let response = match op.request.as_ref().expect("the field is set") {
                 Request::RequestRange(range) => {
                     let model = if range.revision > 0 {
                         self.before
@@ -272,7 +272,7 @@ impl Writing<'_> {
                 Request::RequestDeleteRange(delete) => {
                     Response::ResponseDeleteRange(self.delete(delete))
                 }
-                Request::RequestTxn(inner) => Response::ResponseTxn(self.txn_list(inner, path)?),
+                Request::RequestTxn(inner) => Response::ResponseTxn(self.run_branch(inner, path)?),
             };
             responses.push(ResponseOp {
                 response: Some(response),
@@ -288,7 +288,7 @@ impl Writing<'_> {
 }
 
 fn branch<'a>(request: &'a TxnRequest, path: &mut dyn Iterator<Item = bool>) -> &'a Vec<RequestOp> {
-    match path.next().expect("as many as nested txns") {
+    match path.next().expect("the path has one element for each txn") {
         true => &request.success,
         false => &request.failure,
     }
@@ -298,7 +298,7 @@ fn key() -> impl Strategy<Value = &'static str> {
     prop::sample::select(vec!["a", "b", "c", "d"])
 }
 
-fn end() -> impl Strategy<Value = &'static str> {
+fn range_end() -> impl Strategy<Value = &'static str> {
     prop::sample::select(vec!["", "", "c", "z", "\0"])
 }
 
@@ -327,7 +327,7 @@ fn a_put() -> impl Strategy<Value = PutRequest> {
 }
 
 fn a_delete() -> impl Strategy<Value = DeleteRangeRequest> {
-    (key(), end(), any::<bool>()).prop_map(|(key, end, prev_kv)| DeleteRangeRequest {
+    (key(), range_end(), any::<bool>()).prop_map(|(key, end, prev_kv)| DeleteRangeRequest {
         prev_kv,
         ..delete(key, end)
     })
@@ -346,7 +346,7 @@ fn a_compare() -> impl Strategy<Value = Compare> {
             )
         }),
     ];
-    (key(), end(), union, 0i32..4).prop_map(|(key, end, (target, union), result)| {
+    (key(), range_end(), union, 0i32..4).prop_map(|(key, end, (target, union), result)| {
         let mut compare = compare(key, target, CompareResult::Equal, union);
         compare.result = result;
         compare.range_end = end.into();
@@ -356,9 +356,9 @@ fn a_compare() -> impl Strategy<Value = Compare> {
 
 /// The operations of one branch of a txn. They never put a key twice, and never put a key that they also
 /// delete, because the API refuses such a txn.
-fn a_list(depth: u32) -> BoxedStrategy<Vec<Request>> {
-    let reads =
-        (key(), end(), 0i64..3).prop_map(|(key, end, placeholder)| (range(key, end), placeholder));
+fn a_branch(depth: u32) -> BoxedStrategy<Vec<Request>> {
+    let reads = (key(), range_end(), 0i64..3)
+        .prop_map(|(key, end, placeholder)| (range(key, end), placeholder));
     let writes = prop_oneof![
         prop::collection::btree_map(key(), a_put(), 0..3).prop_map(|puts| {
             let put = |(key, put): (&str, PutRequest)| {
@@ -373,8 +373,8 @@ fn a_list(depth: u32) -> BoxedStrategy<Vec<Request>> {
     ];
     let flat = (writes, prop::collection::vec(reads, 0..3)).prop_map(|(mut list, reads)| {
         for (at, (range, placeholder)) in reads.into_iter().enumerate() {
-            // `fill` replaces the placeholder when the revision of the store is known: 0 stays 0 (read the
-            // latest state), 1 becomes the revision before this txn, 2 becomes a future revision.
+            // `fill_revisions` replaces the placeholder when the revision of the store is known: 0 stays 0
+            // (read the latest state), 1 becomes the revision before this txn, 2 becomes a future revision.
             let range = RangeRequest {
                 revision: placeholder,
                 ..range
@@ -388,8 +388,8 @@ fn a_list(depth: u32) -> BoxedStrategy<Vec<Request>> {
     }
     let nested = (
         prop::collection::vec(a_compare(), 0..2),
-        a_list(depth - 1),
-        a_list(depth - 1),
+        a_branch(depth - 1),
+        a_branch(depth - 1),
     )
         .prop_map(|(compare, success, failure)| {
             vec![Request::RequestTxn(txn(compare, success, failure))]
@@ -401,7 +401,7 @@ fn a_command() -> impl Strategy<Value = Body> {
     prop_oneof![
         4 => a_put().prop_map(Body::Put),
         2 => a_delete().prop_map(Body::DeleteRange),
-        6 => (prop::collection::vec(a_compare(), 0..3), a_list(2), a_list(2))
+        6 => (prop::collection::vec(a_compare(), 0..3), a_branch(2), a_branch(2))
             .prop_map(|(compare, success, failure)| Body::Txn(txn(compare, success, failure))),
         1 => (1i64..4).prop_map(|id| grant(id, 60)),
         1 => (1i64..4).prop_map(|id| Body::LeaseRevoke(LeaseRevoke { id, expired_in_term: 0 })),
@@ -409,15 +409,15 @@ fn a_command() -> impl Strategy<Value = Body> {
 }
 
 /// Replaces the placeholders in ranges with revisions.
-fn fill(list: &mut [RequestOp], current: i64) {
+fn fill_revisions(list: &mut [RequestOp], current: i64) {
     for op in list {
         match &mut op.request {
             Some(Request::RequestRange(range)) => {
                 range.revision = [0, current, current + 1][range.revision as usize];
             }
             Some(Request::RequestTxn(txn)) => {
-                fill(&mut txn.success, current);
-                fill(&mut txn.failure, current);
+                fill_revisions(&mut txn.success, current);
+                fill_revisions(&mut txn.failure, current);
             }
             _ => {}
         }
@@ -437,8 +437,8 @@ proptest! {
             let mut expected = Vec::new();
             for body in &mut batch {
                 if let Body::Txn(txn) = body {
-                    fill(&mut txn.success, model.revision);
-                    fill(&mut txn.failure, model.revision);
+                    fill_revisions(&mut txn.success, model.revision);
+                    fill_revisions(&mut txn.failure, model.revision);
                 }
                 expected.push(model.apply(body));
             }
@@ -446,13 +446,13 @@ proptest! {
             for ((body, reply), expected) in batch.iter().zip(replies).zip(expected) {
                 prop_assert_eq!(reply, expected, "{:?}", body);
             }
-            same_state(&harness, &model)?;
+            assert_same_state(&harness, &model)?;
         }
-        same_state(&harness.reopen(-1), &model)?;
+        assert_same_state(&harness.reopen(-1), &model)?;
     }
 }
 
-fn same_state(harness: &Harness, model: &Model) -> Result<(), TestCaseError> {
+fn assert_same_state(harness: &Harness, model: &Model) -> Result<(), TestCaseError> {
     let records: Vec<_> = model.kvs.values().cloned().collect();
     prop_assert_eq!(harness.records(), records);
     prop_assert_eq!(harness.revision(), model.revision);

@@ -1,4 +1,4 @@
-//! Client threads read while the apply thread writes. They must see the effects in a safe order.
+//! Client threads read while the apply thread writes. The readers must see the effects of entries in a safe order.
 
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
@@ -42,5 +42,6 @@ fn a_change_of_permissions_is_visible_before_a_later_write() {
     });
     let entries = vec![put("before", "1"), add_role, put("after", "2")];
     harness.apply_all(entries).expect("a batch");
+    // When the new role became visible, readers saw the first put but not the second.
     assert_eq!(reader.revision.get(), Some(&(first_revision + 1)));
 }

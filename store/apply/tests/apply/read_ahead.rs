@@ -1,4 +1,4 @@
-//! Some entries need the old value of a key. If that value is not in memory, it is read ahead.
+//! Some entries need the previous value of a key. If that value is not in memory, it is read ahead.
 
 use mainstay_apply::DecodedEntries;
 use mainstay_proto::{
@@ -15,8 +15,8 @@ use crate::support::{Harness, compare, delete, put, put_request, range, txn};
 /// Number of keys with large values. Together they do not fit into the cache of the store.
 const LARGE_VALUES: usize = 40;
 
-/// Whether a batch that contains the command `body` twice has values to read ahead. Twice, because a
-/// single value is never read ahead.
+/// Whether the applier would read values ahead for the command `body`. The batch contains the command
+/// twice, because a single value is never read ahead.
 fn reads_ahead(harness: &mut Harness, body: Body) -> bool {
     let entries = [harness.entry(0, body.clone()), harness.entry(0, body)];
     // These entries are not applied, so the next ones get the same indices.
@@ -25,7 +25,7 @@ fn reads_ahead(harness: &mut Harness, body: Body) -> bool {
     !harness.applier.keys_to_read_ahead(&decoded).is_empty()
 }
 
-fn wants_prev(key: &str) -> Body {
+fn put_with_prev_kv(key: &str) -> Body {
     Body::Put(PutRequest {
         prev_kv: true,
         ..put_request(key, "new")
@@ -48,19 +48,23 @@ fn only_needed_values_that_are_on_disk_are_read_ahead() {
 
     for (what, expected, body) in [
         ("an overwrite", false, put("old", "new")),
-        ("a put that returns an old value", true, wants_prev("old")),
+        (
+            "a put that returns a value from disk",
+            true,
+            put_with_prev_kv("old"),
+        ),
         (
             "a put that returns a recent value",
             false,
-            wants_prev("young"),
+            put_with_prev_kv("young"),
         ),
         (
             "a put that returns the value of a missing key",
             false,
-            wants_prev("none"),
+            put_with_prev_kv("none"),
         ),
         (
-            "a put that keeps an old value",
+            "a put that keeps a value that is on disk",
             true,
             Body::Put(PutRequest {
                 ignore_value: true,
@@ -97,7 +101,7 @@ fn only_needed_values_that_are_on_disk_are_read_ahead() {
 
     harness.applier.applied_state().store().read_ahead(b"old");
     assert!(
-        !reads_ahead(&mut harness, wants_prev("old")),
+        !reads_ahead(&mut harness, put_with_prev_kv("old")),
         "the value is in memory now"
     );
 }

@@ -48,7 +48,7 @@ fn compact(revision: i64) -> Body {
 fn a_put_returns_its_revision_and_the_previous_record() {
     let mut harness = Harness::new(-1);
     let Outcome::Put(first) = harness.ok(put("a", "1")) else {
-        panic!("a put")
+        panic!("expected the outcome of a put")
     };
     assert_eq!(first.header.expect("a header").revision, 2);
     let request = PutRequest {
@@ -56,7 +56,7 @@ fn a_put_returns_its_revision_and_the_previous_record() {
         ..put_request("a", "2")
     };
     let Outcome::Put(second) = harness.ok(Body::Put(request.clone())) else {
-        panic!("a put")
+        panic!("expected the outcome of a put")
     };
     let prev = second.prev_kv.expect("the previous record");
     assert_eq!((prev.value.as_ref(), prev.version), (&b"1"[..], 1));
@@ -65,7 +65,7 @@ fn a_put_returns_its_revision_and_the_previous_record() {
         ..request
     };
     let Outcome::Put(third) = harness.ok(Body::Put(put_of_new_key)) else {
-        panic!("a put")
+        panic!("expected the outcome of a put")
     };
     assert_eq!(third.prev_kv, None);
 }
@@ -80,7 +80,7 @@ fn a_put_can_keep_the_value_or_the_lease_of_an_existing_key() {
         ..put_request("a", "")
     };
     assert_eq!(
-        harness.refused(Body::Put(keep_value.clone())),
+        harness.expect_refusal(Body::Put(keep_value.clone())),
         ApplyError::KeyNotFound
     );
     harness.ok(put("a", "1"));
@@ -109,19 +109,25 @@ fn a_delete_without_matching_keys_does_not_change_the_revision() {
     let mut harness = Harness::new(-1);
     harness.ok(put("a", "1"));
     for (key, end) in [("b", ""), ("z", "a"), ("b", "z")] {
-        let Outcome::DeleteRange(none) = harness.ok(Body::DeleteRange(delete(key, end))) else {
-            panic!("a delete")
+        let Outcome::DeleteRange(response) = harness.ok(Body::DeleteRange(delete(key, end))) else {
+            panic!("expected the outcome of a delete")
         };
         assert_eq!(
-            (none.deleted, none.header.expect("a header").revision),
+            (
+                response.deleted,
+                response.header.expect("a header").revision
+            ),
             (0, 2)
         );
     }
-    let Outcome::DeleteRange(one) = harness.ok(Body::DeleteRange(delete("a", "z"))) else {
-        panic!("a delete")
+    let Outcome::DeleteRange(response) = harness.ok(Body::DeleteRange(delete("a", "z"))) else {
+        panic!("expected the outcome of a delete")
     };
     assert_eq!(
-        (one.deleted, one.header.expect("a header").revision),
+        (
+            response.deleted,
+            response.header.expect("a header").revision
+        ),
         (1, 3)
     );
 }
@@ -130,23 +136,26 @@ fn a_delete_without_matching_keys_does_not_change_the_revision() {
 fn leases_are_granted_and_revoked_as_in_etcd() {
     let mut harness = Harness::new(-1);
     assert_eq!(
-        harness.refused(grant(1, 9_000_000_001)),
+        harness.expect_refusal(grant(1, 9_000_000_001)),
         ApplyError::TtlTooLarge
     );
     assert!(matches!(
         harness.ok(grant(1, 9_000_000_000)),
         Outcome::LeaseGrant(_)
     ));
-    assert_eq!(harness.refused(grant(1, 60)), ApplyError::LeaseExists);
     assert_eq!(
-        harness.refused(grant(1, 9_000_000_001)),
+        harness.expect_refusal(grant(1, 60)),
+        ApplyError::LeaseExists
+    );
+    assert_eq!(
+        harness.expect_refusal(grant(1, 9_000_000_001)),
         ApplyError::TtlTooLarge,
         "the TTL is checked before the id"
     );
     harness.ok(grant(-3, 60));
     assert_eq!(harness.revision(), 1, "leases do not change the revision");
     assert_eq!(
-        harness.refused(put_leased("a", "1", 99)),
+        harness.expect_refusal(put_leased("a", "1", 99)),
         ApplyError::LeaseNotFound
     );
     for key in ["c", "a", "b"] {
@@ -163,7 +172,11 @@ fn leases_are_granted_and_revoked_as_in_etcd() {
         .history(6, 6, usize::MAX, false)
         .expect("history");
     let keys: Vec<_> = history.iter().map(|change| change.kv.key.clone()).collect();
-    assert_eq!(keys, ["a", "c"], "one revision, in key order");
+    assert_eq!(
+        keys,
+        ["a", "c"],
+        "the revoke deletes the keys in one revision, in key order"
+    );
     harness.ok(Body::DeleteRange(delete("b", "")));
     assert_eq!(
         harness.ok(revoke(-3, 0)),
@@ -171,7 +184,10 @@ fn leases_are_granted_and_revoked_as_in_etcd() {
         "the lease has no keys, so the revision does not change"
     );
     for id in [1, -3, 0, 42] {
-        assert_eq!(harness.refused(revoke(id, 0)), ApplyError::LeaseNotFound);
+        assert_eq!(
+            harness.expect_refusal(revoke(id, 0)),
+            ApplyError::LeaseNotFound
+        );
     }
 }
 
@@ -198,20 +214,27 @@ fn exceeding_the_quota_raises_an_alarm_that_must_be_disarmed() {
     while harness.apply(put("k", &big)).is_ok() {
         puts += 1;
     }
-    assert!((1..=4).contains(&puts), "{puts}");
+    assert!((1..=4).contains(&puts), "{puts} puts succeeded");
     let alarm_member = AlarmMember {
         member_id: MEMBER,
         alarm: NOSPACE,
     };
     assert_eq!(harness.applied_state.alarms(), [alarm_member]);
-    let before = harness.revision();
-    assert_eq!(harness.refused(put("k", "small")), ApplyError::NoSpace);
-    assert_eq!(harness.refused(grant(1, 60)), ApplyError::NoSpace);
-    harness.ok(Body::DeleteRange(delete("nothing", "")));
-    assert_eq!(harness.revision(), before, "refused commands write nothing");
-    harness.ok(compact(before));
+    let revision = harness.revision();
     assert_eq!(
-        harness.refused(put("k", "small")),
+        harness.expect_refusal(put("k", "small")),
+        ApplyError::NoSpace
+    );
+    assert_eq!(harness.expect_refusal(grant(1, 60)), ApplyError::NoSpace);
+    harness.ok(Body::DeleteRange(delete("nothing", "")));
+    assert_eq!(
+        harness.revision(),
+        revision,
+        "refused commands write nothing"
+    );
+    harness.ok(compact(revision));
+    assert_eq!(
+        harness.expect_refusal(put("k", "small")),
         ApplyError::NoSpace,
         "the alarm stays active until it is disarmed"
     );
@@ -250,17 +273,17 @@ fn alarms_are_listed_raised_and_cleared_as_in_etcd() {
         assert_eq!(alarms(raised), [(9, CORRUPT)]);
     }
     harness.ok(alarm(AlarmAction::Activate, 3, NOSPACE));
-    let all = harness.ok(alarm(AlarmAction::Get, 12345, 0));
-    assert_eq!(alarms(all), [(3, NOSPACE), (9, CORRUPT)]);
+    let all_alarms = harness.ok(alarm(AlarmAction::Get, 12345, 0));
+    assert_eq!(alarms(all_alarms), [(3, NOSPACE), (9, CORRUPT)]);
     assert_eq!(
         alarms(harness.ok(alarm(AlarmAction::Get, 0, CORRUPT))),
         [(9, CORRUPT)]
     );
     for body in [put("a", "1"), compact(1), grant(1, 9), revoke(1, 0)] {
-        assert_eq!(harness.refused(body), ApplyError::Corrupt);
+        assert_eq!(harness.expect_refusal(body), ApplyError::Corrupt);
     }
     assert_eq!(
-        harness.refused(Body::DeleteRange(delete("a", ""))),
+        harness.expect_refusal(Body::DeleteRange(delete("a", ""))),
         ApplyError::Corrupt
     );
     assert!(alarms(harness.ok(alarm(AlarmAction::Deactivate, 0, CORRUPT))).is_empty());
@@ -274,25 +297,31 @@ fn alarms_are_listed_raised_and_cleared_as_in_etcd() {
         alarms(harness.ok(alarm(AlarmAction::Deactivate, 9, CORRUPT))).len(),
         1
     );
-    assert_eq!(harness.refused(put("a", "1")), ApplyError::NoSpace);
-    let unknown = Body::Alarm(AlarmRequest {
+    assert_eq!(harness.expect_refusal(put("a", "1")), ApplyError::NoSpace);
+    let unknown_action = Body::Alarm(AlarmRequest {
         action: 77,
         member_id: 0,
         alarm: 0,
     });
-    assert_eq!(harness.refused(unknown), ApplyError::UnknownAlarmAction);
+    assert_eq!(
+        harness.expect_refusal(unknown_action),
+        ApplyError::UnknownAlarmAction
+    );
 }
 
 #[test]
 fn compaction_checks_revisions_as_etcd_does() {
     let mut harness = Harness::new(-1);
-    assert_eq!(harness.refused(compact(-1)), ApplyError::Compacted);
+    assert_eq!(harness.expect_refusal(compact(-1)), ApplyError::Compacted);
     for _ in 0..3 {
         harness.ok(put("a", "1"));
     }
-    assert_eq!(harness.refused(compact(5)), ApplyError::FutureRevision);
+    assert_eq!(
+        harness.expect_refusal(compact(5)),
+        ApplyError::FutureRevision
+    );
     assert_eq!(harness.ok(compact(4)), Outcome::Compact { revision: 4 });
-    assert_eq!(harness.refused(compact(4)), ApplyError::Compacted);
+    assert_eq!(harness.expect_refusal(compact(4)), ApplyError::Compacted);
 }
 
 #[test]
@@ -302,22 +331,22 @@ fn all_state_survives_a_restart() {
     harness.ok(put_leased("a", "1", 8));
     let client_urls = vec!["http://127.0.0.1:2379".to_owned()];
     let name = "one".to_owned();
-    let published = Publish {
+    let publish = Publish {
         member: 4,
         name: name.clone(),
         client_urls: client_urls.clone(),
     };
-    harness.ok(Body::Publish(published));
+    harness.ok(Body::Publish(publish));
     harness.ok(Body::ClusterVersion(ClusterVersion {
         version: "3.7.0".into(),
     }));
     harness.set_members(&[4, 5]);
-    let before = harness.applier.applied().clone();
+    let position = harness.applier.applied().clone();
     let records = harness.records();
 
     let mut harness = harness.reopen(-1);
-    assert_eq!(*harness.applier.applied(), before);
-    assert!(before.membership.is_some());
+    assert_eq!(*harness.applier.applied(), position);
+    assert!(position.membership.is_some());
     assert_eq!(harness.applied_state.membership().nodes.len(), 2);
     assert_eq!(harness.records(), records);
     assert_eq!(
@@ -328,7 +357,7 @@ fn all_state_survives_a_restart() {
         harness.applied_state.cluster_version().as_deref(),
         Some("3.7.0")
     );
-    assert_eq!(harness.applied_state.applied_index(), before.index());
+    assert_eq!(harness.applied_state.applied_index(), position.index());
     assert_eq!(harness.leases.keys(8), Some(vec![Bytes::from("a")]));
     assert_eq!(
         harness.ok(revoke(8, 0)),
@@ -339,7 +368,7 @@ fn all_state_survives_a_restart() {
 #[test]
 fn a_removed_member_cannot_come_back() {
     let mut harness = Harness::new(-1);
-    let published = |member| {
+    let publish = |member| {
         Body::Publish(Publish {
             member,
             name: format!("m{member}"),
@@ -347,13 +376,13 @@ fn a_removed_member_cannot_come_back() {
         })
     };
     harness.set_members(&[4, 5, 6]);
-    harness.ok(published(5));
-    harness.ok(published(6));
+    harness.ok(publish(5));
+    harness.ok(publish(6));
     harness.set_members(&[4, 6]);
     assert!(harness.applied_state.is_removed(5) && !harness.applied_state.is_removed(6));
     assert_eq!(harness.applied_state.attributes(5), None);
-    // Member 5 sent this message before its removal, but the entry comes after the removal in the log.
-    harness.ok(published(5));
+    // Member 5 proposed this command before its removal, but the entry comes after the removal in the log.
+    harness.ok(publish(5));
     let harness = harness.reopen(-1);
     assert!(harness.applied_state.is_removed(5) && !harness.applied_state.is_removed(4));
     assert_eq!(harness.applied_state.attributes(5), None);
@@ -368,23 +397,23 @@ fn an_entry_that_is_out_of_order_or_undecodable_stops_apply() {
     let mut harness = Harness::new(-1);
     harness.ok(put("a", "1"));
     let next = harness.entry(1, put("b", "1"));
-    let skipped = CommittedEntry {
+    let after_gap = CommittedEntry {
         index: next.index + 1,
         ..next.clone()
     };
-    let result = harness.applier.apply(&[skipped]);
+    let result = harness.applier.apply(&[after_gap]);
     assert!(matches!(result, Err(Error::Gap { .. })), "{result:?}");
-    let again = CommittedEntry {
+    let repeated_index = CommittedEntry {
         index: next.index - 1,
         ..next.clone()
     };
     assert!(matches!(
-        harness.applier.apply(&[again]),
+        harness.applier.apply(&[repeated_index]),
         Err(Error::Gap { .. })
     ));
-    let unknown = EntryPayload::Command(Bytes::from_static(&[0x08, 0x02]));
+    let unknown_format = EntryPayload::Command(Bytes::from_static(&[0x08, 0x02]));
     let result = harness.applier.apply(&[CommittedEntry {
-        payload: unknown,
+        payload: unknown_format,
         ..next
     }]);
     assert!(
@@ -397,12 +426,12 @@ fn an_entry_that_is_out_of_order_or_undecodable_stops_apply() {
 async fn a_reader_waits_until_an_index_is_applied() {
     let mut harness = Harness::new(-1);
     let applied_state = harness.applied_state.clone();
-    let waiting = tokio::spawn(async move { applied_state.wait_applied(2).await });
+    let reader = tokio::spawn(async move { applied_state.wait_applied(2).await });
     harness.ok(put("a", "1"));
     tokio::task::yield_now().await;
-    assert!(!waiting.is_finished());
+    assert!(!reader.is_finished());
     harness.ok(put("a", "2"));
-    waiting.await.expect("the reader");
+    reader.await.expect("the reader");
     assert_eq!(
         (
             harness.applied_state.applied_index(),

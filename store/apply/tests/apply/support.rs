@@ -116,13 +116,13 @@ impl Harness {
         Harness::open(dir, quota_bytes)
     }
 
-    pub fn entry(&mut self, request: u64, body: Body) -> CommittedEntry {
-        self.entry_of(Caller::Member, request, body)
+    pub fn entry(&mut self, request_id: u64, body: Body) -> CommittedEntry {
+        self.entry_of(Caller::Member, request_id, body)
     }
 
-    pub fn entry_of(&mut self, caller: Caller, request: u64, body: Body) -> CommittedEntry {
+    pub fn entry_of(&mut self, caller: Caller, request_id: u64, body: Body) -> CommittedEntry {
         self.index += 1;
-        let command = mainstay_apply::encode(MEMBER, request, caller, self.quota_bytes, body)
+        let command = mainstay_apply::encode(MEMBER, request_id, caller, self.quota_bytes, body)
             .expect("the command is not nested too deeply");
         CommittedEntry {
             term: self.term,
@@ -141,29 +141,29 @@ impl Harness {
 
     /// Applies commands as one batch and returns the replies.
     pub fn apply_all(&mut self, bodies: Vec<Body>) -> Result<Vec<Reply>, Error> {
-        let waiting: Vec<_> = (0..bodies.len())
+        let waiters: Vec<_> = (0..bodies.len())
             .map(|n| self.waiters.register(n as u64))
             .collect();
         let entries: Vec<_> = bodies
             .into_iter()
             .enumerate()
-            .map(|(request, body)| self.entry(request as u64, body))
+            .map(|(request_id, body)| self.entry(request_id as u64, body))
             .collect();
         self.applier.apply(&entries)?;
         let reply = |mut waiter: tokio::sync::oneshot::Receiver<Reply>| {
             waiter.try_recv().expect("apply replies before it returns")
         };
-        Ok(waiting.into_iter().map(reply).collect())
+        Ok(waiters.into_iter().map(reply).collect())
     }
 
     pub fn apply(&mut self, body: Body) -> Reply {
         self.apply_all(vec![body])
-            .expect("apply does not stop")
+            .expect("the applier must not stop with an error")
             .remove(0)
     }
 
     pub fn ok(&mut self, body: Body) -> Outcome {
-        self.apply(body).expect("not refused")
+        self.apply(body).expect("the command must be accepted")
     }
 
     /// Applies a membership with these voters.
@@ -185,8 +185,8 @@ impl Harness {
         self.applier.apply(&[entry]).expect("a membership");
     }
 
-    pub fn refused(&mut self, body: Body) -> ApplyError {
-        self.apply(body).expect_err("refused")
+    pub fn expect_refusal(&mut self, body: Body) -> ApplyError {
+        self.apply(body).expect_err("the command must be refused")
     }
 
     pub fn revision(&self) -> i64 {

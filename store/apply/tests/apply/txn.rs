@@ -51,10 +51,10 @@ fn inner_headers_have_the_new_revision_after_the_first_write() {
     assert_eq!(response.header.as_ref().expect("a header").revision, 3);
     let revisions: Vec<_> = response.responses.iter().map(inner_revision).collect();
     assert_eq!(revisions, [2, 2, 3, 3, 3, 0]);
-    let Some(Response::ResponseRange(seen)) = &response.responses[3].response else {
-        panic!("a range")
+    let Some(Response::ResponseRange(found)) = &response.responses[3].response else {
+        panic!("expected a range response")
     };
-    assert_eq!(seen.kvs.len(), 2, "a range sees earlier puts of its txn");
+    assert_eq!(found.kvs.len(), 2, "a range sees earlier puts of its txn");
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn a_refused_txn_writes_nothing() {
     harness.ok(put("a", "1"));
     let before = harness.records();
     let put_b = || Request::RequestPut(put_request("b", "1"));
-    let future = Request::RequestRange(RangeRequest {
+    let future_range = Request::RequestRange(RangeRequest {
         revision: 3,
         ..range("a", "")
     });
@@ -101,7 +101,7 @@ fn a_refused_txn_writes_nothing() {
         ..keep_value.clone()
     };
     let cases = [
-        (future, ApplyError::FutureRevision),
+        (future_range, ApplyError::FutureRevision),
         (bad_lease, ApplyError::LeaseNotFound),
         (
             Request::RequestPut(keep_value_with_bad_lease),
@@ -111,11 +111,11 @@ fn a_refused_txn_writes_nothing() {
     ];
     for (refused_op, error) in cases {
         let flat = txn(vec![], vec![put_b(), refused_op.clone()], vec![]);
-        assert_eq!(harness.refused(Body::Txn(flat)), error);
+        assert_eq!(harness.expect_refusal(Body::Txn(flat)), error);
         let inner = Request::RequestTxn(txn(vec![], vec![refused_op.clone()], vec![]));
         let nested = txn(vec![], vec![put_b(), inner], vec![]);
-        assert_eq!(harness.refused(Body::Txn(nested)), error);
-        // The same operation in the other branch is not executed.
+        assert_eq!(harness.expect_refusal(Body::Txn(nested)), error);
+        // The txn succeeds if the same operation is in the branch that is not executed.
         let other = txn(
             vec![],
             vec![Request::RequestRange(range("a", ""))],
@@ -125,11 +125,15 @@ fn a_refused_txn_writes_nothing() {
         assert_eq!(harness.records(), before);
         assert_eq!(harness.revision(), 2);
     }
+    // An operation without a request is refused too.
     let empty = TxnRequest {
         success: vec![Default::default()],
         ..TxnRequest::default()
     };
-    assert_eq!(harness.refused(Body::Txn(empty)), ApplyError::KeyNotFound);
+    assert_eq!(
+        harness.expect_refusal(Body::Txn(empty)),
+        ApplyError::KeyNotFound
+    );
 }
 
 #[test]
@@ -159,16 +163,16 @@ fn a_compare_over_a_range_reads_several_chunks() {
     let mut harness = Harness::new(-1);
     let puts = (0..2500).map(|n| put(&format!("k{n:04}"), "x")).collect();
     harness.apply_all(puts).expect("puts");
-    let mut all = compare(
+    let mut all_are_x = compare(
         "k",
         CompareTarget::Value,
         CompareResult::Equal,
         TargetUnion::Value("x".into()),
     );
-    all.range_end = "l".into();
-    assert!(run(&mut harness, txn(vec![all.clone()], vec![], vec![])).succeeded);
+    all_are_x.range_end = "l".into();
+    assert!(run(&mut harness, txn(vec![all_are_x.clone()], vec![], vec![])).succeeded);
     harness.ok(put("k2499", "y"));
-    assert!(!run(&mut harness, txn(vec![all], vec![], vec![])).succeeded);
+    assert!(!run(&mut harness, txn(vec![all_are_x], vec![], vec![])).succeeded);
 }
 
 #[test]
@@ -182,12 +186,12 @@ fn a_read_only_txn_needs_no_log_entry() {
         CompareResult::Equal,
         TargetUnion::Value("1".into()),
     );
-    let old = Request::RequestRange(RangeRequest {
+    let old_range = Request::RequestRange(RangeRequest {
         revision: 2,
         ..range("a", "z")
     });
-    let now = Request::RequestRange(range("a", "z"));
-    let read = txn(vec![value_is_1], vec![old, now], vec![]);
+    let current_range = Request::RequestRange(range("a", "z"));
+    let read = txn(vec![value_is_1], vec![old_range, current_range], vec![]);
     assert!(is_read_only(&read));
     let store = harness.applied_state.store();
     let response = read_txn(&store, &read).expect("an answer");
@@ -196,6 +200,7 @@ fn a_read_only_txn_needs_no_log_entry() {
         run(&mut harness, read.clone()),
         "the same response as from apply"
     );
+    // A nested txn counts as a write, even if it is empty.
     let mut write = read.clone();
     write
         .failure

@@ -56,9 +56,9 @@ impl Error {
         let Error::Refused { message, .. } = self else {
             return None;
         };
-        let known = Refusal::ALL.iter();
-        let mut known = known.filter(|(_, text)| message.contains(text));
-        known.next().map(|(refusal, _)| *refusal)
+        let refusals = Refusal::ALL.iter();
+        let mut matches = refusals.filter(|(_, text)| message.contains(text));
+        matches.next().map(|(refusal, _)| *refusal)
     }
 }
 

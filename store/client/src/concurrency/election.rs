@@ -29,7 +29,7 @@ pub struct Leadership(Contender);
 pub struct Leader {
     pub value: Bytes,
     pub lease: i64,
-    /// The revision at which it entered the election.
+    /// The revision at which the leader entered the election.
     pub create_revision: i64,
 }
 

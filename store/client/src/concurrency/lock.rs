@@ -1,4 +1,4 @@
-//! Locks: one owner at a time, while its lease is alive.
+//! Locks: one owner at a time. The owner loses the lock when its lease ends.
 
 use super::Contender;
 use crate::client::Client;
@@ -9,7 +9,7 @@ use crate::lease::Lease;
 /// A lock that this client owns. [`Lock::unlock`] releases the lock and waits until that is done. If you
 /// drop the `Lock` instead, it is released in the background.
 ///
-/// A client that loses its connection can lose the lock without noticing. Add [`Lock::fence`] to its
+/// A client that loses its connection can lose the lock without noticing. Add [`Lock::fence`] to your
 /// transactions, so that they fail in this case.
 #[must_use]
 #[derive(Debug)]

@@ -29,7 +29,7 @@ pub struct LeaderElection {
 }
 
 impl LeaderElection {
-    /// All replicas must use the same `name` (see [`Client::election`]), and each replica its own
+    /// All replicas must use the same `name` (see [`Client::election`]). Each replica must have its own
     /// `identity`. If the leader crashes, another replica takes over within `ttl`. If the leader shuts
     /// down, another replica takes over immediately.
     pub fn new(
@@ -52,12 +52,12 @@ async fn campaign(settings: &LeaderElection) -> Result<(Lease, Leadership), Erro
     let election = settings.client.election(&settings.name);
     let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
     loop {
-        let won = async {
+        let attempt = async {
             let lease = settings.client.lease(settings.ttl).await?;
             let leadership = election.campaign(settings.identity.clone(), &lease).await?;
             Ok((lease, leadership))
         };
-        match won.await {
+        match attempt.await {
             Ok(won) => return Ok(won),
             // A retry would fail in the same way.
             Err(error @ (Error::Refused { .. } | Error::Tls(_) | Error::Malformed { .. })) => {

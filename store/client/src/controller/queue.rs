@@ -93,8 +93,8 @@ impl Queue {
         }
     }
 
-    /// Queues a name that is due at the time `at`. If the name is queued already, it is due at the earlier of
-    /// the two times.
+    /// Queues a name. `at` is the time when the name is due. If the name is queued already, the earlier of the two
+    /// times counts.
     pub fn add(&mut self, name: &str, at: Instant) {
         if let Some(next_due) = self.running.get_mut(name) {
             *next_due = Some(next_due.map_or(at, |due| due.min(at)));
@@ -154,7 +154,7 @@ impl Queue {
     /// `action` requests another reconcile. If both are true, the earlier time counts.
     pub fn done(&mut self, name: &str, action: Action, now: Instant) {
         let due_after_change = self.running.remove(name).flatten();
-        let requested = match action {
+        let requested_due = match action {
             Action::AwaitChange => {
                 self.failures.remove(name);
                 None
@@ -165,7 +165,7 @@ impl Queue {
             }
             Action::BackOff => Some(now + self.back_off(name)),
         };
-        for at in [due_after_change, requested].into_iter().flatten() {
+        for at in [due_after_change, requested_due].into_iter().flatten() {
             self.add(name, at);
         }
     }
@@ -204,7 +204,7 @@ mod tests {
     fn start_next(queue: &mut Queue, now: Instant) -> String {
         match queue.next(now) {
             Next::Start(name) => name,
-            other => panic!("{other:?}"),
+            other => panic!("expected Next::Start, got {other:?}"),
         }
     }
 
@@ -226,7 +226,11 @@ mod tests {
         queue.add("a", now);
         assert_eq!(start_next(&mut queue, now), "a");
         queue.add("a", now);
-        assert_eq!(queue.next(now), Next::Idle, "a is running");
+        assert_eq!(
+            queue.next(now),
+            Next::Idle,
+            "the reconcile of `a` is still running"
+        );
         queue.done("a", Action::RequeueAfter(Duration::from_secs(60)), now);
         assert_eq!(start_next(&mut queue, now), "a");
         queue.done("a", Action::AwaitChange, now);
@@ -243,7 +247,7 @@ mod tests {
             assert_eq!(start_next(&mut queue, at), "a");
             queue.done("a", Action::BackOff, at);
             let Next::Wait(due) = queue.next(at) else {
-                panic!("it must wait");
+                panic!("the retry must wait for the back-off");
             };
             waits.push((due - at).as_millis());
             at = due;
@@ -281,7 +285,7 @@ mod tests {
         start_next(&mut queue, now);
         start_next(&mut queue, now);
         let Next::Wait(until) = queue.next(now) else {
-            panic!("the third must wait");
+            panic!("the third reconcile must wait for the rate limit");
         };
         assert_eq!((until - now).as_millis(), 100);
         assert_eq!(start_next(&mut queue, until), "c");

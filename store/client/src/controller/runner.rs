@@ -23,7 +23,7 @@ pub(super) struct Runner<'m, T, B> {
     pub(super) reconcile: B,
 }
 
-/// Resets the gauges when a run ends, also if it is cancelled because the lease is lost.
+/// Resets the gauges when a run ends, also if the run is cancelled because the lease is lost.
 struct ResetOnDrop<'m>(&'m Metrics);
 
 impl Drop for ResetOnDrop<'_> {
@@ -63,8 +63,8 @@ where
         let mut running = FuturesUnordered::new();
         let result = loop {
             let mut due = None;
-            // Wait until all local copies are complete. Otherwise the first reconciles would see only part
-            // of the state.
+            // Start no reconcile until each source has a complete local copy of its keys. Otherwise the
+            // first reconciles would see only part of the state.
             while unsynced.is_empty() && running.len() < concurrency {
                 match queue.next(Instant::now()) {
                     Next::Start(name) => running.push(start(name)),
@@ -96,8 +96,8 @@ where
         };
         drop(triggers);
         // Start nothing new, and wait for the running reconciles.
-        let ending = async { while running.next().await.is_some() {} };
-        if tokio::time::timeout(grace, ending).await.is_err() {
+        let all_finished = async { while running.next().await.is_some() {} };
+        if tokio::time::timeout(grace, all_finished).await.is_err() {
             tracing::warn!(
                 ?grace,
                 "shutdown: reconciles that did not finish in time were cancelled"

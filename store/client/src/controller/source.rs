@@ -16,8 +16,9 @@ pub(super) type Mapper = Arc<dyn Fn(&KeyValue) -> Vec<String> + Send + Sync>;
 /// A message from a source.
 #[derive(Debug)]
 pub(crate) enum SourceMessage {
+    /// The names of the objects to reconcile.
     Names(Vec<String>),
-    /// The local copy of the source with this index is complete.
+    /// The local copy of a source is complete. The number is the index of the source.
     Synced(usize),
     Failed(Error),
 }
@@ -49,7 +50,8 @@ impl Sources {
     }
 }
 
-/// The sources of a runner. This is a trait so that tests can replace the sources and send their own messages.
+/// The sources that the loop of a controller reads. This is a trait so that tests can replace the sources and send their
+/// own messages.
 pub(crate) trait Triggers {
     /// The number of sources. Each of them must send `SourceMessage::Synced` before the first reconcile starts.
     fn source_count(&self) -> usize;
@@ -70,9 +72,9 @@ impl Triggers for Sources {
             };
             let exists = |role| cache.get(layout.key(role, name)).is_some();
             // Also trigger for a status key whose object does not exist, so that the controller deletes that key.
-            let triggers = trigger_roles.contains(&role)
+            let is_trigger = trigger_roles.contains(&role)
                 || !(exists(KeyRole::Spec) || exists(KeyRole::Finalizers));
-            Vec::from_iter(triggers.then(|| name.to_owned()))
+            Vec::from_iter(is_trigger.then(|| name.to_owned()))
         });
         let mut streams = vec![stream(0, own_mapper, self.own_objects)];
         for (index, (mapper, keys)) in self.other_sources.into_iter().enumerate() {
@@ -83,7 +85,7 @@ impl Triggers for Sources {
 }
 
 fn stream(index: usize, mapper: Mapper, keys: Reflector) -> BoxStream<'static, SourceMessage> {
-    let next = move |(mut keys, mapper): (Reflector, Mapper)| async move {
+    let next_message = move |(mut keys, mapper): (Reflector, Mapper)| async move {
         let message = match keys.next().await {
             Ok(Change::Synced { .. }) => SourceMessage::Synced(index),
             Ok(Change::Put { now, before }) => {
@@ -100,5 +102,5 @@ fn stream(index: usize, mapper: Mapper, keys: Reflector) -> BoxStream<'static, S
         };
         Some((message, (keys, mapper)))
     };
-    futures::stream::unfold((keys, mapper), next).boxed()
+    futures::stream::unfold((keys, mapper), next_message).boxed()
 }

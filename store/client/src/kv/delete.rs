@@ -68,7 +68,7 @@ impl Delete {
         self
     }
 
-    /// Returns the deleted keys and values.
+    /// Makes the response include the deleted keys and values.
     pub fn returning_previous(mut self) -> Delete {
         self.returns_previous = true;
         self

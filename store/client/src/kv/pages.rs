@@ -1,5 +1,5 @@
 //! Reads a large range page by page, to limit the memory that the client and the member need. All pages
-//! show the revision of the first one.
+//! are read at the revision of the first page.
 
 use bytes::Bytes;
 use mainstay_proto::mvccpb::KeyValue;
@@ -20,7 +20,8 @@ pub struct Pages {
 }
 
 impl Get {
-    /// Reads in pages of `limit` keys, by default 1,000. Works only with the default sort order.
+    /// Reads the range in pages. [`Get::limit`] sets the number of keys per page; the default is 1,000. Works only
+    /// with the default sort order.
     pub fn pages(mut self) -> Pages {
         if self.request.limit <= 0 {
             self.request.limit = KEYS_PER_PAGE;
@@ -43,7 +44,7 @@ impl Pages {
     /// The next page; `None` after the last one.
     ///
     /// # Errors
-    /// [`Error::Compacted`] if the revision was compacted between two pages, and the errors of a read.
+    /// [`Error::Compacted`] if the revision was compacted between two pages. Other errors are those of a normal read.
     pub async fn next(&mut self) -> Result<Option<Vec<KeyValue>>, Error> {
         let Some(get) = self.next.clone() else {
             return Ok(None);

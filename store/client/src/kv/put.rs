@@ -63,7 +63,7 @@ impl Put {
         self
     }
 
-    /// Returns the key and value from before the write.
+    /// Asks for the key and value from before the write. They are in [`PutResponse::before`].
     pub fn returning_previous(mut self) -> Put {
         self.request.prev_kv = true;
         self

@@ -178,8 +178,8 @@ impl Txn {
     }
 
     fn kind(&self) -> CallKind {
-        let reads = |op: &Op| matches!(op, Op::Get { .. } | Op::GetPrefix { .. });
-        match self.then.iter().chain(&self.otherwise).all(reads) {
+        let is_read = |op: &Op| matches!(op, Op::Get { .. } | Op::GetPrefix { .. });
+        match self.then.iter().chain(&self.otherwise).all(is_read) {
             true => CallKind::Read,
             false => CallKind::Write,
         }

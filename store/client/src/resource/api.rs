@@ -73,11 +73,11 @@ impl<R: Resource> Resources<R> {
                 OpResponse::Get(found) => found.kvs.into_iter().next().map(Arc::new),
                 _ => None,
             });
-        let mut next = || found.next().flatten();
+        let mut next_kv = || found.next().flatten();
         Ok(ObjectKeys {
-            spec: next(),
-            status: next(),
-            finalizers: next(),
+            spec: next_kv(),
+            status: next_kv(),
+            finalizers: next_kv(),
         })
     }
 
@@ -90,7 +90,7 @@ impl<R: Resource> Resources<R> {
     /// Creates an object.
     ///
     /// # Errors
-    /// [`Error::Conflict`] if it exists.
+    /// [`Error::Conflict`] if the object exists already.
     pub async fn create(&self, name: &str, spec: &R) -> Result<i64, Error> {
         let (key, value) = self.encode_spec(name, spec)?;
         let txn = self.client.txn().when(Compare::missing(&key));
@@ -136,7 +136,7 @@ impl<R: Resource> Resources<R> {
     /// Writes the status together with the generation of `object`. Writes nothing if both are unchanged.
     ///
     /// # Errors
-    /// [`Error::Conflict`] if another client has changed the status, or the object does not exist any more.
+    /// [`Error::Conflict`] if another client has changed the status, or if the object does not exist any more.
     pub async fn update_status(&self, object: &Object<R>, status: R::Status) -> Result<(), Error> {
         if object.is_observed() && object.status.as_ref() == Some(&status) {
             return Ok(());
@@ -164,8 +164,8 @@ impl<R: Resource> Resources<R> {
         }
     }
 
-    /// Adds a finalizer: the object cannot disappear before [`Resources::remove_finalizer`]. Also saves the
-    /// current spec, so that it is available for the cleanup. Returns false if nothing had to change.
+    /// Adds a finalizer: the object cannot disappear until you call [`Resources::remove_finalizer`]. Also saves
+    /// the current spec, so that it is available for the cleanup. Returns false if nothing had to change.
     ///
     /// # Errors
     /// [`Error::Conflict`] if the object has changed since it was read.

@@ -20,7 +20,7 @@ pub struct Object<R: Resource> {
     pub status: Option<R::Status>,
     /// The generation that the status belongs to; 0 if there is no status.
     pub observed_generation: i64,
-    /// The create revision. A later object with the same name has another one.
+    /// The create revision. A later object with the same name has a different create revision.
     pub created: i64,
     /// The revision of the last change of the spec.
     pub generation: i64,
@@ -91,7 +91,7 @@ pub(crate) enum KeyRole {
     Finalizers,
 }
 
-/// The key prefixes of a kind.
+/// The key prefixes of one resource kind.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyLayout {
     spec: String,
@@ -117,8 +117,8 @@ impl KeyLayout {
         format!("{prefix}{name}")
     }
 
-    /// The range that contains all keys of the kind. It may also contain other keys that begin with
-    /// `<kind>.`. In byte order `.` comes directly before `/`, and `0` directly after it.
+    /// The range that contains all keys of the kind. It may also contain other keys that begin with `<kind>.`.
+    /// The range is from `<kind>.` to `<kind>0`, because `.`, `/` and `0` are consecutive bytes.
     pub(crate) fn range(&self) -> (String, String) {
         let kind = self.spec.trim_end_matches('/');
         (format!("{kind}."), format!("{kind}0"))
@@ -178,6 +178,7 @@ impl ObjectKeys {
         };
         let spec = R::Format::decode(&bytes).map_err(|reason| value_error(name, reason))?;
         // If a client deletes only the spec key and creates it again, the status of the old object still exists.
+        // Ignore such a status.
         let status_record = self.status_record::<R>()?;
         let status_record = status_record.filter(|record| record.observed_generation >= created);
         let (status, observed_generation) = match status_record {

@@ -9,7 +9,7 @@ use crate::error_class::ErrorClass;
 
 /// etcd's `ErrNoLeader`: this member has no leader, but another member may have one.
 const NO_LEADER: &str = "etcdserver: no leader";
-const TOKEN_TEXTS: [&str; 2] = ["invalid auth token", "revision of auth store is old"];
+const STALE_TOKEN_TEXTS: [&str; 2] = ["invalid auth token", "revision of auth store is old"];
 const PERMISSION_DENIED: &str = "permission denied";
 
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub(super) enum Message {
     TokenStale {
         reason: String,
     },
-    /// The stream has ended. The watch can continue on another one.
+    /// The stream has ended. The watch can continue on another stream.
     Ended {
         reason: String,
     },
@@ -68,7 +68,7 @@ impl Message {
             let revision = response.compact_revision;
             return Message::Compacted { revision };
         }
-        if TOKEN_TEXTS.iter().any(|text| reason.contains(text)) {
+        if STALE_TOKEN_TEXTS.iter().any(|text| reason.contains(text)) {
             return Message::TokenStale { reason };
         }
         if reason.is_empty() || reason.contains(NO_LEADER) {
@@ -118,9 +118,9 @@ impl MessageStream {
                 return Message::of_cancel(response);
             }
             let revision = revision(&response);
-            let fragment = response.fragment;
+            let more_fragments = response.fragment;
             self.pending.extend(response.events);
-            match (fragment, self.pending.is_empty()) {
+            match (more_fragments, self.pending.is_empty()) {
                 (true, _) => {}
                 (false, true) => return Message::Progress { revision },
                 (false, false) => {
@@ -146,11 +146,11 @@ fn stream_ended() -> Message {
 mod tests {
     use super::*;
 
-    fn cancelled(reason: &str, compacted: i64) -> Message {
+    fn cancelled(reason: &str, compact_revision: i64) -> Message {
         Message::of_cancel(WatchResponse {
             canceled: true,
             cancel_reason: reason.to_owned(),
-            compact_revision: compacted,
+            compact_revision,
             ..WatchResponse::default()
         })
     }
@@ -164,7 +164,7 @@ mod tests {
         assert!(matches!(cancelled(stale, 0), Message::TokenStale { .. }));
         let denied = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
         let Message::Refused { code, .. } = cancelled(denied, 0) else {
-            panic!("a denied watch must end");
+            panic!("expected a refusal for a denied watch");
         };
         assert_eq!(code, Code::PermissionDenied);
     }

@@ -75,19 +75,19 @@ async fn create_watch(
     selected: &SelectedMember,
     request: WatchCreateRequest,
 ) -> Result<(MessageStream, mpsc::Sender<WatchRequest>, i64), Message> {
-    let (send, requests) = mpsc::channel(1);
+    let (sender, receiver) = mpsc::channel(1);
     let create = WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(request)),
     };
     // This cannot fail: the channel is empty and has capacity 1.
-    let _ = send.try_send(create);
+    let _ = sender.try_send(create);
     let stub = WatchClient::new(selected.channel.clone());
     let mut stub = stub.max_decoding_message_size(usize::MAX);
-    let responses = stub.watch(ReceiverStream::new(requests)).await;
+    let responses = stub.watch(ReceiverStream::new(receiver)).await;
     let responses = responses.map_err(|status| Message::of_status(&status))?;
     let mut messages = MessageStream::new(responses.into_inner());
     let revision = messages.wait_until_created().await?;
-    Ok((messages, send, revision))
+    Ok((messages, sender, revision))
 }
 
 /// Converts the member's first message to an error. Called if that message does not confirm the watch.

@@ -14,8 +14,8 @@ use crate::{Error, record::Record, revision::Revision, schema::record_key};
 /// the maximum number of rows that the iterator moves over to reach the next record. More steps would
 /// cost more than a lookup.
 const NEAR: u64 = 8;
-/// The iterator is used after this many successive reads of records that are near each other. To
-/// create it costs as much as several lookups.
+/// The iterator is used only after this many successive reads of records that are near each other,
+/// because creating an iterator costs as much as several lookups.
 const NEAR_READS_MIN: u32 = 8;
 /// Maximum number of removed rows that the iterator skips in one step. Removed rows stay in a file until
 /// RocksDB rewrites it, and millions of them can be next to each other.
@@ -26,7 +26,7 @@ pub(crate) struct RecordReader<'a> {
     db: &'a Db,
     /// The revision of the last read.
     last: Revision,
-    /// Number of successive reads, up to the last one, that were each near the read before.
+    /// Number of successive reads that were near their previous read. Any other read resets it to 0.
     near_reads: u32,
     /// The iterator. It is at the row of `last` if `near_reads` is at least [`NEAR_READS_MIN`].
     rows: Option<DBRawIterator<'a>>,
@@ -120,8 +120,8 @@ mod tests {
         }
     }
 
-    /// Writes the main revisions 2 to 99. Revision 50 has more records than the iterator moves
-    /// over. Revisions 30 and 70 are removed, and 70 had more records than the iterator skips.
+    /// Writes the main revisions 2 to 99. Revision 50 has more than [`NEAR`] records. The records of
+    /// revisions 30 and 70 are removed. Revision 70 has more than [`SKIPPED_ROWS_MAX`] removed rows.
     fn fill(db: &Db) {
         let mut batch = WriteBatch::default();
         for main in 2..100 {
@@ -186,7 +186,7 @@ mod tests {
         }
         // A small record shares its block with the large one after it, but not with the next two.
         let others = (1..100_i64).filter(|main| main % 4 > 1);
-        let read = others.filter(|main| db.is_cached(&record_key(Revision::new(*main, 0))));
-        assert_eq!(read.count(), 0);
+        let cached = others.filter(|main| db.is_cached(&record_key(Revision::new(*main, 0))));
+        assert_eq!(cached.count(), 0);
     }
 }

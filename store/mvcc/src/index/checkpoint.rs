@@ -1,9 +1,11 @@
 //! A checkpoint of the index on disk, so that opening the store does not have to read every record.
 //!
-//! It is written while writes continue: each key is saved in its current state, and the next start
-//! replays the records after the revision at which the checkpoint began. These records must still
-//! exist at that start. So the store is flushed before the file gets its final name, and no
-//! tombstone after that revision is removed before the next checkpoint (`compaction.rs`).
+//! Writes continue while the checkpoint is written, and each key is saved in its current state. The
+//! revision of the checkpoint is the store's revision when the checkpoint began. The next start replays
+//! the records after that revision, so these records must still exist then. Two rules ensure this:
+//!
+//! - The store is flushed before the checkpoint file gets its final name.
+//! - No tombstone after that revision is removed before the next checkpoint (`compaction.rs`).
 
 use std::{
     collections::VecDeque,
@@ -44,9 +46,9 @@ pub(crate) fn path(database: &Path) -> PathBuf {
 /// Writes a checkpoint and flushes the store. Returns the revision of the checkpoint.
 pub(crate) fn write(inner: &Inner, database: &Path) -> Result<i64, Error> {
     let target = path(database);
-    let unfinished = target.with_extension(directory::INDEX_NEW);
+    let temporary_path = target.with_extension(directory::INDEX_NEW);
     let from = inner.revision();
-    let mut file = BufWriter::new(File::create(&unfinished)?);
+    let mut file = BufWriter::new(File::create(&temporary_path)?);
     file.write_all(MAGIC)?;
     let mut head = from.to_le_bytes().to_vec();
     head.extend_from_slice(&inner.db.identity()?);
@@ -67,7 +69,7 @@ pub(crate) fn write(inner: &Inner, database: &Path) -> Result<i64, Error> {
         .map_err(|error| error.into_error())?
         .sync_all()?;
     inner.db.flush()?;
-    fs::rename(&unfinished, &target)?;
+    fs::rename(&temporary_path, &target)?;
     if let Some(dir) = target.parent() {
         directory::sync_dir(dir)?;
     }
@@ -178,7 +180,7 @@ pub(crate) fn read(
     }
     let head = take_block(&mut file)?;
     let mut head = head.as_slice();
-    let from = take_fixed(&mut head)?;
+    let from = take_fixed_i64(&mut head)?;
     if head != identity {
         return Err(Error::corrupt(
             "the index checkpoint belongs to another database",
@@ -206,7 +208,7 @@ pub(crate) fn read(
             }
         }
     }
-    let to = take_fixed(&mut take_block(&mut file)?.as_slice())?;
+    let to = take_fixed_i64(&mut take_block(&mut file)?.as_slice())?;
     Ok(Some(Checkpoint {
         index: Index {
             tree: tree.finish(),
@@ -251,7 +253,7 @@ fn decode(input: &mut &[u8], key: &mut Vec<u8>) -> Result<(Latest, VecDeque<Vers
     Ok((latest, list))
 }
 
-fn take_fixed(input: &mut &[u8]) -> Result<i64, Error> {
+fn take_fixed_i64(input: &mut &[u8]) -> Result<i64, Error> {
     let bytes = varint::take_bytes(input, 8)?;
     let bytes = bytes
         .first_chunk::<8>()

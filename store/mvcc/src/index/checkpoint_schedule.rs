@@ -3,11 +3,11 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// A checkpoint is due after `max(RECORDS_MIN, keys / KEYS_SHARE)` records. A checkpoint writes all keys,
+/// A checkpoint is due after `max(RECORDS_MIN, keys / KEYS_DIVISOR)` records. A checkpoint writes all keys,
 /// so a larger store waits for more records. The average cost per record then does not grow with the
 /// store.
 const RECORDS_MIN: u64 = 100_000;
-const KEYS_SHARE: u64 = 2;
+const KEYS_DIVISOR: u64 = 2;
 
 #[derive(Debug)]
 pub(crate) struct CheckpointSchedule {
@@ -30,9 +30,10 @@ impl CheckpointSchedule {
     /// Counts new records. Returns true once for each checkpoint that is due.
     pub fn becomes_due(&self, records: u64) -> bool {
         let records = self.records.fetch_add(records, Relaxed) + records;
-        let wait_for_checkpoint = |due| (records >= due).then_some(u64::MAX);
-        let due = self.due.fetch_update(Relaxed, Relaxed, wait_for_checkpoint);
-        due.is_ok()
+        // With `u64::MAX`, no other checkpoint becomes due until `finish` is called.
+        let max_if_reached = |due| (records >= due).then_some(u64::MAX);
+        let update = self.due.fetch_update(Relaxed, Relaxed, max_if_reached);
+        update.is_ok()
     }
 
     /// Call this before a checkpoint is written.
@@ -42,7 +43,8 @@ impl CheckpointSchedule {
 
     /// Call this after a checkpoint with this many keys was written.
     pub fn finish(&self, keys: u64) {
-        self.due.store(RECORDS_MIN.max(keys / KEYS_SHARE), Relaxed);
+        self.due
+            .store(RECORDS_MIN.max(keys / KEYS_DIVISOR), Relaxed);
     }
 }
 
@@ -55,9 +57,15 @@ mod tests {
         let schedule = CheckpointSchedule::default();
         assert!(!schedule.becomes_due(RECORDS_MIN - 1));
         assert!(schedule.becomes_due(1));
-        assert!(!schedule.becomes_due(RECORDS_MIN), "already requested");
+        assert!(
+            !schedule.becomes_due(RECORDS_MIN),
+            "a checkpoint is already requested"
+        );
         schedule.begin();
-        assert!(!schedule.becomes_due(400_000), "it is being written");
+        assert!(
+            !schedule.becomes_due(400_000),
+            "the requested checkpoint is still being written"
+        );
         schedule.finish(1_000_000);
         assert!(!schedule.becomes_due(99_999));
         assert!(schedule.becomes_due(1));

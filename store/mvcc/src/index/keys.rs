@@ -22,7 +22,7 @@ impl Keys {
         self.ends.len()
     }
 
-    pub fn bytes(&self) -> usize {
+    pub fn total_bytes(&self) -> usize {
         self.bytes.len()
     }
 
@@ -75,7 +75,7 @@ impl Keys {
         }
     }
 
-    /// Removes the keys from `at` on and returns them.
+    /// Removes the key at position `at` and all later keys, and returns them.
     pub fn split_off(&mut self, at: usize) -> Keys {
         let start = self.start(at);
         let right = Keys {
@@ -106,11 +106,10 @@ impl Keys {
     }
 }
 
-/// The shortest key that is greater than `below` and not greater than `key`. `below` must be less
-/// than `key`.
-pub(super) fn separator<'a>(below: &[u8], key: &'a [u8]) -> &'a [u8] {
-    let common = below.iter().zip(key).take_while(|(a, b)| a == b).count();
-    key.get(..common + 1).unwrap_or(key)
+/// The shortest key with `left < key <= right`. Requires `left < right`.
+pub(super) fn separator<'a>(left: &[u8], right: &'a [u8]) -> &'a [u8] {
+    let common = left.iter().zip(right).take_while(|(a, b)| a == b).count();
+    right.get(..common + 1).unwrap_or(right)
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use crate::revision::Revision;
 
 /// A leaf with more keys than this is split.
 pub(super) const LEAF_KEYS_MAX: usize = 64;
-/// A leaf with more bytes of keys is split, unless it has only a few keys.
+/// A leaf is split if its keys have more bytes than this, unless it has only a few keys.
 const LEAF_BYTES_MAX: usize = 64 * 1024;
 
 /// The newest record of a key, without its value.
@@ -45,7 +45,7 @@ impl Leaf {
     }
 
     pub fn is_too_large(&self) -> bool {
-        self.len() > LEAF_KEYS_MAX || (self.len() > 3 && self.keys.bytes() > LEAF_BYTES_MAX)
+        self.len() > LEAF_KEYS_MAX || (self.len() > 3 && self.keys.total_bytes() > LEAF_BYTES_MAX)
     }
 
     pub fn live_count(&self) -> u64 {
@@ -68,10 +68,10 @@ impl Leaf {
         self.latest.get_mut(at)
     }
 
-    /// Replaces the state of a key with the result of `next`.
-    pub fn change(&mut self, at: usize, next: impl FnOnce(&[u8], &Latest) -> Latest) {
+    /// Replaces the state of a key with the result of `update`.
+    pub fn change(&mut self, at: usize, update: impl FnOnce(&[u8], &Latest) -> Latest) {
         if let Some(latest) = self.latest.get_mut(at) {
-            *latest = next(self.keys.key(at), latest);
+            *latest = update(self.keys.key(at), latest);
         }
     }
 
@@ -93,7 +93,7 @@ impl Leaf {
         self.latest.remove(at)
     }
 
-    /// Moves the keys from `at` on into a new leaf.
+    /// Moves the key at position `at` and all later keys into a new leaf.
     pub fn split(&mut self, at: usize) -> Leaf {
         let right = Leaf {
             keys: self.keys.split_off(at),

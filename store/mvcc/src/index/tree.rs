@@ -11,9 +11,9 @@ use super::{
     leaf::{LEAF_KEYS_MAX, Latest, Leaf},
 };
 
-/// An inner node with more children is split.
+/// An inner node with more children than this is split.
 const CHILDREN_MAX: usize = 64;
-/// A node with fewer keys or children is merged with its neighbour, unless the result would be nearly full.
+/// A node with fewer keys or children than this is merged with its neighbour, unless the result would be nearly full.
 const MERGE_BELOW: usize = LEAF_KEYS_MAX / 4;
 /// Keys per leaf, and children per inner node, after a bulk load. A few more fit before the first split.
 const LOAD_KEYS: usize = 56;
@@ -77,14 +77,14 @@ impl Tree {
         }
     }
 
-    /// Replaces the state of a key with the result of `next`, which gets the previous state. Returns
+    /// Calls `update` with the previous state of a key, and stores the result as the new state. Returns
     /// the previous state.
     pub fn set(
         &mut self,
         key: &[u8],
-        next: impl FnOnce(Option<&Latest>) -> Latest,
+        update: impl FnOnce(Option<&Latest>) -> Latest,
     ) -> Option<Latest> {
-        let result = self.root.set(key, next);
+        let result = self.root.set(key, update);
         if let Some((separator, right)) = result.split {
             let left = std::mem::replace(&mut self.root, Node::Inner(Inner::default()));
             let live_counts = vec![left.live_count(), right.live_count()];
@@ -119,20 +119,20 @@ impl Tree {
 
     /// Number of existing keys less than `key`.
     pub fn rank(&self, key: &[u8]) -> u64 {
-        let (mut node, mut below) = (&self.root, 0);
+        let (mut node, mut keys_before) = (&self.root, 0);
         loop {
             match node {
                 Node::Leaf(leaf) => {
                     let (Ok(at) | Err(at)) = leaf.find(key);
-                    let alive = |i: &usize| leaf.get(*i).is_some_and(|l| !l.is_tombstone());
-                    return below + (0..at).filter(alive).count() as u64;
+                    let is_live = |i: &usize| leaf.get(*i).is_some_and(|l| !l.is_tombstone());
+                    return keys_before + (0..at).filter(is_live).count() as u64;
                 }
                 Node::Inner(inner) => {
                     let at = inner.child_of(key);
-                    below += inner.live_counts.iter().take(at).sum::<u64>();
+                    keys_before += inner.live_counts.iter().take(at).sum::<u64>();
                     match inner.children.get(at) {
                         Some(child) => node = child,
-                        None => return below,
+                        None => return keys_before,
                     }
                 }
             }
@@ -141,8 +141,8 @@ impl Tree {
 
     /// Number of existing keys in `from..end`, or in `from..` without an `end`.
     pub fn count(&self, from: &[u8], end: Option<&[u8]>) -> u64 {
-        let top = end.map_or_else(|| self.live_count(), |end| self.rank(end));
-        top.saturating_sub(self.rank(from))
+        let before_end = end.map_or_else(|| self.live_count(), |end| self.rank(end));
+        before_end.saturating_sub(self.rank(from))
     }
 
     /// The existing key with exactly `rank` existing keys before it.
@@ -151,9 +151,9 @@ impl Tree {
         loop {
             match node {
                 Node::Leaf(leaf) => {
-                    let alive = |i: &usize| leaf.get(*i).is_some_and(|l| !l.is_tombstone());
+                    let is_live = |i: &usize| leaf.get(*i).is_some_and(|l| !l.is_tombstone());
                     let at = (0..leaf.len())
-                        .filter(alive)
+                        .filter(is_live)
                         .nth(usize::try_from(rank).ok()?)?;
                     return Some(leaf.key(at));
                 }
@@ -209,10 +209,10 @@ impl Node {
         }
     }
 
-    fn set(&mut self, key: &[u8], next: impl FnOnce(Option<&Latest>) -> Latest) -> SetResult {
+    fn set(&mut self, key: &[u8], update: impl FnOnce(Option<&Latest>) -> Latest) -> SetResult {
         match self {
-            Node::Leaf(leaf) => leaf_set(leaf, key, next),
-            Node::Inner(inner) => inner.set(key, next),
+            Node::Leaf(leaf) => leaf_set(leaf, key, update),
+            Node::Inner(inner) => inner.set(key, update),
         }
     }
 
@@ -286,12 +286,12 @@ impl Node {
 fn leaf_set(
     leaf: &mut Leaf,
     key: &[u8],
-    next: impl FnOnce(Option<&Latest>) -> Latest,
+    update: impl FnOnce(Option<&Latest>) -> Latest,
 ) -> SetResult {
     let at = match leaf.find(key) {
         Ok(at) => {
             let before = leaf.get(at).copied();
-            let latest = next(before.as_ref());
+            let latest = update(before.as_ref());
             if let Some(slot) = leaf.get_mut(at) {
                 *slot = latest;
             }
@@ -303,7 +303,7 @@ fn leaf_set(
         }
         Err(at) => at,
     };
-    let latest = next(None);
+    let latest = update(None);
     leaf.insert(at, key, latest);
     let split = leaf.is_too_large().then(|| {
         // A key inserted at the end is often followed by greater ones. Leave this leaf full and
@@ -334,9 +334,9 @@ impl Inner {
         }
     }
 
-    fn set(&mut self, key: &[u8], next: impl FnOnce(Option<&Latest>) -> Latest) -> SetResult {
+    fn set(&mut self, key: &[u8], update: impl FnOnce(Option<&Latest>) -> Latest) -> SetResult {
         let at = self.child_of(key);
-        let mut result = self.children[at].set(key, next);
+        let mut result = self.children[at].set(key, update);
         let was_live = result.before.as_ref().is_some_and(|l| !l.is_tombstone());
         self.live_counts[at] =
             self.live_counts[at] + u64::from(result.now_live) - u64::from(was_live);

@@ -25,21 +25,25 @@ fn contents(tree: &Tree, from: &[u8], end: Option<&[u8]>, live_only: bool) -> Ve
 
 fn check(tree: &Tree, model: &BTreeMap<Vec<u8>, Latest>, from: &[u8], end: Option<&[u8]>) {
     let inside = |key: &[u8]| key >= from && end.is_none_or(|end| key < end);
-    let all: Vec<_> = model.iter().filter(|(k, _)| inside(k)).collect();
-    let live: Vec<_> = all.iter().filter(|(_, l)| !l.is_tombstone()).collect();
-    let flat = |(k, l): (&Vec<u8>, &Latest)| (k.clone(), l.main);
+    let entries: Vec<_> = model.iter().filter(|(k, _)| inside(k)).collect();
+    let live: Vec<_> = entries.iter().filter(|(_, l)| !l.is_tombstone()).collect();
+    let key_and_main = |(k, l): (&Vec<u8>, &Latest)| (k.clone(), l.main);
     assert_eq!(
         contents(tree, from, end, false),
-        all.iter().copied().map(flat).collect::<Vec<_>>()
+        entries
+            .iter()
+            .copied()
+            .map(key_and_main)
+            .collect::<Vec<_>>()
     );
-    let live_flat: Vec<_> = live.iter().map(|(k, l)| ((*k).clone(), l.main)).collect();
-    assert_eq!(contents(tree, from, end, true), live_flat);
+    let expected: Vec<_> = live.iter().map(|(k, l)| ((*k).clone(), l.main)).collect();
+    assert_eq!(contents(tree, from, end, true), expected);
     if end.is_none_or(|end| from <= end) {
         assert_eq!(tree.count(from, end), live.len() as u64);
     }
-    let below = tree.rank(from);
+    let first_rank = tree.rank(from);
     for (i, (key, _)) in live.iter().enumerate().step_by(7) {
-        assert_eq!(tree.nth(below + i as u64), Some(key.as_slice()));
+        assert_eq!(tree.nth(first_rank + i as u64), Some(key.as_slice()));
     }
     assert_eq!(tree.nth(tree.live_count()), None);
     assert_eq!(tree.len(), model.len() as u64);
@@ -66,17 +70,17 @@ proptest! {
             if *choice < 3 {
                 assert_eq!(tree.remove(&key), model.remove(&key));
             } else {
-                let next = latest(i as i64, *choice < 5);
-                assert_eq!(tree.set(&key, |_| next), model.insert(key, next));
+                let state = latest(i as i64, *choice < 5);
+                assert_eq!(tree.set(&key, |_| state), model.insert(key, state));
             }
         }
-        let mut loader = TreeBuilder::default();
-        model.iter().for_each(|(k, l)| loader.push(k, *l));
-        let loaded = loader.finish();
+        let mut builder = TreeBuilder::default();
+        model.iter().for_each(|(k, l)| builder.push(k, *l));
+        let built_tree = builder.finish();
         check(&tree, &model, b"", None);
         for (from, end) in bounds {
             check(&tree, &model, &key(from), Some(&key(end)));
-            check(&loaded, &model, &key(from), Some(&key(end)));
+            check(&built_tree, &model, &key(from), Some(&key(end)));
         }
         // Remove all keys: the tree shrinks to one leaf.
         for key in model.keys() {
@@ -89,8 +93,8 @@ proptest! {
 #[test]
 fn a_key_costs_no_more_memory_than_the_readme_says() {
     let mut tree = Tree::default();
-    let keys = 200_000u64;
-    for i in 0..keys {
+    let key_count = 200_000u64;
+    for i in 0..key_count {
         // Random order, as in a benchmark.
         let key = format!(
             "/registry/pods/ns-{:012}",

@@ -1,8 +1,9 @@
 //! Lists of the versions of keys that are written often.
 //!
 //! A read at an older revision follows links from record to record. That is cheap for a key with
-//! few versions. A key with more than [`LIST_ABOVE`] versions gets a list: a read then costs a
-//! binary search, and follows at most `LIST_ABOVE` links if the version is older than all in the list.
+//! few versions. A key with more than [`LIST_ABOVE`] versions gets a list. A read then costs a
+//! binary search. If the needed version is older than all versions in the list, the read also follows
+//! at most `LIST_ABOVE` links.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -42,7 +43,8 @@ impl Versions {
         }
     }
 
-    /// Where a read at `main` starts. The newest record of the key, `latest`, must be after `main`.
+    /// Where a read at the revision `main` starts. `latest` is the newest record of the key, and it must be
+    /// after that revision.
     pub fn start(&self, key: &[u8], latest: Revision, main: i64) -> ReadStart {
         let Some(list) = self.lists.get(key) else {
             return ReadStart::Follow(latest);
@@ -54,7 +56,8 @@ impl Versions {
         }
     }
 
-    /// Removes versions up to `through`, and the whole list if only a few remain.
+    /// Removes the versions up to and including the revision `through`. Removes the whole list if only a few
+    /// versions remain.
     pub fn forget(&mut self, key: &[u8], through: Revision) {
         let Some(list) = self.lists.get_mut(key) else {
             return;

@@ -6,7 +6,7 @@ use mainstay_proto::{etcdserverpb::RangeRequest, mvccpb::KeyValue};
 
 use crate::{
     harness::Harness,
-    reference::{ReadError, ReferenceStore, inside},
+    reference::{ReadError, ReferenceStore, is_in_range},
     steps::{at_revision, key},
 };
 
@@ -16,8 +16,8 @@ impl Harness {
         assert_eq!(store.revision(), reference.revision);
         assert_eq!(store.compact_revision(), reference.compact);
         assert_eq!(store.size().logical_bytes, reference.logical_bytes());
-        for (request, at) in requests {
-            let request = at_revision(request, *at, reference);
+        for (request, revision_percent) in requests {
+            let request = at_revision(request, *revision_percent, reference);
             check_range(reference, &request, store.range(&request));
             self.check_pinned_read(&request);
         }
@@ -43,8 +43,8 @@ impl Harness {
         let middle = reference.compact.max(1) + (reference.revision - reference.compact.max(1)) / 2;
         for revision in [reference.revision, middle] {
             let hash = store.hash_kv(revision).unwrap();
-            // At a compact revision, the store returns the hash that the compaction computed. Its field
-            // `compact_revision` is the previous compact revision. The reference store cannot compute this hash.
+            // At a compact revision, the store returns the hash that the compaction computed. Then
+            // `hash.compact_revision` is the previous compact revision. The reference store cannot compute this hash.
             if hash.compact_revision == reference.compact {
                 assert_eq!(hash, reference.hash(revision));
             }
@@ -73,7 +73,7 @@ impl Harness {
         }
         let mut expected: Vec<KeyValue> =
             self.reference.at(pinned.revision()).into_values().collect();
-        expected.retain(|kv| inside(&kv.key, &request.key, &request.range_end));
+        expected.retain(|kv| is_in_range(&kv.key, &request.key, &request.range_end));
         assert_eq!(seen, expected);
         let count = pinned.count(&request.key, &request.range_end).unwrap();
         assert_eq!(count, expected.len() as i64);
@@ -94,11 +94,13 @@ impl Harness {
             store.history(from, i64::MAX, usize::MAX, true).unwrap(),
             expected
         );
-        let (mut next, mut seen) = (from, Vec::new());
+        let (mut chunk_start, mut seen) = (from, Vec::new());
         loop {
-            let chunk = store.history(next, reference.revision, 20, false).unwrap();
+            let chunk = store
+                .history(chunk_start, reference.revision, 20, false)
+                .unwrap();
             let Some(last) = chunk.last() else { break };
-            next = last.revision + 1;
+            chunk_start = last.revision + 1;
             seen.extend(chunk.into_iter().map(|c| (c.revision, c.sub)));
         }
         let expected: Vec<_> = expected.into_iter().map(|c| (c.revision, c.sub)).collect();

@@ -1,4 +1,4 @@
-//! Runs each step on the store and on the reference store.
+//! Runs each step of a test on the store and on the reference store.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -12,48 +12,49 @@ use mainstay_proto::etcdserverpb::RangeRequest;
 
 use crate::{
     checks::check_range,
-    reference::{ReferenceStore, inside},
+    reference::{ReferenceStore, is_in_range},
     steps::{Op, Step, at_revision, key},
 };
 
 pub struct Harness {
     dir: tempfile::TempDir,
-    open: Option<(Store, Writer)>,
+    store_and_writer: Option<(Store, Writer)>,
     pub reference: ReferenceStore,
     /// The reference store after each commit, by applied position.
     commits: HashMap<Bytes, ReferenceStore>,
-    copies: usize,
+    /// Number of simulated crashes. It is also the name of the current directory of the store.
+    crashes: usize,
 }
 
 impl Harness {
     pub fn new() -> Harness {
         let dir = tempfile::tempdir().unwrap();
-        let open = Some(Store::open(options(&dir.path().join("0"))).unwrap());
+        let store_and_writer = Some(Store::open(options(&dir.path().join("0"))).unwrap());
         let commits = HashMap::from([(Bytes::new(), ReferenceStore::default())]);
         Harness {
             dir,
-            open,
+            store_and_writer,
             reference: ReferenceStore::default(),
             commits,
-            copies: 0,
+            crashes: 0,
         }
     }
 
     pub fn store(&self) -> &Store {
-        &self.open.as_ref().unwrap().0
+        &self.store_and_writer.as_ref().unwrap().0
     }
 
     fn commit(&mut self, work: impl FnOnce(&mut Batch<'_>, &mut ReferenceStore)) {
         let applied = Bytes::from(self.commits.len().to_string());
-        let (_, writer) = self.open.as_mut().unwrap();
-        let before = self.reference.revision;
+        let (_, writer) = self.store_and_writer.as_mut().unwrap();
+        let revision_before = self.reference.revision;
         let mut batch = writer.begin();
         work(&mut batch, &mut self.reference);
         assert_eq!(batch.revision(), self.reference.revision);
-        let logical = batch.logical_bytes();
+        let logical_bytes = batch.logical_bytes();
         let changes = batch.commit(applied.clone()).unwrap();
-        assert_eq!(logical, self.reference.logical_bytes());
-        let mut expected = self.reference.history(before + 1, i64::MAX);
+        assert_eq!(logical_bytes, self.reference.logical_bytes());
+        let mut expected = self.reference.history(revision_before + 1, i64::MAX);
         let got: Vec<_> = changes
             .into_iter()
             .map(|c| (c.revision, c.sub, c.delete, c.kv))
@@ -74,13 +75,13 @@ impl Harness {
     fn long_delete(&mut self, from: &[u8], to: &[u8]) {
         let applied = Bytes::from(self.commits.len().to_string());
         let alive = self.reference.at(self.reference.revision).into_values();
-        let matching: Vec<_> = alive.filter(|kv| inside(&kv.key, from, to)).collect();
-        let (_, writer) = self.open.as_mut().unwrap();
+        let matching: Vec<_> = alive.filter(|kv| is_in_range(&kv.key, from, to)).collect();
+        let (_, writer) = self.store_and_writer.as_mut().unwrap();
         let Some(delete) = writer.long_delete(from, to, 0) else {
             assert!(matching.is_empty());
             return;
         };
-        let deleted = delete.commit(&applied).unwrap();
+        let result = delete.commit(&applied).unwrap();
         let main = self.reference.revision + 1;
         for (sub, kv) in matching.iter().enumerate() {
             self.reference.delete(main, sub as i64, &kv.key);
@@ -92,7 +93,7 @@ impl Harness {
             revision: main,
             leased: leased.map(|kv| (kv.key.clone(), kv.lease)).collect(),
         };
-        assert_eq!(deleted, expected);
+        assert_eq!(result, expected);
         self.commits.insert(applied, self.reference.clone());
     }
 
@@ -101,8 +102,8 @@ impl Harness {
             Step::Commit(mutations) => self.commit(|batch, reference| {
                 for ops in mutations {
                     mutate(batch, reference, ops);
-                    let (request, at) = &requests[ops.len() % requests.len()];
-                    let request = at_revision(request, *at, reference);
+                    let (request, percent) = &requests[ops.len() % requests.len()];
+                    let request = at_revision(request, *percent, reference);
                     check_range(reference, &request, batch.range(&request));
                 }
             }),
@@ -128,23 +129,23 @@ impl Harness {
             }
             Step::Reopen => {
                 let dir = self.path();
-                self.open = None;
-                self.open = Some(Store::open(options(&dir)).unwrap());
+                self.store_and_writer = None;
+                self.store_and_writer = Some(Store::open(options(&dir)).unwrap());
             }
             Step::Crash => self.crash(),
         }
     }
 
     fn path(&self) -> std::path::PathBuf {
-        self.dir.path().join(self.copies.to_string())
+        self.dir.path().join(self.crashes.to_string())
     }
 
     fn crash(&mut self) {
         let from = self.path();
-        self.copies += 1;
+        self.crashes += 1;
         copy(&from, &self.path());
-        self.open = None;
-        self.open = Some(Store::open(options(&self.path())).unwrap());
+        self.store_and_writer = None;
+        self.store_and_writer = Some(Store::open(options(&self.path())).unwrap());
         let applied = self.store().applied().unwrap().unwrap_or_default();
         assert_eq!(
             self.store().flushed_applied().unwrap().unwrap_or_default(),
@@ -158,8 +159,8 @@ fn options(dir: &Path) -> Options {
     Options::new(dir)
 }
 
-/// Makes a consistent copy of a directory. Copies again if a background task has changed a file
-/// during the copy, because a crash never leaves files from two points in time.
+/// Copies a directory to simulate a crash. A crash never leaves files from two points in time. So this
+/// function copies again if a background task has changed a file during the copy.
 fn copy(from: &Path, to: &Path) {
     loop {
         let before = listing(from);
@@ -192,12 +193,12 @@ fn listing(dir: &Path) -> BTreeMap<PathBuf, u64> {
 
 fn mutate(batch: &mut Batch<'_>, reference: &mut ReferenceStore, ops: &[Op]) {
     let (main, mut sub) = (reference.revision + 1, 0);
-    let (before, mut touched) = (reference.clone(), Vec::new());
+    let (before, mut written_keys) = (reference.clone(), Vec::new());
     let mut mutation = batch.mutate();
     for op in ops {
         match op {
             // A txn that writes a key twice is refused before it reaches the store.
-            Op::Put { key: k, .. } if touched.contains(&key(*k)) => {}
+            Op::Put { key: k, .. } if written_keys.contains(&key(*k)) => {}
             Op::Put {
                 key: k,
                 value,
@@ -207,9 +208,9 @@ fn mutate(batch: &mut Batch<'_>, reference: &mut ReferenceStore, ops: &[Op]) {
                 let prev = mutation
                     .put(&key(*k), value.clone().into(), *lease, true)
                     .unwrap();
-                assert_eq!(prev, reference.alive(&key(*k)));
+                assert_eq!(prev, reference.current_kv(&key(*k)));
                 reference.put(main, sub, &key(*k), value.as_bytes(), *lease);
-                touched.push(key(*k));
+                written_keys.push(key(*k));
                 sub += 1;
             }
             Op::Delete { from, to } => {
@@ -217,15 +218,18 @@ fn mutate(batch: &mut Batch<'_>, reference: &mut ReferenceStore, ops: &[Op]) {
                 let matching: Vec<_> = reference.at(main).into_values().collect();
                 let matching: Vec<_> = matching
                     .into_iter()
-                    .filter(|kv| inside(&kv.key, &from, &to))
+                    .filter(|kv| is_in_range(&kv.key, &from, &to))
                     .collect();
-                if matching.iter().any(|kv| touched.contains(&kv.key.to_vec())) {
+                if matching
+                    .iter()
+                    .any(|kv| written_keys.contains(&kv.key.to_vec()))
+                {
                     continue;
                 }
                 assert_eq!(mutation.delete_range(&from, &to, true).unwrap(), matching);
                 for kv in matching {
                     reference.delete(main, sub, &kv.key);
-                    touched.push(kv.key.to_vec());
+                    written_keys.push(kv.key.to_vec());
                     sub += 1;
                 }
             }
@@ -235,12 +239,12 @@ fn mutate(batch: &mut Batch<'_>, reference: &mut ReferenceStore, ops: &[Op]) {
                 return;
             }
         }
-        let all = RangeRequest {
+        let all_keys = RangeRequest {
             key: vec![0].into(),
             range_end: vec![0].into(),
             ..Default::default()
         };
-        let seen = mutation.range(&all).unwrap();
+        let seen = mutation.range(&all_keys).unwrap();
         assert_eq!(
             seen.kvs,
             reference.at(main).into_values().collect::<Vec<_>>()

@@ -51,7 +51,7 @@ impl Default for ReferenceStore {
     }
 }
 
-pub fn inside(key: &[u8], from: &[u8], end: &[u8]) -> bool {
+pub fn is_in_range(key: &[u8], from: &[u8], end: &[u8]) -> bool {
     match end {
         [] => key == from,
         [0] => key >= from,
@@ -71,12 +71,12 @@ impl ReferenceStore {
         alive
     }
 
-    pub fn alive(&self, key: &[u8]) -> Option<KeyValue> {
+    pub fn current_kv(&self, key: &[u8]) -> Option<KeyValue> {
         self.keys.get(key)?.last()?.kv.clone()
     }
 
     pub fn put(&mut self, main: i64, sub: i64, key: &[u8], value: &[u8], lease: i64) {
-        let before = self.alive(key);
+        let before = self.current_kv(key);
         let kv = KeyValue {
             key: Bytes::copy_from_slice(key),
             create_revision: before.as_ref().map_or(main, |kv| kv.create_revision),
@@ -113,7 +113,7 @@ impl ReferenceStore {
         self.keys.retain(|_, versions| !versions.is_empty());
     }
 
-    pub fn check(&self, revision: i64) -> Result<i64, ReadError> {
+    pub fn read_revision(&self, revision: i64) -> Result<i64, ReadError> {
         match revision {
             ..=0 => Ok(self.revision),
             r if r > self.revision => Err(ReadError::Future),
@@ -123,36 +123,36 @@ impl ReferenceStore {
     }
 
     pub fn range(&self, request: &RangeRequest) -> Result<Answer, ReadError> {
-        let main = self.check(request.revision)?;
+        let main = self.read_revision(request.revision)?;
         let mut kvs: Vec<KeyValue> = self.at(main).into_values().collect();
-        kvs.retain(|kv| inside(&kv.key, &request.key, &request.range_end));
+        kvs.retain(|kv| is_in_range(&kv.key, &request.key, &request.range_end));
         let count = kvs.len() as i64;
         if request.count_only {
             return Ok((Vec::new(), count, false));
         }
-        let bounds = |revision: i64, min: i64, max: i64| {
+        let within = |revision: i64, min: i64, max: i64| {
             (min == 0 || revision >= min) && (max == 0 || revision <= max)
         };
         kvs.retain(|kv| {
-            bounds(
+            within(
                 kv.mod_revision,
                 request.min_mod_revision,
                 request.max_mod_revision,
-            ) && bounds(
+            ) && within(
                 kv.create_revision,
                 request.min_create_revision,
                 request.max_create_revision,
             )
         });
         let descending = request.sort_order() == SortOrder::Descend;
-        let by = |a: &KeyValue, b: &KeyValue| match request.sort_target() {
+        let cmp = |a: &KeyValue, b: &KeyValue| match request.sort_target() {
             SortTarget::Key => a.key.cmp(&b.key),
             SortTarget::Version => a.version.cmp(&b.version),
             SortTarget::Create => a.create_revision.cmp(&b.create_revision),
             SortTarget::Mod => a.mod_revision.cmp(&b.mod_revision),
             SortTarget::Value => a.value.cmp(&b.value),
         };
-        kvs.sort_by(|a, b| if descending { by(b, a) } else { by(a, b) });
+        kvs.sort_by(|a, b| if descending { cmp(b, a) } else { cmp(a, b) });
         let more = request.limit > 0 && kvs.len() as i64 > request.limit;
         if request.limit > 0 {
             kvs.truncate(request.limit as usize);
@@ -168,7 +168,7 @@ impl ReferenceStore {
         Ok((kvs, count, more))
     }
 
-    /// All remaining versions in revision order, each with the previous value.
+    /// The remaining versions with a revision in `from..=to`, in revision order. Each comes with the previous value.
     pub fn history(&self, from: i64, to: i64) -> Vec<Change> {
         let mut changes = Vec::new();
         for (key, versions) in &self.keys {
@@ -229,9 +229,9 @@ impl ReferenceStore {
             .keys
             .iter()
             .flat_map(|(k, vs)| vs.iter().map(move |v| (k, v)));
-        let value = |v: &Version| v.kv.as_ref().map_or(0, |kv| kv.value.len());
+        let value_len = |v: &Version| v.kv.as_ref().map_or(0, |kv| kv.value.len());
         versions
-            .map(|(k, v)| OVERHEAD + (k.len() + value(v)) as i64)
+            .map(|(k, v)| OVERHEAD + (k.len() + value_len(v)) as i64)
             .sum()
     }
 }

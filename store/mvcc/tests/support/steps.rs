@@ -39,19 +39,19 @@ pub enum Step {
     Crash,
 }
 
-fn op(keys: u8) -> impl Strategy<Value = Op> {
+fn op(key_count: u8) -> impl Strategy<Value = Op> {
     prop_oneof![
-        12 => (0..keys, any::<u16>(), prop_oneof![3 => Just(0i64), 1 => 1..5i64])
+        12 => (0..key_count, any::<u16>(), prop_oneof![3 => Just(0i64), 1 => 1..5i64])
             .prop_map(|(key, value, lease)| Op::Put { key, value, lease }),
-        3 => (0..keys, 0..keys).prop_map(|(from, to)| Op::Delete { from, to }),
+        3 => (0..key_count, 0..key_count).prop_map(|(from, to)| Op::Delete { from, to }),
         1 => Just(Op::Abandon),
     ]
 }
 
-pub fn step(keys: u8) -> impl Strategy<Value = Step> {
+pub fn step(key_count: u8) -> impl Strategy<Value = Step> {
     prop_oneof![
-        12 => vec(vec(op(keys), 1..4), 1..8).prop_map(Step::Commit),
-        2 => (0..keys, 0..keys).prop_map(|(from, to)| Step::LongDelete { from, to }),
+        12 => vec(vec(op(key_count), 1..4), 1..8).prop_map(Step::Commit),
+        2 => (0..key_count, 0..key_count).prop_map(|(from, to)| Step::LongDelete { from, to }),
         4 => (0..=100u8).prop_map(Step::Compact),
         1 => Just(Step::WaitCompacted),
         3 => Just(Step::CheckpointIndex),
@@ -65,8 +65,8 @@ pub fn key(number: u8) -> Vec<u8> {
     format!("k{}{number:03}", "/x".repeat(usize::from(number % 3))).into_bytes()
 }
 
-/// A request, and the number from which [`at_revision`] computes its revision. Some of these revisions are
-/// compacted or in the future, so the store must refuse them.
+/// A request, and a percentage from which [`at_revision`] computes the revision of the request. Some
+/// of these revisions are compacted or in the future, so the store must refuse them.
 pub fn request() -> impl Strategy<Value = (RangeRequest, u8)> {
     let bounds = (
         any::<u8>(),
@@ -75,10 +75,10 @@ pub fn request() -> impl Strategy<Value = (RangeRequest, u8)> {
     );
     let sort = (0..3i32, 0..5i32, 0..6i64, any::<bool>(), 0..8u8);
     let filters = vec(prop_oneof![3 => Just(0i64), 1 => 1..60i64], 4);
-    (bounds, sort, filters, 0..=120u8).prop_map(|((from, end, shape), sort, filters, at)| {
-        let (sort_order, sort_target, limit, keys_only, counting) = sort;
-        // Shapes 0 and 1 start before all keys. Shape 0 also has no end, which is
-        // `[0]` in etcd.
+    (bounds, sort, filters, 0..=120u8).prop_map(|((from, end, shape), sort, filters, percent)| {
+        let (sort_order, sort_target, limit, keys_only, count_choice) = sort;
+        // If `shape` is 0 or 1, the range starts before all keys. If it is 0, the range also has no end,
+        // which etcd writes as `[0]`.
         let range_end = match (shape, end) {
             (0, _) => vec![0],
             (_, Some(end)) => key(end % 24),
@@ -95,26 +95,29 @@ pub fn request() -> impl Strategy<Value = (RangeRequest, u8)> {
             sort_order,
             sort_target,
             keys_only,
-            count_only: counting == 0,
+            count_only: count_choice == 0,
             min_mod_revision: filters[0],
             max_mod_revision: filters[1],
             min_create_revision: filters[2],
             max_create_revision: filters[3],
             ..RangeRequest::default()
         };
-        (request, at)
+        (request, percent)
     })
 }
 
-/// Sets the revision of a request. If `at` is 0, this revision is slightly below the compact revision;
-/// if `at` is 100, it is slightly above the latest one. If `at` is more than 100, the request has no
-/// revision.
-pub fn at_revision(request: &RangeRequest, at: u8, reference: &ReferenceStore) -> RangeRequest {
+/// Sets the revision of a request. 0 percent gives a revision slightly below the compact revision. 100 percent
+/// gives a revision slightly above the latest one. With more than 100 percent, the request has no revision.
+pub fn at_revision(
+    request: &RangeRequest,
+    percent: u8,
+    reference: &ReferenceStore,
+) -> RangeRequest {
     let (low, high) = (reference.compact - 2, reference.revision + 2);
-    let revision = if at > 100 {
+    let revision = if percent > 100 {
         0
     } else {
-        low + (high - low) * i64::from(at) / 100
+        low + (high - low) * i64::from(percent) / 100
     };
     RangeRequest {
         revision,

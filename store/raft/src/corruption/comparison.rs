@@ -21,38 +21,41 @@ impl HashComparison {
     /// Members whose hash differs from that of a majority. If there are different hashes but no
     /// majority, returns member 0, which means "unknown", as in etcd. Empty if all hashes are
     /// equal.
-    pub fn corrupt(&self) -> Vec<u64> {
-        let mut holders: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
-        for hashed in &self.hashes {
-            if let Some(hash) = hashed.hash {
-                holders.entry(hash).or_default().push(hashed.member);
+    pub fn corrupt_members(&self) -> Vec<u64> {
+        let mut members_by_hash: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
+        for member_hash in &self.hashes {
+            if let Some(hash) = member_hash.hash {
+                members_by_hash
+                    .entry(hash)
+                    .or_default()
+                    .push(member_hash.member);
             }
         }
-        if holders.len() < 2 {
+        if members_by_hash.len() < 2 {
             return Vec::new();
         }
         let majority = self.hashes.len() / 2 + 1;
-        let correct = holders
+        let majority_entry = members_by_hash
             .iter()
             .find(|(_, members)| members.len() >= majority);
-        let Some(correct) = correct.map(|(hash, _)| *hash) else {
+        let Some(majority_hash) = majority_entry.map(|(hash, _)| *hash) else {
             return vec![0];
         };
-        holders.remove(&correct);
-        let mut corrupt: Vec<u64> = holders.into_values().flatten().collect();
+        members_by_hash.remove(&majority_hash);
+        let mut corrupt: Vec<u64> = members_by_hash.into_values().flatten().collect();
         corrupt.sort_unstable();
         corrupt
     }
 
     /// True if every member has returned a hash that can be compared.
     pub fn is_complete(&self) -> bool {
-        self.hashes.iter().all(|hashed| hashed.hash.is_some())
+        self.hashes.iter().all(|member| member.hash.is_some())
     }
 
     /// True if the members need not be compared at another revision: all hashes are known, or some
     /// of them differ.
     pub fn is_conclusive(&self) -> bool {
-        self.is_complete() || !self.corrupt().is_empty()
+        self.is_complete() || !self.corrupt_members().is_empty()
     }
 }
 
@@ -61,13 +64,13 @@ mod tests {
     use super::*;
 
     fn comparison(hashes: &[Option<u32>]) -> HashComparison {
-        let hashed = |(at, hash): (usize, &Option<u32>)| MemberHash {
+        let member_hash = |(at, hash): (usize, &Option<u32>)| MemberHash {
             member: at as u64 + 1,
             hash: *hash,
         };
         HashComparison {
             revision: 5,
-            hashes: hashes.iter().enumerate().map(hashed).collect(),
+            hashes: hashes.iter().enumerate().map(member_hash).collect(),
         }
     }
 
@@ -85,7 +88,7 @@ mod tests {
             (&[Some(1), Some(1), Some(1), Some(2), Some(3)], vec![4, 5]),
             (&[Some(1)], vec![]),
         ] {
-            assert_eq!(comparison(hashes).corrupt(), corrupt, "{hashes:?}");
+            assert_eq!(comparison(hashes).corrupt_members(), corrupt, "{hashes:?}");
         }
     }
 

@@ -27,7 +27,7 @@ pub struct LocalLeases {
     pub applied_state: AppliedState,
     /// Locked while the leases are listed. Each list request holds the lock of the lease timers for a
     /// while, and the consensus thread must not wait behind many such requests.
-    pub listing: Arc<Mutex<()>>,
+    pub list_lock: Arc<Mutex<()>>,
 }
 
 impl LocalLeases {
@@ -74,9 +74,9 @@ impl LocalLeases {
         }
         // Sorting a million leases would block this thread for almost a second.
         let leases = self.leases.clone();
-        let listing = self.listing.clone().lock_owned().await;
+        let guard = self.list_lock.clone().lock_owned().await;
         let sorted = spawn_blocking(move || {
-            let _listing = listing;
+            let _guard = guard;
             leases.timers().ids_by_remaining()
         });
         match sorted.await {

@@ -2,8 +2,8 @@
 //! entry, waits until it has applied that entry itself, and then responds to the client.
 //!
 //! Each change is one entry, so the voters before and after differ by at most one member. openraft
-//! also supports changes in two entries (joint consensus), which somebody would have to finish if
-//! the leader were lost between them. This module does not use them.
+//! also supports changes in two entries (joint consensus), but this module does not use them. If the
+//! leader were lost between the two entries, somebody would have to finish the change.
 
 mod encoding;
 
@@ -64,7 +64,7 @@ enum ChangeOutcome {
     Done,
     Refused(MembershipRefusal),
     /// The change was not made and will not be made.
-    NotLeader,
+    NotMade,
     /// The change was given to raft with an unknown result.
     Unknown,
 }
@@ -86,7 +86,7 @@ pub struct MembershipChanger {
     pub connectivity: Arc<Connectivity>,
     pub removal: Removal,
     /// Held while the leader works on a change: there is only one at a time.
-    pub serial: Mutex<()>,
+    pub change_lock: Mutex<()>,
 }
 
 /// The id of an added member, as in etcd: a hash of its URLs and the current time in seconds.
@@ -109,7 +109,7 @@ impl MembershipChanger {
         if self.policy.strict {
             let is_healthy = |id| self.connectivity.is_healthy(id);
             let is_reachable = |id| self.connectivity.is_reachable(id);
-            rules::check_quorum(
+            rules::check_quorum_is_safe(
                 &list_members(&self.applied_state),
                 self.members.own_id(),
                 &change,
@@ -122,10 +122,10 @@ impl MembershipChanger {
                 ChangeOutcome::Refused(refusal) => return Err(refusal.into()),
                 // If the result is unknown, the change may have been made. Then this member will apply it.
                 ChangeOutcome::Done | ChangeOutcome::Unknown => break,
-                ChangeOutcome::NotLeader if Instant::now() >= deadline => {
+                ChangeOutcome::NotMade if Instant::now() >= deadline => {
                     return Err(MembershipChangeError::Timeout);
                 }
-                ChangeOutcome::NotLeader => sleep(RETRY_PAUSE).await,
+                ChangeOutcome::NotMade => sleep(RETRY_PAUSE).await,
             }
         }
         let is_applied =
@@ -147,13 +147,13 @@ impl MembershipChanger {
     /// Sends the change to the current leader once.
     async fn request_change(&self, change: &MembershipChange, deadline: Instant) -> ChangeOutcome {
         let Some(leader) = self.leadership.known_leader_id() else {
-            return ChangeOutcome::NotLeader;
+            return ChangeOutcome::NotMade;
         };
         if leader == self.members.own_id() {
             return self.change_as_leader(change).await;
         }
         let Some(node) = self.members.peer(leader) else {
-            return ChangeOutcome::NotLeader;
+            return ChangeOutcome::NotMade;
         };
         let limit = REQUEST_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()));
         let client = self.peers.client(leader, &node);
@@ -162,7 +162,7 @@ impl MembershipChanger {
             .await;
         match response {
             Ok(response) => decode_outcome(response.kind()),
-            Err(error) if error.never_sent() => ChangeOutcome::NotLeader,
+            Err(error) if error.never_sent() => ChangeOutcome::NotMade,
             Err(_) => ChangeOutcome::Unknown,
         }
     }
@@ -171,7 +171,7 @@ impl MembershipChanger {
     pub async fn handle(&self, request: peer::ChangeRequest) -> peer::ChangeResponse {
         let outcome = match decode_request(request) {
             Some(change) => self.change_as_leader(&change).await,
-            None => ChangeOutcome::NotLeader,
+            None => ChangeOutcome::NotMade,
         };
         let mut response = peer::ChangeResponse::default();
         response.set_kind(encode_outcome(outcome));
@@ -180,11 +180,11 @@ impl MembershipChanger {
 
     async fn change_as_leader(&self, change: &MembershipChange) -> ChangeOutcome {
         let deadline = Instant::now() + LEADER_TIMEOUT;
-        let Ok(_serial) = timeout_at(deadline, self.serial.lock()).await else {
-            return ChangeOutcome::NotLeader;
+        let Ok(_guard) = timeout_at(deadline, self.change_lock.lock()).await else {
+            return ChangeOutcome::NotMade;
         };
-        // If this member is to be removed, it transfers its leadership first. After the removal that is
-        // impossible, because the other members refuse its connections. If another member takes over, the
+        // If this member is to be removed, it transfers its leadership first. A transfer after the removal is
+        // impossible, because the other members then refuse its connections. If another member takes over, the
         // caller sends the change there. If not, this member makes the change itself.
         if *change
             == (MembershipChange::Remove {
@@ -196,19 +196,19 @@ impl MembershipChanger {
         }
         loop {
             if self.leadership.leading_term().is_none() || Instant::now() >= deadline {
-                return ChangeOutcome::NotLeader;
+                return ChangeOutcome::NotMade;
             }
             // Check the change against a membership that is committed and applied.
             let Some(stored) = self.committed_membership() else {
                 sleep(RETRY_PAUSE).await;
                 continue;
             };
-            let step = match self.raft_change(stored.membership(), change) {
-                Ok(step) => step,
+            let raft_change = match self.raft_change(stored.membership(), change) {
+                Ok(raft_change) => raft_change,
                 Err(refusal) => return ChangeOutcome::Refused(refusal),
             };
             let remaining = deadline.saturating_duration_since(Instant::now());
-            match timeout(remaining, self.append(&stored, step)).await {
+            match timeout(remaining, self.append(&stored, raft_change)).await {
                 Ok(Some(outcome)) => return outcome,
                 Ok(None) => sleep(RETRY_PAUSE).await,
                 Err(_) => return ChangeOutcome::Unknown,
@@ -221,9 +221,9 @@ impl MembershipChanger {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let stored = metrics.membership_config.clone();
-        let committed = metrics.committed_membership_config == stored;
+        let is_committed = metrics.committed_membership_config == stored;
         let index = stored.log_id().map_or(0, |id| id.index);
-        (committed && self.applied_state.applied_index() >= index).then_some(stored)
+        (is_committed && self.applied_state.applied_index() >= index).then_some(stored)
     }
 
     fn raft_change(
@@ -233,8 +233,8 @@ impl MembershipChanger {
     ) -> Result<RaftChange, MembershipRefusal> {
         let members = list_members(&self.applied_state);
         let is_removed = |id| self.applied_state.is_removed(id);
-        // Check first whether the member has caught up, as in etcd. So for a voter that has never started,
-        // the error is `NotReady` instead of `NotLearner`.
+        // For a promotion, check first whether the member has caught up, as in etcd. So for a voter that has never
+        // started, the error is `MembershipRefusal::NotReady` instead of `NotLearner`.
         if let MembershipChange::Promote { id } = change
             && members.iter().any(|member| member.id == *id)
         {
@@ -302,18 +302,22 @@ impl MembershipChanger {
     }
 
     /// Returns `None` if raft was not ready and has appended nothing.
-    async fn append(&self, before: &StoredMembership, step: RaftChange) -> Option<ChangeOutcome> {
-        let unchanged = [Precondition::LastMembershipLogId {
+    async fn append(&self, before: &StoredMembership, change: RaftChange) -> Option<ChangeOutcome> {
+        let preconditions = [Precondition::LastMembershipLogId {
             last_membership_log_id: *before.log_id(),
         }];
-        let written = match step {
+        let written = match change {
             RaftChange::Membership(next) => {
                 let blank = EntryPayload::Blank;
-                self.raft.append_membership(next, blank, unchanged).await
+                self.raft
+                    .append_membership(next, blank, preconditions)
+                    .await
             }
             RaftChange::Address(id, node) => {
                 let nodes = ChangeMembers::SetNodes([(id, node)].into());
-                self.raft.change_membership_if(nodes, true, unchanged).await
+                self.raft
+                    .change_membership_if(nodes, true, preconditions)
+                    .await
             }
         };
         let Err(error) = written else {
@@ -321,7 +325,7 @@ impl MembershipChanger {
         };
         match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {
-                Some(ChangeOutcome::NotLeader)
+                Some(ChangeOutcome::NotMade)
             }
             RaftError::APIError(
                 ClientWriteError::PreconditionFailed(_)
@@ -339,7 +343,7 @@ impl MembershipChanger {
 
     /// Makes a joining member a voter in raft. Errors are ignored, because the caller tries again.
     pub async fn promote_joining(&self, id: u64) {
-        let Ok(_serial) = self.serial.try_lock() else {
+        let Ok(_guard) = self.change_lock.try_lock() else {
             return;
         };
         let Some(stored) = self.committed_membership() else {

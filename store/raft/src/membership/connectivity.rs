@@ -39,16 +39,16 @@ impl Connectivity {
     }
 
     fn is_healthy_at(&self, id: u64, now: Instant) -> bool {
-        let since = self.reachable_since.lock();
-        let since = since.get(&id);
+        let reachable_since = self.reachable_since.lock();
+        let since = reachable_since.get(&id);
         since.is_some_and(|at| now.saturating_duration_since(*at) > HEALTHY_AFTER)
     }
 
     fn record(&self, responses: &[(u64, bool)], now: Instant) {
-        let mut since = self.reachable_since.lock();
-        since.retain(|id, _| responses.contains(&(*id, true)));
+        let mut reachable_since = self.reachable_since.lock();
+        reachable_since.retain(|id, _| responses.contains(&(*id, true)));
         for (id, _) in responses.iter().filter(|(_, answered)| *answered) {
-            since.entry(*id).or_insert(now);
+            reachable_since.entry(*id).or_insert(now);
         }
     }
 }

@@ -1,9 +1,9 @@
 //! A member that was added as a voter starts to vote once it has caught up with the log.
 //!
-//! In etcd an added voter counts in the quorum immediately. So a cluster with one member that adds
-//! a member with a wrong address loses its quorum permanently. Here clients see the new member as a
-//! voter from the start, but raft counts it only after it has started and has the log. Then the
-//! current leader promotes it, even if the member was added under an earlier leader.
+//! In etcd an added voter counts in the quorum immediately. So if a cluster of one adds a member with a
+//! wrong address, the cluster loses its quorum permanently. In Mainstay, clients see the new member as a
+//! voter from the start, but raft does not count it yet. When the new member has started and has the log,
+//! the current leader promotes it, even if it was added under an earlier leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,9 +33,9 @@ pub async fn promote_when_ready(changer: Arc<MembershipChanger>, silence_max: Du
             if !node.joining || changer.members.is_voter(id) {
                 continue;
             }
-            let (matched, last) = changer.progress(id);
+            let (matched, last_index) = changer.progress(id);
             // A member that has confirmed no entry is not running, even if the log is short.
-            let has_caught_up = matched > 0 && last.saturating_sub(matched) <= LAG_MAX;
+            let has_caught_up = matched > 0 && last_index.saturating_sub(matched) <= LAG_MAX;
             if has_caught_up && was_heard(&changer, id, silence_max) {
                 changer.promote_joining(id).await;
             }
@@ -47,7 +47,7 @@ pub async fn promote_when_ready(changer: Arc<MembershipChanger>, silence_max: Du
 fn was_heard(changer: &MembershipChanger, id: u64, silence_max: Duration) -> bool {
     let data = changer.raft.data_metrics();
     let data = data.borrow_watched();
-    let acked = data.heartbeat.as_ref().and_then(|all| all.get(&id));
-    let acked = acked.and_then(|acked| acked.as_ref());
-    acked.is_some_and(|at| (**at).elapsed() < silence_max)
+    let last_ack = data.heartbeat.as_ref().and_then(|acks| acks.get(&id));
+    let last_ack = last_ack.and_then(|at| at.as_ref());
+    last_ack.is_some_and(|at| (**at).elapsed() < silence_max)
 }

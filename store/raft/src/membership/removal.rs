@@ -1,4 +1,4 @@
-//! Notices that this member was removed from its cluster, which is permanent.
+//! Detects that this member was removed from its cluster. A removal is permanent.
 //!
 //! Normally a member applies the entry of its own removal. If it was down or disconnected, it learns
 //! of the removal when it connects to another member: members remember removed ids and refuse them.

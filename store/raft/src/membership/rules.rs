@@ -63,15 +63,15 @@ fn count_started<'a>(voters: impl Iterator<Item = &'a Member>) -> usize {
 }
 
 /// Checks the rules of `--strict-reconfig-check` on the member that receives the request. `is_healthy` returns
-/// whether another member was reachable for long enough, `is_reachable` whether it is reachable now.
-pub fn check_quorum(
+/// whether another member was reachable for long enough. `is_reachable` returns whether it is reachable now.
+pub fn check_quorum_is_safe(
     members: &[Member],
     own_id: u64,
     change: &MembershipChange,
     is_healthy: impl Fn(u64) -> bool,
     is_reachable: impl Fn(u64) -> bool,
 ) -> Result<(), MembershipRefusal> {
-    let count = voters(members).count();
+    let voter_count = voters(members).count();
     let healthy_voters = || {
         let connected =
             voters(members).filter(|member| member.id == own_id || is_healthy(member.id));
@@ -79,14 +79,14 @@ pub fn check_quorum(
     };
     match change {
         MembershipChange::Add { learner, .. } => {
-            let is_single = count == 1;
-            let enough_started = count_started(voters(members)) >= quorum(count + 1);
+            let is_single = voter_count == 1;
+            let enough_started = count_started(voters(members)) >= quorum(voter_count + 1);
             // Without this exception, a cluster of one could never grow.
             let may_grow = is_single && count_started(voters(members)) == 1;
             if !(*learner || enough_started || may_grow) {
                 return Err(MembershipRefusal::NotEnoughStarted);
             }
-            match is_single || healthy_voters() >= quorum(count + 1) {
+            match is_single || healthy_voters() >= quorum(voter_count + 1) {
                 true => Ok(()),
                 false => Err(MembershipRefusal::Unhealthy),
             }
@@ -106,7 +106,7 @@ pub fn check_quorum(
             if *id != own_id && !is_reachable(*id) {
                 return Ok(());
             }
-            match healthy_voters().saturating_sub(1) > count.saturating_sub(1) / 2 {
+            match healthy_voters().saturating_sub(1) > voter_count.saturating_sub(1) / 2 {
                 true => Ok(()),
                 false => Err(MembershipRefusal::Unhealthy),
             }
@@ -175,8 +175,8 @@ pub fn check_caught_up(matched: u64, last: u64) -> Result<(), MembershipRefusal>
 
 /// Checks `--strict-reconfig-check` for a promotion: the learner counts as a started voter.
 pub fn check_quorum_for_promotion(members: &[Member]) -> Result<(), MembershipRefusal> {
-    let count = voters(members).count();
-    match count_started(voters(members)) + 1 >= quorum(count + 1) {
+    let voter_count = voters(members).count();
+    match count_started(voters(members)) + 1 >= quorum(voter_count + 1) {
         true => Ok(()),
         false => Err(MembershipRefusal::NotEnoughStarted),
     }
@@ -210,14 +210,14 @@ mod tests {
             peer_urls: vec![format!("http://m{id}:2380")],
             client_urls: Vec::new(),
             learner: false,
-            votes: started,
+            is_voter: started,
         }
     }
 
     fn learner(id: u64) -> Member {
         Member {
             learner: true,
-            votes: false,
+            is_voter: false,
             ..member(id, true)
         }
     }
@@ -236,7 +236,7 @@ mod tests {
         change: &MembershipChange,
         healthy: &[u64],
     ) -> Result<(), MembershipRefusal> {
-        check_quorum(
+        check_quorum_is_safe(
             members,
             1,
             change,
@@ -250,8 +250,8 @@ mod tests {
         let one = [member(1, true)];
         assert_eq!(check_on_1(&one, &add(false), &[]), Ok(()));
         let two = [member(1, true), member(2, false)];
-        let refused = Err(MembershipRefusal::NotEnoughStarted);
-        assert_eq!(check_on_1(&two, &add(false), &[]), refused);
+        let expected = Err(MembershipRefusal::NotEnoughStarted);
+        assert_eq!(check_on_1(&two, &add(false), &[]), expected);
         assert_eq!(
             check_on_1(&two, &add(true), &[]),
             Err(MembershipRefusal::Unhealthy)
@@ -263,8 +263,8 @@ mod tests {
         let three = [1, 2, 3].map(|id| member(id, true));
         for learner in [false, true] {
             assert_eq!(check_on_1(&three, &add(learner), &[2, 3]), Ok(()));
-            let refused = check_on_1(&three, &add(learner), &[2]);
-            assert_eq!(refused, Err(MembershipRefusal::Unhealthy));
+            let result = check_on_1(&three, &add(learner), &[2]);
+            assert_eq!(result, Err(MembershipRefusal::Unhealthy));
         }
     }
 
@@ -275,22 +275,22 @@ mod tests {
             check_on_1(&three, &MembershipChange::Remove { id: 3 }, &[2]),
             Ok(())
         );
-        let running = check_on_1(&three, &MembershipChange::Remove { id: 2 }, &[2]);
-        assert_eq!(running, Err(MembershipRefusal::Unhealthy));
+        let result = check_on_1(&three, &MembershipChange::Remove { id: 2 }, &[2]);
+        assert_eq!(result, Err(MembershipRefusal::Unhealthy));
         assert_eq!(
             check_on_1(&three, &MembershipChange::Remove { id: 2 }, &[2, 3]),
             Ok(())
         );
         let two = [member(1, true), member(2, false)];
-        let started = check_on_1(&two, &MembershipChange::Remove { id: 1 }, &[]);
-        assert_eq!(started, Err(MembershipRefusal::NotEnoughStarted));
+        let result = check_on_1(&two, &MembershipChange::Remove { id: 1 }, &[]);
+        assert_eq!(result, Err(MembershipRefusal::NotEnoughStarted));
         assert_eq!(
             check_on_1(&two, &MembershipChange::Remove { id: 2 }, &[]),
             Ok(())
         );
         let with_learner = [member(1, true), learner(4)];
-        let removed = check_on_1(&with_learner, &MembershipChange::Remove { id: 4 }, &[]);
-        assert_eq!(removed, Ok(()));
+        let result = check_on_1(&with_learner, &MembershipChange::Remove { id: 4 }, &[]);
+        assert_eq!(result, Ok(()));
     }
 
     #[test]
@@ -311,10 +311,10 @@ mod tests {
             result(&add(2, "http://x:1", false)),
             Err(MembershipRefusal::IdExists)
         );
-        let taken = result(&add(3, "http://m1:2380", false));
-        assert_eq!(taken, Err(MembershipRefusal::UrlExists));
-        let learners = result(&add(3, "http://x:1", true));
-        assert_eq!(learners, Err(MembershipRefusal::TooManyLearners));
+        let duplicate_url = result(&add(3, "http://m1:2380", false));
+        assert_eq!(duplicate_url, Err(MembershipRefusal::UrlExists));
+        let second_learner = result(&add(3, "http://x:1", true));
+        assert_eq!(second_learner, Err(MembershipRefusal::TooManyLearners));
         assert_eq!(result(&add(3, "http://x:1", false)), Ok(()));
         let update = |id, url: &str| MembershipChange::Update {
             id,
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_has_caught_up_with_nine_tenths_of_the_log() {
+    fn a_learner_needs_nine_tenths_of_the_log() {
         assert_eq!(check_caught_up(9, 10), Ok(()));
         assert_eq!(check_caught_up(8, 9), Err(MembershipRefusal::NotReady));
         assert_eq!(

@@ -19,11 +19,11 @@ use super::dial::{Connection, Target, dial};
 use super::frame::{ConnectionKind, MessageKind, PART_BYTES, put_frame, read_frame, send};
 use super::{PeerError, SharedTraffic};
 
-/// Frames that wait to be written to one member. If there are more, callers wait.
+/// Maximum frames that wait to be written to one member. If there are more, callers wait.
 const QUEUE_FRAMES_MAX: usize = 1024;
 
-/// After a request has timed out, a connection that received nothing for this long is closed. After
-/// a network partition it would otherwise wait for TCP's next retransmission, which can take
+/// After a request has timed out, a connection that received nothing for this long is closed. Otherwise,
+/// after a network partition, the connection would wait for TCP's next retransmission, which can take
 /// minutes.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
@@ -56,6 +56,7 @@ struct Link {
 /// When a connection last received data.
 struct LastReceived {
     opened: Instant,
+    /// The time of the last data, in microseconds after the connection was opened.
     micros: AtomicU64,
 }
 
@@ -90,31 +91,31 @@ impl PeerClient {
         &self.0.traffic
     }
 
-    /// Sends a request and decodes the response. After `Unreachable` nothing was sent; after any
-    /// other error the request may have been carried out.
+    /// Sends a request and decodes the response. If the error is [`PeerError::Unreachable`], nothing
+    /// was sent. With any other error, the member may have carried out the request.
     pub async fn call<A: prost::Message + Default>(
         &self,
         kind: MessageKind,
         request: &impl prost::Message,
-        limit: Duration,
+        time_limit: Duration,
     ) -> Result<A, PeerError> {
         let never = std::future::pending();
-        self.call_until(kind, request, limit, never).await
+        self.call_until(kind, request, time_limit, never).await
     }
 
-    /// Like `call`, but stops waiting as soon as `cancelled` ends.
+    /// Like `call`, but stops waiting as soon as the future `cancelled` completes.
     pub async fn call_until<A: prost::Message + Default>(
         &self,
         kind: MessageKind,
         request: &impl prost::Message,
-        limit: Duration,
+        time_limit: Duration,
         cancelled: impl Future<Output = ()>,
     ) -> Result<A, PeerError> {
         let member = self.0.target.to;
         let started = Instant::now();
         let sent = AtomicBool::new(false);
         let result = tokio::select! {
-            result = timeout(limit, self.exchange(kind, request, &sent)) => {
+            result = timeout(time_limit, self.exchange(kind, request, &sent)) => {
                 result.unwrap_or_else(|_| {
                     self.close_silent_link();
                     Err(PeerError::Timeout { member })
@@ -134,7 +135,7 @@ impl PeerClient {
         };
         match result {
             Ok(bytes) => {
-                self.0.traffic.round_trip(started.elapsed());
+                self.0.traffic.record_round_trip(started.elapsed());
                 A::decode(bytes).map_err(|source| PeerError::Decode { member, source })
             }
             Err(error) => {
@@ -171,33 +172,35 @@ impl PeerClient {
     }
 
     fn close_silent_link(&self) {
-        let is_silent = |open: &mut Link| open.last_received.silence() > SILENCE_MAX;
+        let is_silent = |link: &mut Link| link.last_received.silence() > SILENCE_MAX;
         if let Some(silent) = self.0.link.lock().take_if(is_silent) {
             silent.close.cancel();
         }
     }
 
-    fn open_link(&self) -> Option<Link> {
+    fn current_link(&self) -> Option<Link> {
         let link = self.0.link.lock().clone();
         link.filter(|link| !link.frames.is_closed())
     }
 
     async fn link(&self) -> Result<Link, PeerError> {
-        if let Some(link) = self.open_link() {
+        if let Some(link) = self.current_link() {
             return Ok(link);
         }
-        // Heartbeats use this connection too. So it must run on the consensus thread, even if the
-        // request of a client opens it.
+        // Heartbeats use this connection too. So the connection must run on the consensus thread,
+        // even if a client's request opens it.
         let connecting = AbortOnDropHandle::new(self.0.runtime.spawn(self.clone().connect()));
-        connecting.await.map_err(|stopped| PeerError::Unreachable {
-            member: self.0.target.to,
-            source: stopped.into(),
-        })?
+        connecting
+            .await
+            .map_err(|join_error| PeerError::Unreachable {
+                member: self.0.target.to,
+                source: join_error.into(),
+            })?
     }
 
     async fn connect(self) -> Result<Link, PeerError> {
         let _dialling = self.0.dialling.lock().await;
-        if let Some(link) = self.open_link() {
+        if let Some(link) = self.current_link() {
             return Ok(link);
         }
         let connection = dial(&self.0.target, ConnectionKind::Control).await?;
@@ -273,14 +276,14 @@ async fn write_requests<W: tokio::io::AsyncWrite + Unpin>(
     mut queue: mpsc::Receiver<BytesMut>,
     traffic: SharedTraffic,
 ) {
-    let mut next = queue.recv().await;
-    while let Some(mut out) = next.take() {
+    let mut next_frame = queue.recv().await;
+    while let Some(mut out) = next_frame.take() {
         // Short frames share one system call. A long frame is not worth copying.
         while out.len() < PART_BYTES
             && let Ok(frame) = queue.try_recv()
         {
             if frame.len() >= PART_BYTES {
-                next = Some(frame);
+                next_frame = Some(frame);
                 break;
             }
             out.extend_from_slice(&frame);
@@ -289,8 +292,8 @@ async fn write_requests<W: tokio::io::AsyncWrite + Unpin>(
         if send(&mut writer, &out).await.is_err() {
             return;
         }
-        if next.is_none() {
-            next = queue.recv().await;
+        if next_frame.is_none() {
+            next_frame = queue.recv().await;
         }
     }
 }

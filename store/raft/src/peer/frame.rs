@@ -5,8 +5,8 @@
 //! frame     length u32 (of what follows)  kind u8  id u64  payload
 //! ```
 //!
-//! Both sides send a preamble. If version, cluster or member do not match, the connection is
-//! closed, so foreign or misdirected data never reaches raft.
+//! Both sides send a preamble. If the version, the cluster id or the member id does not match, the
+//! connection is closed, so foreign or misdirected data never reaches raft.
 
 use std::io;
 
@@ -16,8 +16,8 @@ use tokio::task::yield_now;
 
 /// Must be increased when an older member would misread the new format.
 pub const VERSION: u8 = 1;
-/// Limit for the bytes of the entries or proposals in one frame. The consensus thread copies them, and sends no
-/// heartbeat while it does. etcd's messages have the same limit.
+/// Limit for the bytes of the entries or proposals in one frame. The consensus thread sends no heartbeat
+/// while it copies these bytes. etcd's messages have the same limit.
 pub const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Largest accepted frame. It is much larger than [`BATCH_BYTES_MAX`], because one entry must fit
 /// even with a large `--max-request-bytes`.
@@ -25,7 +25,7 @@ pub const FRAME_BYTES_MAX: usize = 256 << 20;
 /// `read_frame` reserves at most this many bytes in advance, and more only as data arrives. With the
 /// default request limit every frame fits into this size, so its buffer is never copied to a larger one.
 const RESERVE_BYTES_MAX: usize = 4 << 20;
-/// Longer frames are read and written in parts of this size. Heartbeats can run between the parts.
+/// A large frame is read and written in parts of this size. Heartbeats can run between the parts.
 pub const PART_BYTES: usize = 128 << 10;
 const MAGIC: &[u8; 4] = b"MSTY";
 const PREAMBLE_BYTES: usize = 30;
@@ -37,7 +37,7 @@ const HEADER_BYTES: usize = 9;
 pub enum ConnectionKind {
     /// Requests and responses with ids, in any order.
     Control = 1,
-    /// Appends, with responses in the same order.
+    /// Append requests, with responses in the same order.
     Append = 2,
     /// One snapshot.
     Snapshot = 3,
@@ -125,7 +125,7 @@ pub struct Frame {
 }
 
 pub async fn write_preamble<W: AsyncWrite + Unpin>(
-    to: &mut W,
+    writer: &mut W,
     preamble: &Preamble,
 ) -> io::Result<()> {
     let mut bytes = Vec::with_capacity(PREAMBLE_BYTES);
@@ -135,42 +135,42 @@ pub async fn write_preamble<W: AsyncWrite + Unpin>(
     bytes.extend_from_slice(&preamble.cluster.to_be_bytes());
     bytes.extend_from_slice(&preamble.from.to_be_bytes());
     bytes.extend_from_slice(&preamble.to.to_be_bytes());
-    send(to, &bytes).await
+    send(writer, &bytes).await
 }
 
-pub async fn read_preamble<R: AsyncRead + Unpin>(from: &mut R) -> io::Result<Preamble> {
+pub async fn read_preamble<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<Preamble> {
     let mut magic = [0; 4];
-    from.read_exact(&mut magic).await?;
+    reader.read_exact(&mut magic).await?;
     if &magic != MAGIC {
         return Err(invalid(
             "the other side does not speak Mainstay's peer protocol",
         ));
     }
-    let version = from.read_u8().await?;
+    let version = reader.read_u8().await?;
     if version != VERSION {
         return Err(invalid(&format!(
             "the other side uses peer protocol version {version}, but this member uses version {VERSION}"
         )));
     }
-    let kind = from.read_u8().await?;
+    let kind = reader.read_u8().await?;
     Ok(Preamble {
         kind: ConnectionKind::from_byte(kind).ok_or_else(|| invalid("unknown connection kind"))?,
-        cluster: from.read_u64().await?,
-        from: from.read_u64().await?,
-        to: from.read_u64().await?,
+        cluster: reader.read_u64().await?,
+        from: reader.read_u64().await?,
+        to: reader.read_u64().await?,
     })
 }
 
-/// Writes and flushes frames. Without the flush, TLS may keep a part in its buffer until the next
-/// write, while the other side waits for it.
-pub async fn send<W: AsyncWrite + Unpin>(to: &mut W, frames: &[u8]) -> io::Result<()> {
+/// Writes and flushes frames. Without the flush, TLS may keep some bytes in its buffer until the
+/// next write, while the other side waits for these bytes.
+pub async fn send<W: AsyncWrite + Unpin>(writer: &mut W, frames: &[u8]) -> io::Result<()> {
     for (number, part) in frames.chunks(PART_BYTES).enumerate() {
         if number > 0 {
             yield_now().await;
         }
-        to.write_all(part).await?;
+        writer.write_all(part).await?;
     }
-    to.flush().await
+    writer.flush().await
 }
 
 /// Appends a frame to `out`. The caller writes it.
@@ -186,8 +186,8 @@ pub fn put_frame(out: &mut BytesMut, kind: MessageKind, id: u64, message: &impl 
 
 /// Reads the next frame; `None` if the connection was closed between frames. Each frame has its own
 /// allocation, so an entry that stays in memory does not keep the connection's read buffer allocated.
-pub async fn read_frame<R: AsyncRead + Unpin>(from: &mut R) -> io::Result<Option<Frame>> {
-    let length = match from.read_u32().await {
+pub async fn read_frame<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<Option<Frame>> {
+    let length = match reader.read_u32().await {
         Ok(length) => length as usize,
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         Err(error) => return Err(error),
@@ -195,19 +195,19 @@ pub async fn read_frame<R: AsyncRead + Unpin>(from: &mut R) -> io::Result<Option
     if !(HEADER_BYTES..=FRAME_BYTES_MAX).contains(&length) {
         return Err(invalid(&format!("invalid frame length {length}")));
     }
-    let kind = from.read_u8().await?;
+    let kind = reader.read_u8().await?;
     let kind = MessageKind::from_byte(kind)
         .ok_or_else(|| invalid(&format!("unknown frame kind {kind}")))?;
-    let id = from.read_u64().await?;
-    let mut left = length - HEADER_BYTES;
-    let mut payload = BytesMut::with_capacity(left.min(RESERVE_BYTES_MAX));
-    while left > 0 {
-        let part = left.min(PART_BYTES) as u64;
-        let read = from.take(part).read_buf(&mut payload).await?;
+    let id = reader.read_u64().await?;
+    let mut bytes_left = length - HEADER_BYTES;
+    let mut payload = BytesMut::with_capacity(bytes_left.min(RESERVE_BYTES_MAX));
+    while bytes_left > 0 {
+        let part = bytes_left.min(PART_BYTES) as u64;
+        let read = reader.take(part).read_buf(&mut payload).await?;
         if read == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        left -= read;
+        bytes_left -= read;
         if payload.len() >= PART_BYTES {
             yield_now().await;
         }
@@ -252,7 +252,7 @@ mod tests {
     #[tokio::test]
     async fn send_flushes_the_writer() {
         let (near, mut far) = tokio::io::duplex(64);
-        // Like TLS, it buffers until it is flushed.
+        // Like TLS, this writer keeps the data in a buffer until the flush.
         let mut writer = tokio::io::BufWriter::new(near);
         send(&mut writer, b"all of it").await.unwrap();
         let mut read = [0; 9];

@@ -7,7 +7,7 @@ use mainstay_transport::{ConnectionLimiter, ListenSocket, RemoteAddress, Slot, S
 
 use super::serve::{PeerServer, serve};
 
-/// Pause after a failed accept. Usually the process has too many open files.
+/// Pause after `accept` has failed. The usual cause is that the process has too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A listener for other members.
@@ -23,12 +23,12 @@ pub async fn accept(listener: PeerListener, server: Arc<PeerServer>) {
     loop {
         match listener.socket.accept().await {
             Ok((socket, from)) => {
-                let (slot, evicted) = listener.limiter.admit(from);
+                let (slot, eviction) = listener.limiter.admit(from);
                 let (server, tls) = (server.clone(), listener.tls.clone());
                 tokio::spawn(async move {
                     tokio::select! {
                         () = handle(server, tls, slot, socket, from) => {}
-                        _ = evicted => {}
+                        _ = eviction => {}
                     }
                 });
             }

@@ -105,7 +105,7 @@ mod tests {
         assert!(!reachability.is_unreachable());
         assert!(
             reachability.record_outage("no answer", later),
-            "a new outage"
+            "a new outage is logged immediately"
         );
         assert_eq!(reachability.outages(), 2);
     }

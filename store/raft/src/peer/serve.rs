@@ -27,12 +27,12 @@ use crate::types::{AppendRequest, AppendResponse, LogId};
 const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_BUFFER_BYTES: usize = 64 << 10;
 /// Maximum concurrent requests of one connection. If there are more, the member stops reading from
-/// it.
+/// the connection.
 const REQUESTS_MAX: usize = 1024;
 /// Maximum appends of one connection that wait for raft (openraft's own pipeline has 64).
 const APPENDS_MAX: usize = 128;
 /// Maximum total size, in KiB, of the appends of one connection that raft has not answered yet. If the
-/// disk is slower than the network, they accumulate, and a vote waits until all of them are written.
+/// disk is slower than the network, the appends accumulate, and a vote waits until all of them are written.
 const APPENDS_KIB_MAX: u32 = 16 << 10;
 /// Maximum responses written with one system call.
 const WRITE_BATCH: usize = 64;
@@ -207,8 +207,8 @@ where
         while queue.recv_many(&mut batch, WRITE_BATCH).await > 0 {
             out.clear();
             for (kind, id, response) in batch.drain(..) {
-                // A failed request without an error response: close the connection. That tells the sender
-                // that the result is unknown.
+                // The request has failed, and there is no error response for it. Close the connection, so
+                // that the sender treats the result as unknown.
                 let Some(response) = response else { return };
                 put_response(&mut out, kind, id, &response);
             }
@@ -226,12 +226,12 @@ where
 /// An append that raft has not answered yet: its last entry, and its share of the byte limit.
 struct PendingAppend {
     last: Option<LogId>,
-    _budget: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 type PendingAppends = Arc<Mutex<VecDeque<PendingAppend>>>;
 
-/// Reads appends and passes them to raft, until the connection ends or sends something else.
+/// Reads appends and passes them to raft, until the connection ends or the peer sends another kind of message.
 async fn read_appends<R: AsyncRead + Unpin>(
     mut reader: R,
     handler: Arc<Handler>,
@@ -242,7 +242,7 @@ async fn read_appends<R: AsyncRead + Unpin>(
     while let Ok(Some(frame)) = read_frame(&mut reader).await {
         let kib = u32::try_from(frame.payload.len() >> 10).unwrap_or(u32::MAX);
         let share = kib.saturating_add(1).min(APPENDS_KIB_MAX);
-        let Ok(budget) = budget.clone().acquire_many_owned(share).await else {
+        let Ok(permit) = budget.clone().acquire_many_owned(share).await else {
             return;
         };
         let request = match handler.decode_append(frame.payload) {
@@ -256,7 +256,7 @@ async fn read_appends<R: AsyncRead + Unpin>(
         let last = request.entries.last().map(|entry| entry.log_id);
         pending.lock().push_back(PendingAppend {
             last: last.or(request.prev_log_id),
-            _budget: budget,
+            _permit: permit,
         });
         if requests.send(request).await.is_err() {
             return;
@@ -273,12 +273,12 @@ where
     if !server.handler.is_raft_enabled() {
         return;
     }
-    let (requests, received) = mpsc::channel::<AppendRequest>(APPENDS_MAX);
+    let (requests, receiver) = mpsc::channel::<AppendRequest>(APPENDS_MAX);
     let pending = PendingAppends::default();
     let read = read_appends(reader, server.handler.clone(), pending.clone(), requests);
-    let reading = tokio::spawn(read);
-    let input = futures::stream::unfold(received, |mut received| async move {
-        received.recv().await.map(|request| (request, received))
+    let read_task = tokio::spawn(read);
+    let input = futures::stream::unfold(receiver, |mut receiver| async move {
+        receiver.recv().await.map(|request| (request, receiver))
     });
     let results = server.handler.raft.stream_append(input);
     let mut results = pin!(results.ready_chunks(WRITE_BATCH));
@@ -312,6 +312,6 @@ where
             break;
         }
     }
-    reading.abort();
+    read_task.abort();
     let _ = writer.shutdown().await;
 }

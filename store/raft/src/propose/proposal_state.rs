@@ -9,6 +9,7 @@ use super::ProposeError;
 // The values of a `ProposalState`. A request that was appended has the value `TERM_BASE + term`.
 const QUEUED: u64 = 0;
 const SENDING: u64 = 1;
+/// Raft has failed, or has not reported the result. The request may or may not be in the log.
 const LOST: u64 = 2;
 const TERM_BASE: u64 = 3;
 /// Nobody waits for the request any more. No other state follows this one: a request that is
@@ -44,11 +45,11 @@ impl ProposalState {
         self.advance(CANCELLED);
     }
 
-    /// Cancels the request and returns an error if it cannot succeed any more. `is_late` is true if
+    /// If the request cannot succeed any more, cancels it and returns the error. `is_late` is true if
     /// the deadline has passed. The check and the cancellation are one atomic step, because `NoLeader`
     /// promises that the request is never sent.
     pub fn give_up(&self, applied_term: u64, is_late: bool) -> Option<ProposeError> {
-        let error = |state| error_in(state, applied_term, is_late);
+        let error = |state| error_for_state(state, applied_term, is_late);
         let cancel = |state| error(state).map(|_| CANCELLED);
         error(self.0.fetch_update(AcqRel, Acquire, cancel).ok()?)
     }
@@ -60,12 +61,12 @@ impl ProposalState {
     }
 }
 
-fn error_in(state: u64, applied_term: u64, is_late: bool) -> Option<ProposeError> {
+fn error_for_state(state: u64, applied_term: u64, is_late: bool) -> Option<ProposeError> {
     match state {
         QUEUED => is_late.then_some(ProposeError::NoLeader),
         LOST => Some(ProposeError::TimeoutLeaderFail),
-        // Terms never decrease in the log. Once an entry of a later term has been applied, a
-        // command of this term has either been applied or never will be.
+        // Terms never decrease in the log. Once an entry has been applied, a command of an earlier
+        // term has either been applied or never will be.
         term if term >= TERM_BASE && applied_term > term - TERM_BASE => {
             Some(ProposeError::TimeoutLeaderFail)
         }
@@ -90,8 +91,8 @@ mod tests {
     fn a_request_in_the_queue_fails_only_at_its_deadline() {
         let state = ProposalState::default();
         assert!(state.give_up(9, false).is_none());
-        let late = state.give_up(9, true);
-        assert!(matches!(late, Some(ProposeError::NoLeader)));
+        let error = state.give_up(9, true);
+        assert!(matches!(error, Some(ProposeError::NoLeader)));
     }
 
     #[test]
@@ -99,10 +100,10 @@ mod tests {
         let state = sent_in(7);
         assert!(state.give_up(6, false).is_none());
         assert!(state.give_up(7, false).is_none());
-        let over = state.give_up(8, false);
-        assert!(matches!(over, Some(ProposeError::TimeoutLeaderFail)));
-        let late = sent_in(7).give_up(7, true);
-        assert!(matches!(late, Some(ProposeError::Timeout)));
+        let error = state.give_up(8, false);
+        assert!(matches!(error, Some(ProposeError::TimeoutLeaderFail)));
+        let error = sent_in(7).give_up(7, true);
+        assert!(matches!(error, Some(ProposeError::Timeout)));
     }
 
     #[test]
@@ -110,11 +111,11 @@ mod tests {
         let (late, lost) = (ProposalState::default(), ProposalState::default());
         assert!(late.start_sending() && lost.start_sending());
         assert!(late.give_up(u64::MAX, false).is_none());
-        let late = late.give_up(u64::MAX, true);
-        assert!(matches!(late, Some(ProposeError::Timeout)));
+        let error = late.give_up(u64::MAX, true);
+        assert!(matches!(error, Some(ProposeError::Timeout)));
         lost.set_lost();
-        let lost = lost.give_up(0, false);
-        assert!(matches!(lost, Some(ProposeError::TimeoutLeaderFail)));
+        let error = lost.give_up(0, false);
+        assert!(matches!(error, Some(ProposeError::TimeoutLeaderFail)));
     }
 
     #[test]
@@ -131,8 +132,8 @@ mod tests {
     fn a_request_that_failed_without_a_leader_is_never_sent() {
         let scenario = || {
             let state = ProposalState::default();
-            let queued = state.clone();
-            let consensus = thread::spawn(move || queued.start_sending());
+            let shared_state = state.clone();
+            let consensus = thread::spawn(move || shared_state.start_sending());
             thread::yield_now();
             let error = state.give_up(0, true);
             thread::yield_now();

@@ -18,7 +18,7 @@ const BYTES_PER_UNIT: usize = 2048;
 #[derive(Clone)]
 pub struct RaftBudget(Arc<Semaphore>);
 
-/// The share of one batch. Dropping it returns the share.
+/// The part of the budget that one batch uses. Dropping the permit frees this part.
 pub type BudgetPermit = OwnedSemaphorePermit;
 
 impl Default for RaftBudget {
@@ -28,8 +28,8 @@ impl Default for RaftBudget {
 }
 
 impl RaftBudget {
-    /// Waits until there is room for entries of these sizes. Returns `None` only if the member
-    /// stops.
+    /// Waits until there is room for entries of these sizes. Returns `None` only if the semaphore
+    /// is closed, which never happens.
     pub async fn acquire(&self, sizes: impl Iterator<Item = usize>) -> Option<BudgetPermit> {
         let units = sizes.fold(0_usize, |sum, bytes| {
             sum.saturating_add(1).saturating_add(bytes / BYTES_PER_UNIT)
@@ -49,16 +49,17 @@ mod tests {
     #[test]
     fn many_or_large_entries_wait_until_others_are_applied() {
         let budget = RaftBudget::default();
-        let now = |sizes: Vec<usize>| budget.acquire(sizes.into_iter()).now_or_never().flatten();
-        let small = now(vec![100; 4096]).expect("room for half of them");
-        let large = now(vec![1 << 20; 7]).expect("room for seven MiB");
-        assert!(now(vec![1 << 20]).is_none());
+        let try_acquire =
+            |sizes: Vec<usize>| budget.acquire(sizes.into_iter()).now_or_never().flatten();
+        let small = try_acquire(vec![100; 4096]).expect("room for half of the maximum entries");
+        let large = try_acquire(vec![1 << 20; 7]).expect("room for seven MiB");
+        assert!(try_acquire(vec![1 << 20]).is_none());
         drop(small);
-        assert!(now(vec![1 << 20]).is_some());
+        assert!(try_acquire(vec![1 << 20]).is_some());
         drop(large);
-        let huge = now(vec![64 << 20]).expect("a huge one goes alone");
-        assert!(now(vec![1]).is_none());
+        let huge = try_acquire(vec![64 << 20]).expect("a huge entry gets the whole budget");
+        assert!(try_acquire(vec![1]).is_none());
         drop(huge);
-        assert!(now(vec![1]).is_some());
+        assert!(try_acquire(vec![1]).is_some());
     }
 }

@@ -18,7 +18,7 @@ pub struct RequestLimits {
     bytes: AtomicUsize,
 }
 
-/// Counts one request against the limits until it is dropped.
+/// Counts one request against the limits until this permit is dropped.
 pub struct RequestPermit {
     limits: Arc<RequestLimits>,
     bytes: usize,
@@ -54,20 +54,20 @@ mod tests {
     #[test]
     fn requests_are_limited_in_number_and_bytes() {
         let limits: Arc<RequestLimits> = Arc::default();
-        let mut held: Vec<_> = (0..WAITING_REQUESTS_MAX)
+        let mut permits: Vec<_> = (0..WAITING_REQUESTS_MAX)
             .map(|_| limits.acquire(1).unwrap())
             .collect();
-        let over = limits.acquire(1);
-        assert!(matches!(over, Err(ProposeError::TooManyRequests)));
-        held.pop();
-        held.push(limits.acquire(1).unwrap());
-        drop(held);
-        let whole = limits.acquire(WAITING_BYTES_MAX).unwrap();
-        // The permit in the queue is still held after the caller has dropped its own.
-        let queued = whole.clone();
-        drop(whole);
+        let result = limits.acquire(1);
+        assert!(matches!(result, Err(ProposeError::TooManyRequests)));
+        permits.pop();
+        permits.push(limits.acquire(1).unwrap());
+        drop(permits);
+        let callers_permit = limits.acquire(WAITING_BYTES_MAX).unwrap();
+        // The proposer's queue has a clone of the permit. So the request still counts after the caller drops its permit.
+        let queued_permit = callers_permit.clone();
+        drop(callers_permit);
         assert!(limits.acquire(1).is_err());
-        drop(queued);
+        drop(queued_permit);
         assert!(limits.acquire(1).is_ok());
         assert_eq!(limits.requests.load(Ordering::Relaxed), 0);
         assert_eq!(limits.bytes.load(Ordering::Relaxed), 0);

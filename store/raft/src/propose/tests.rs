@@ -12,7 +12,7 @@ const PUT_TIMEOUT: Duration = Duration::from_secs(20);
 fn a_command_that_raft_refuses_goes_to_the_next_leader() {
     let members = cluster(3);
     let [leader, target, follower] = &members[..] else {
-        panic!("three members");
+        panic!("expected three members");
     };
     follower.put("key", PUT_TIMEOUT).unwrap();
     let _frozen = target.freeze();

@@ -1,6 +1,6 @@
 //! Keeps log entries while snapshots are being sent. Otherwise a busy leader would remove the
 //! entries that the receiver needs next, and the receiver would need one snapshot after the other.
-//! etcd also keeps its log for snapshots in transfer.
+//! etcd also keeps its log while it sends a snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ struct PinnedIndex {
     keep_until: Instant,
 }
 
-/// Keeps the log entries after an index, until [`RELEASE_DELAY`] after this value is dropped.
+/// Keeps the log entries after an index. When this value is dropped, they stay for another [`RELEASE_DELAY`].
 pub struct LogPin {
     pins: Arc<LogPins>,
     number: u64,

@@ -1,4 +1,4 @@
-//! Receives a snapshot into a temporary directory. Raft learns of it only after the snapshot was
+//! Receives a snapshot into a temporary directory. Raft gets the snapshot only after it was
 //! received completely, verified and opened as a store. If one of these steps fails, the sender gets
 //! the error, and this member continues with its current store.
 
@@ -55,13 +55,13 @@ pub enum ReceiveError {
     #[error("the sender of the snapshot stopped sending")]
     Silent,
     #[error("invalid snapshot message: {0}")]
-    Order(&'static str),
+    Protocol(&'static str),
     #[error("the snapshot contains an invalid file name: {0:?}")]
     Name(String),
     #[error("cannot use the snapshot: {0}")]
     Store(#[from] mainstay_mvcc::Error),
     #[error("opening the snapshot was interrupted")]
-    Ended,
+    Interrupted,
     #[error("raft did not accept the snapshot: {0}")]
     Raft(String),
 }
@@ -125,9 +125,9 @@ pub(super) async fn receive<R: AsyncRead + Unpin>(
     options: &ReceiveOptions,
     reader: &mut R,
 ) -> Result<(Vote, Snapshot), ReceiveError> {
-    let first = next(reader, BEGIN_TIMEOUT).await?;
+    let first = next_frame(reader, BEGIN_TIMEOUT).await?;
     if first.kind != MessageKind::SnapshotBegin {
-        return Err(ReceiveError::Order(
+        return Err(ReceiveError::Protocol(
             "the first message is not SnapshotBegin",
         ));
     }
@@ -135,8 +135,8 @@ pub(super) async fn receive<R: AsyncRead + Unpin>(
     let vote = codec::decode_vote(begin.vote)?;
     let meta = begin.meta.ok_or(DecodeError::Missing("meta"))?;
     let info = info_of(&meta, begin.files)?;
-    // Dropping this value deletes the directory, unless the store has taken it over. The thread that
-    // opens the files owns the value, so the files are not deleted while they are in use.
+    // Dropping `received_files` deletes the directory, unless the store has taken over the directory. The
+    // thread that opens the files owns `received_files`, so the files are not deleted while they are in use.
     let received_files = ScratchDir::new(&options.scratch, "receive");
     tokio::fs::create_dir_all(&received_files.dir).await?;
     tracing::info!(
@@ -149,25 +149,25 @@ pub(super) async fn receive<R: AsyncRead + Unpin>(
     );
     let began = Instant::now();
     write_files(reader, &received_files.dir, &info).await?;
-    let stored = meta.membership.ok_or(DecodeError::Missing("membership"))?;
+    let membership = meta.membership.ok_or(DecodeError::Missing("membership"))?;
     let last = meta.last.map(codec::decode_log_id);
     if last.is_some_and(|last| term_of(&last) > vote.leader_id.term) {
         return Err(DecodeError::Order.into());
     }
     let meta = SnapshotMeta {
         last_log_id: last,
-        last_membership: codec::decode_stored_membership(stored)?,
+        last_membership: codec::decode_stored_membership(membership)?,
     };
     let store_options = options.store.clone();
-    let opening = Instant::now();
+    let open_began = Instant::now();
     // Verifying and opening the files takes a while for large stores.
-    let opened = tokio::task::spawn_blocking(move || {
+    let open_task = tokio::task::spawn_blocking(move || {
         ReceivedSnapshot::open(store_options, &received_files.dir, &info)
     });
-    let received = opened.await.map_err(|_| ReceiveError::Ended)??;
+    let received = open_task.await.map_err(|_| ReceiveError::Interrupted)??;
     options
         .observer
-        .received(began.elapsed(), opening.elapsed());
+        .snapshot_received(began.elapsed(), open_began.elapsed());
     let snapshot = Snapshot {
         meta,
         snapshot: SnapshotData::Received(received),
@@ -180,7 +180,7 @@ fn info_of(
     files: Vec<peer::SnapshotFile>,
 ) -> Result<SnapshotInfo, ReceiveError> {
     if files.len() > FILES_MAX {
-        return Err(ReceiveError::Order("too many files"));
+        return Err(ReceiveError::Protocol("too many files"));
     }
     let files = files
         .into_iter()
@@ -204,63 +204,68 @@ fn info_of(
     })
 }
 
-/// Writes the chunks to the files. They arrive file by file and in order, so only one file is open
-/// at a time.
+/// Writes the chunks to the files. The chunks arrive file by file and in order, so only one file
+/// is open at a time.
 async fn write_files<R: AsyncRead + Unpin>(
     reader: &mut R,
     dir: &Path,
     info: &SnapshotInfo,
 ) -> Result<(), ReceiveError> {
     // The open file, with its number and the bytes written so far.
-    let mut open: Option<(usize, File, u64)> = None;
+    let mut open_file: Option<(usize, File, u64)> = None;
     for file in &info.files {
         // Empty files have no chunks, so create all files first.
         File::create(dir.join(&file.name)).await?;
     }
     loop {
-        let frame = next(reader, CHUNK_TIMEOUT).await?;
+        let frame = next_frame(reader, CHUNK_TIMEOUT).await?;
         if frame.kind == MessageKind::SnapshotEnd {
             break;
         }
         if frame.kind != MessageKind::SnapshotChunk {
-            return Err(ReceiveError::Order("expected a chunk or the end"));
+            return Err(ReceiveError::Protocol("expected a chunk or the end"));
         }
         let chunk = peer::SnapshotChunk::decode(frame.payload)?;
         let number = chunk.file as usize;
-        let expected = info
+        let file_info = info
             .files
             .get(number)
-            .ok_or(ReceiveError::Order("a chunk has an unknown file number"))?;
-        if open.as_ref().is_none_or(|(current, ..)| *current != number) {
-            close(open.take()).await?;
-            open = Some((number, File::create(dir.join(&expected.name)).await?, 0));
+            .ok_or(ReceiveError::Protocol("a chunk has an unknown file number"))?;
+        if open_file
+            .as_ref()
+            .is_none_or(|(current, ..)| *current != number)
+        {
+            close(open_file.take()).await?;
+            open_file = Some((number, File::create(dir.join(&file_info.name)).await?, 0));
         }
-        let Some((_, file, written)) = open.as_mut() else {
+        let Some((_, file, written)) = open_file.as_mut() else {
             continue;
         };
-        let after = written.saturating_add(chunk.data.len() as u64);
-        if chunk.offset != *written || after > expected.size {
-            return Err(ReceiveError::Order("a chunk has a wrong offset or size"));
+        let chunk_end = written.saturating_add(chunk.data.len() as u64);
+        if chunk.offset != *written || chunk_end > file_info.size {
+            return Err(ReceiveError::Protocol("a chunk has a wrong offset or size"));
         }
         file.write_all(&chunk.data).await?;
-        *written = after;
+        *written = chunk_end;
     }
-    close(open).await
+    close(open_file).await
 }
 
-async fn close(open: Option<(usize, File, u64)>) -> Result<(), ReceiveError> {
-    if let Some((_, mut file, _)) = open {
+async fn close(open_file: Option<(usize, File, u64)>) -> Result<(), ReceiveError> {
+    if let Some((_, mut file, _)) = open_file {
         file.flush().await?;
     }
     Ok(())
 }
 
-async fn next<R: AsyncRead + Unpin>(
+async fn next_frame<R: AsyncRead + Unpin>(
     reader: &mut R,
     limit: Duration,
 ) -> Result<Frame, ReceiveError> {
     timeout(limit, read_frame(reader))
         .await
         .map_err(|_| ReceiveError::Silent)??
-        .ok_or(ReceiveError::Order("the connection was closed too early"))
+        .ok_or(ReceiveError::Protocol(
+            "the connection was closed too early",
+        ))
 }

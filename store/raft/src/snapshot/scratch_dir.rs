@@ -13,12 +13,12 @@ pub struct ScratchDir {
 }
 
 impl ScratchDir {
-    /// Chooses the name. The code that fills the directory creates it.
-    pub fn new(parent: &Path, what: &str) -> ScratchDir {
+    /// Only chooses the name. The directory is created later, by the code that fills it.
+    pub fn new(parent: &Path, prefix: &str) -> ScratchDir {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         ScratchDir {
-            dir: parent.join(format!("{what}-{number}")),
+            dir: parent.join(format!("{prefix}-{number}")),
         }
     }
 }

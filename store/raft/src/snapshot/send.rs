@@ -53,8 +53,8 @@ pub(super) struct LinkedSnapshot {
     pub info: SnapshotInfo,
 }
 
-/// While this value exists, the append stream to the receiver of the snapshot tolerates missing responses,
-/// because a member does not respond to appends while it installs a snapshot.
+/// While this value exists, the append stream to the receiver of the snapshot tolerates missing responses.
+/// The reason is that a member does not respond to appends while it installs a snapshot.
 struct SnapshotInProgress(SharedTraffic);
 
 impl SnapshotInProgress {
@@ -110,7 +110,7 @@ pub async fn send_snapshot(
     codec::decode_vote(end.vote).map_err(|error| SendError::Refused(error.to_string()))
 }
 
-/// Links the files and verifies them.
+/// Creates hard links to the files of the store in a scratch directory, and verifies the files.
 pub(super) async fn link_files(source: Source) -> Result<LinkedSnapshot, SendError> {
     tokio::task::spawn_blocking(move || {
         std::fs::create_dir_all(&source.scratch)?;
@@ -137,14 +137,14 @@ fn report_damage(error: &mainstay_mvcc::Error) {
     }
 }
 
-/// Sends the whole snapshot, up to the end message.
+/// Sends the whole snapshot, including the end message.
 pub(super) async fn transfer<W: AsyncWrite + Unpin>(
     writer: &mut W,
     traffic: &SharedTraffic,
     vote: Vote,
     linked: &LinkedSnapshot,
 ) -> Result<(), SendError> {
-    let (last, membership) = applied::positions_of(&linked.info.applied)?;
+    let (last, membership) = applied::decode_id_and_membership(&linked.info.applied)?;
     let files = linked.info.files.iter().map(|file| peer::SnapshotFile {
         name: file.name.clone(),
         size: file.size,

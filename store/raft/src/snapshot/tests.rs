@@ -48,7 +48,7 @@ fn source(dir: &Path, store: &Store) -> Source {
 }
 
 /// The bytes that the receiver reads from the connection.
-async fn sent(linked: &LinkedSnapshot) -> Vec<u8> {
+async fn sent_bytes(linked: &LinkedSnapshot) -> Vec<u8> {
     let mut bytes = Vec::new();
     let vote = Vote::new_committed(TERM, 1);
     let traffic = SharedTraffic::default();
@@ -56,12 +56,12 @@ async fn sent(linked: &LinkedSnapshot) -> Vec<u8> {
     bytes
 }
 
-fn table(dir: &Path) -> std::path::PathBuf {
+fn any_table_file(dir: &Path) -> std::path::PathBuf {
     let mut paths = fs::read_dir(dir)
         .unwrap()
         .map(|entry| entry.unwrap().path());
     let table = paths.find(|path| path.extension().is_some_and(|extension| extension == "sst"));
-    table.expect("a table")
+    table.expect("expected a table file")
 }
 
 #[tokio::test]
@@ -78,23 +78,24 @@ async fn a_follower_refuses_damaged_snapshots_and_accepts_the_next_valid_one() {
     let (follower, mut follower_writer) = Store::open(options.store.clone()).unwrap();
     fill(&mut follower_writer, 1..=3);
 
-    let good = sent(&link_files(source(&leader_dir, &leader)).await.unwrap()).await;
+    let valid_bytes = sent_bytes(&link_files(source(&leader_dir, &leader)).await.unwrap()).await;
     // Damage a table file: nearly all of the data is in tables.
-    let mut flipped = good.clone();
-    flipped[good.len() / 2] ^= 0x10;
-    let refused = receive(&options, &mut &flipped[..]).await.map(drop);
-    assert!(
-        matches!(refused, Err(ReceiveError::Store(_))),
-        "{refused:?}"
-    );
-    for length in [0, 3, 200, good.len() / 2, good.len() - 1] {
-        let cut_off = receive(&options, &mut &good[..length]).await;
-        assert!(cut_off.is_err(), "after {length} of {} bytes", good.len());
+    let mut damaged_bytes = valid_bytes.clone();
+    damaged_bytes[valid_bytes.len() / 2] ^= 0x10;
+    let result = receive(&options, &mut &damaged_bytes[..]).await.map(drop);
+    assert!(matches!(result, Err(ReceiveError::Store(_))), "{result:?}");
+    for length in [0, 3, 200, valid_bytes.len() / 2, valid_bytes.len() - 1] {
+        let result = receive(&options, &mut &valid_bytes[..length]).await;
+        assert!(
+            result.is_err(),
+            "the receiver accepted {length} of {} bytes",
+            valid_bytes.len()
+        );
     }
 
-    // Damage a table and give the file list its new checksum, as if the leader had not noticed the damage.
+    // Damage a table and put its new checksum into the file list, as if the leader had not noticed the damage.
     let mut damaged = link_files(source(&leader_dir, &leader)).await.unwrap();
-    let path = table(&damaged.links.dir);
+    let path = any_table_file(&damaged.links.dir);
     let mut bytes = fs::read(&path).unwrap();
     bytes[20] ^= 1;
     fs::remove_file(&path).unwrap();
@@ -104,11 +105,11 @@ async fn a_follower_refuses_damaged_snapshots_and_accepts_the_next_valid_one() {
             file.crc32c = crc32c::crc32c(&bytes);
         }
     }
-    let refused = receive(&options, &mut &sent(&damaged).await[..]).await;
-    assert!(matches!(refused, Err(ReceiveError::Store(_))));
+    let result = receive(&options, &mut &sent_bytes(&damaged).await[..]).await;
+    assert!(matches!(result, Err(ReceiveError::Store(_))));
 
     assert_eq!(follower.revision(), 4, "the follower keeps its store");
-    let (_, snapshot) = receive(&options, &mut &good[..]).await.unwrap();
+    let (_, snapshot) = receive(&options, &mut &valid_bytes[..]).await.unwrap();
     let SnapshotData::Received(received) = snapshot.snapshot else {
         panic!("not a received snapshot");
     };
@@ -123,14 +124,14 @@ async fn a_leader_does_not_send_damaged_files() {
     let (store, mut writer) = Store::open(Options::new(dir.path().join("store"))).unwrap();
     fill(&mut writer, 1..=500);
     store.flush().unwrap();
-    let path = table(&dir.path().join("store/db-000001"));
+    let path = any_table_file(&dir.path().join("store/db-000001"));
     let mut bytes = fs::read(&path).unwrap();
     bytes[20] ^= 1;
     fs::write(&path, bytes).unwrap();
-    let refused = link_files(source(dir.path(), &store)).await.map(drop);
-    let damaged = matches!(
-        refused,
+    let result = link_files(source(dir.path(), &store)).await.map(drop);
+    let is_corrupt = matches!(
+        result,
         Err(SendError::Store(mainstay_mvcc::Error::Corrupt { .. }))
     );
-    assert!(damaged, "{refused:?}");
+    assert!(is_corrupt, "{result:?}");
 }

@@ -39,7 +39,7 @@ fn raft_continues_while_thousands_of_commits_wait_for_a_long_apply() {
     wait_for_commit(leader, last_written + 1);
     // One by one, so that raft commits each one separately.
     for number in 1..=COMMITS {
-        leader.propose(Member::put_of("key"), TIMEOUT);
+        leader.propose(Member::put_command("key"), TIMEOUT);
         wait_for_commit(leader, last_written + 1 + number);
     }
     let applied = leader.node.metrics().applied_index;

@@ -11,7 +11,7 @@ const ROUNDS: u64 = 4;
 const PUT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The member that is neither leader nor target must not start an election during the transfer. If it
-/// did, a few milliseconds would decide whether it wins. So the test repeats the transfer several times.
+/// does, a few milliseconds decide whether it wins. So the test repeats the transfer several times.
 #[test]
 fn the_leader_stays_leader_if_the_target_of_a_transfer_is_frozen() {
     let members = cluster(3);
@@ -21,23 +21,23 @@ fn the_leader_stays_leader_if_the_target_of_a_transfer_is_frozen() {
         for member in &members {
             member.put("key", PUT_TIMEOUT).expect("a write");
         }
-        let frozen = target.freeze();
-        let moved = move_leader(leader, target.node.member_id());
-        assert_eq!(moved, Err(TransferError::Timeout), "round {round}");
+        let freeze_guard = target.freeze();
+        let result = move_leader(leader, target.node.member_id());
+        assert_eq!(result, Err(TransferError::Timeout), "round {round}");
         leader.put("key", PUT_TIMEOUT).expect("a write");
         assert!(
             leader.node.is_leader(),
             "round {round}: another member leads"
         );
-        drop(frozen);
+        drop(freeze_guard);
     }
 }
 
 fn move_leader(leader: &Member, target: u64) -> Result<(), TransferError> {
     let node = leader.node.clone();
-    let (response, answered) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     leader.runtime.spawn(async move {
-        let _ = response.send(node.move_leader(target).await);
+        let _ = sender.send(node.move_leader(target).await);
     });
-    answered.recv().expect("the leader runs")
+    receiver.recv().expect("the leader runs")
 }

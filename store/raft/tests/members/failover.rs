@@ -8,8 +8,8 @@ use crate::support::{Member, cluster};
 /// Writers per follower: enough that the follower reaches its limit of concurrent frames to the leader.
 const WRITERS: usize = 24;
 /// Longest allowed time between the election and the next successful write through each follower. The election
-/// takes at most two seconds, and a frame to the vanished leader times out after three. So a write that
-/// waits for the timeout of such a frame succeeds at least one second after the election, and fails the test.
+/// takes at most two seconds, and a frame to the vanished leader times out after three seconds. So if a write
+/// waits for such a timeout, it ends at least one second after the election, and the test fails.
 const RESUMES_WITHIN: Duration = Duration::from_millis(950);
 
 #[test]
@@ -37,13 +37,16 @@ fn writes_through_followers_continue_as_soon_as_there_is_a_new_leader() {
             assert!(Instant::now() < end, "no new leader");
             thread::sleep(Duration::from_millis(5));
         }
-        let elected = Instant::now();
-        println!("a new leader after {:?}", elected - start);
+        let elected_at = Instant::now();
+        println!("a new leader after {:?}", elected_at - start);
         for writer in writers {
-            let (outage, resumed) = writer.join().expect("a writer");
-            let late = resumed.saturating_duration_since(elected);
-            println!("{outage:?} without a write, {late:?} of it under the new leader");
-            assert!(late < RESUMES_WITHIN, "{late:?}");
+            let (outage, resumed_at) = writer.join().expect("a writer");
+            let delay = resumed_at.saturating_duration_since(elected_at);
+            println!("{outage:?} without a write, {delay:?} of it under the new leader");
+            assert!(
+                delay < RESUMES_WITHIN,
+                "the first write succeeded {delay:?} after the election"
+            );
         }
         drop(frozen);
     });
@@ -51,12 +54,12 @@ fn writes_through_followers_continue_as_soon_as_there_is_a_new_leader() {
 
 /// The longest time without a successful write, and when it ended.
 fn longest_outage(member: &Member, key: &str, end: Instant) -> (Duration, Instant) {
-    let mut last = Instant::now();
-    let mut longest = (Duration::ZERO, last);
-    while last < end {
+    let mut last_write = Instant::now();
+    let mut longest = (Duration::ZERO, last_write);
+    while last_write < end {
         if member.put(key, Duration::from_secs(20)).is_ok() {
-            longest = longest.max((last.elapsed(), Instant::now()));
-            last = Instant::now();
+            longest = longest.max((last_write.elapsed(), Instant::now()));
+            last_write = Instant::now();
         }
     }
     longest

@@ -1,5 +1,5 @@
-//! Complete members in one process. Each runs on its own thread, as in the server, so that a test
-//! can freeze one at any moment, like a machine that vanishes.
+//! Tests that run complete members in one process. Each member runs on its own thread, as in the server.
+//! So a test can freeze a member at any moment, as if its machine had vanished.
 
 mod backlog;
 mod failed_transfer;

@@ -1,4 +1,4 @@
-//! Members whose disks were restored from copies of different times.
+//! Members whose disks were restored from copies that were made at different times.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,39 +11,42 @@ const LIMIT: Duration = Duration::from_secs(30);
 
 fn put(member: &Member, count: usize) {
     for number in 0..count {
-        member.put(&format!("key{number}"), LIMIT).expect("a write");
+        member
+            .put(&format!("key{number}"), LIMIT)
+            .expect("put failed");
     }
 }
 
-/// The copies of two members lack entries that the third one has applied. These two are a majority and write other entries.
+/// Two members restart from old copies of their disks. The copies lack entries that the third member has applied. The two
+/// members are a majority, so they elect a leader and write different entries.
 #[test]
 fn a_member_stops_if_the_others_have_lost_entries() {
     let members = cluster(3);
     // A write through each member, so that each has applied entries.
     members.iter().for_each(|member| put(member, 1));
     // `copy_data` freezes each of the two followers for a moment. The first member continues to lead.
-    let older = [members[1].copy_data(), members[2].copy_data()];
+    let old_copies = [members[1].copy_data(), members[2].copy_data()];
     put(&members[0], 20);
-    let newest = members[0].copy_data();
+    let new_copy = members[0].copy_data();
 
     let mut stopped: Vec<StoppedMember> = members.into_iter().map(Member::stop).collect();
     let former_leader = stopped.remove(0);
-    let restored = stopped.into_iter().zip(older);
+    let restored = stopped.into_iter().zip(old_copies);
     let restored: Vec<Member> = restored.map(|(member, copy)| member.start(copy)).collect();
     let begun = Instant::now();
     while !restored.iter().any(|member| member.node.is_leader()) {
-        assert!(begun.elapsed() < LIMIT, "no leader");
+        assert!(begun.elapsed() < LIMIT, "no leader was elected");
         thread::sleep(Duration::from_millis(10));
     }
     put(&restored[0], 1);
 
-    let failure = failure_of(&former_leader.start(newest));
+    let failure = failure_of(&former_leader.start(new_copy));
     assert!(failure.contains("have lost entries"), "{failure}");
 }
 
-/// Why the member must stop.
+/// Waits until the member fails, and returns the reason.
 fn failure_of(member: &Member) -> String {
     let failure = async { timeout(LIMIT, member.node.wait_for_failure()).await };
     let failure = member.runtime.block_on(failure);
-    failure.expect("the member stops")
+    failure.expect("the member did not stop")
 }

@@ -35,7 +35,7 @@ pub struct Member {
     pub leases: Leases,
     /// Runtime of the member's thread.
     pub runtime: Handle,
-    /// Directory of its log and store.
+    /// Directory of the member's log and store.
     pub dir: TempDir,
     peer: Peer,
     initial: InitialCluster,
@@ -54,11 +54,11 @@ pub struct FrozenMember {
 
 impl Member {
     pub fn put(&self, key: &str, limit: Duration) -> Result<Outcome, ProposeError> {
-        let answered = self.propose(Member::put_of(key), limit);
-        answered.recv().expect("the member runs")
+        let receiver = self.propose(Member::put_command(key), limit);
+        receiver.recv().expect("the member runs")
     }
 
-    pub fn put_of(key: &str) -> Body {
+    pub fn put_command(key: &str) -> Body {
         Body::Put(PutRequest {
             key: Bytes::copy_from_slice(key.as_bytes()),
             value: Bytes::from_static(b"value"),
@@ -73,16 +73,16 @@ impl Member {
         limit: Duration,
     ) -> mpsc::Receiver<Result<Outcome, ProposeError>> {
         let node = self.node.clone();
-        let (response, answered) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         self.runtime.spawn(async move {
             let deadline = tokio::time::Instant::now() + limit;
-            let _ = response.send(node.propose(body, deadline).await);
+            let _ = sender.send(node.propose(body, deadline).await);
         });
-        answered
+        receiver
     }
 
-    /// Blocks the member's thread while its connections stay open. To others it looks like a
-    /// machine without network.
+    /// Blocks the member's thread. The connections stay open, so to the others the member looks
+    /// like a machine without network.
     pub fn freeze(&self) -> FrozenMember {
         let (resume, wait) = mpsc::channel::<()>();
         let (blocked, until_blocked) = mpsc::channel();
@@ -95,7 +95,7 @@ impl Member {
         FrozenMember { _resume: resume }
     }
 
-    /// Copies its log and store, as a backup tool does while the member runs.
+    /// Copies the member's log and store, as a backup tool does while the member runs.
     pub fn copy_data(&self) -> TempDir {
         let _frozen = self.freeze();
         let copy = tempfile::tempdir().expect("a directory");
@@ -116,18 +116,18 @@ impl StoppedMember {
     /// Starts the member with the data in `dir`.
     pub fn start(self, dir: TempDir) -> Member {
         let address = self.peer.peer_urls[0].trim_start_matches("http://");
-        let begun = Instant::now();
+        let wait_start = Instant::now();
         let listener = loop {
             // The stopped member closes its listener a moment later.
             match TcpListener::bind(address) {
                 Ok(listener) => break listener,
-                Err(error) => assert!(begun.elapsed() < Duration::from_secs(10), "{error}"),
+                Err(error) => assert!(wait_start.elapsed() < Duration::from_secs(10), "{error}"),
             }
             thread::sleep(Duration::from_millis(10));
         };
-        let (ready, started) = mpsc::channel();
-        spawn(self.peer, self.initial, listener, dir, ready);
-        started.recv().expect("the member starts")
+        let (sender, receiver) = mpsc::channel();
+        spawn(self.peer, self.initial, listener, dir, sender);
+        receiver.recv().expect("the member starts")
     }
 }
 
@@ -162,32 +162,32 @@ pub fn cluster(size: usize) -> Vec<Member> {
             .collect(),
         token: "test".to_owned(),
     };
-    let (ready, started) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     for (peer, listener) in initial.members.iter().zip(listeners) {
         let dir = tempfile::tempdir().expect("a directory");
-        spawn(peer.clone(), initial.clone(), listener, dir, ready.clone());
+        spawn(peer.clone(), initial.clone(), listener, dir, sender.clone());
     }
-    drop(ready);
-    let mut members: Vec<Member> = started.iter().take(size).collect();
+    drop(sender);
+    let mut members: Vec<Member> = receiver.iter().take(size).collect();
     assert_eq!(members.len(), size, "every member has started");
-    let begun = Instant::now();
+    let wait_start = Instant::now();
     loop {
         if let Some(leader) = members.iter().position(|member| member.node.is_leader()) {
             members.swap(0, leader);
             return members;
         }
-        assert!(begun.elapsed() < Duration::from_secs(60), "no leader");
+        assert!(wait_start.elapsed() < Duration::from_secs(60), "no leader");
         thread::sleep(Duration::from_millis(10));
     }
 }
 
-/// Starts a member on its own thread. Sends the member to `ready` when it has started.
+/// Starts a member on its own thread. Sends the member through `sender` when it has started.
 fn spawn(
     peer: Peer,
     initial: InitialCluster,
     listener: TcpListener,
     dir: TempDir,
-    ready: mpsc::Sender<Member>,
+    sender: mpsc::Sender<Member>,
 ) {
     thread::spawn(move || {
         let runtime = Builder::new_current_thread().enable_all().build();
@@ -195,7 +195,7 @@ fn spawn(
         runtime.block_on(async {
             let member = start(peer, initial, listener, dir).await;
             // Fails if the test has already ended.
-            let _ = ready.send(member);
+            let _ = sender.send(member);
             std::future::pending::<()>().await;
         });
     });

@@ -6,8 +6,8 @@
 //! /_etcd/registry/<token>/members/<id>     a member: name=url,name=url
 //! ```
 //!
-//! The first `size` members form the cluster; the create revisions of their keys decide who was first. Members that
-//! register later exit with an error.
+//! The members that register first form the cluster, up to the expected number. The create revisions of their keys
+//! give the order. Members that register later exit with an error.
 
 use std::time::Duration;
 
@@ -27,13 +27,13 @@ use crate::flags::cluster::Members;
 use crate::settings::{Registry, Settings};
 
 const PREFIX: &str = "/_etcd/registry";
-/// Time between two reads of the list.
+/// Time between two reads of the registered members.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// After the first failure the pause is one second. It doubles with each further failure, at most this many times, as in
 /// etcd.
 const DOUBLINGS_MAX: u32 = 8;
 
-/// Registers this member and returns the list when it is complete.
+/// Registers this member and returns the members of the initial cluster when all have registered.
 pub async fn join(
     registry: &Registry,
     settings: &Settings,
@@ -84,7 +84,7 @@ pub async fn join(
     }
 }
 
-/// The id for the key of this member, computed from its URLs and the token as in etcd.
+/// The id for the key of this member, computed from its URLs and the discovery token as in etcd.
 fn own_id(registry: &Registry, settings: &Settings) -> u64 {
     let own_entries = settings.initial_cluster.iter();
     let own_entries = own_entries.filter(|(name, _)| *name == settings.name);
@@ -100,7 +100,7 @@ fn own_id(registry: &Registry, settings: &Settings) -> u64 {
     cluster.member_id(&peer)
 }
 
-/// The registered members, oldest first, and the expected number.
+/// The registered members, oldest first, and the expected number of members.
 struct Registrations {
     size: usize,
     /// Keys and values.
@@ -118,7 +118,7 @@ impl RegistryError {
     }
 }
 
-/// Registers this member and reads the list.
+/// Registers this member and reads the registered members.
 struct Registrar<'a> {
     registry: &'a Registry,
     resolver: &'a Resolver,
@@ -126,12 +126,12 @@ struct Registrar<'a> {
     own_key: String,
     own_urls: String,
     is_registered: bool,
-    /// Reused while it works: each login costs the service a password hash.
+    /// The connection is reused until a request fails, because the service computes a password hash for each login.
     service: Option<Service>,
 }
 
 impl Registrar<'_> {
-    /// Reads the size and the members, and registers this member if the list is not full.
+    /// Reads the size and the members, and registers this member if the cluster is not full.
     async fn attempt(&mut self) -> Result<Registrations, RegistryError> {
         let mut service = match self.service.take() {
             Some(service) => service,
@@ -154,22 +154,25 @@ impl Registrar<'_> {
     }
 }
 
-/// The list, if it is complete. Fails if this member registered too late.
+/// The initial cluster as `name=url,name=url`, or `None` while members are missing. Fails if this member registered too late.
 fn complete_list(registered: &Registrations, own_key: &str) -> Result<Option<String>> {
-    let Some(first) = registered.members.get(..registered.size) else {
+    let Some(first_members) = registered.members.get(..registered.size) else {
         return Ok(None);
     };
-    if !first.iter().any(|(key, _)| key == own_key) {
+    if !first_members.iter().any(|(key, _)| key == own_key) {
         bail!("failed to join discovery cluster (discovery: cluster is full)");
     }
-    let values: Vec<&str> = first.iter().map(|(_, value)| value.as_str()).collect();
+    let values: Vec<&str> = first_members
+        .iter()
+        .map(|(_, value)| value.as_str())
+        .collect();
     Ok(Some(values.join(",")))
 }
 
 /// A connection to the discovery service, with the token from the login if `--discovery-user` is set.
 struct Service {
     kv: KvClient<Channel>,
-    token: Option<MetadataValue<tonic::metadata::Ascii>>,
+    auth_token: Option<MetadataValue<tonic::metadata::Ascii>>,
     request_timeout: Duration,
 }
 
@@ -191,16 +194,16 @@ impl Service {
     }
 
     async fn log_in(registry: &Registry, channel: Channel) -> Result<Service, RegistryError> {
-        let mut token = None;
+        let mut auth_token = None;
         if let Some((name, password)) = registry.login.clone() {
             let mut auth = AuthClient::new(channel.clone());
             let response = auth.authenticate(AuthenticateRequest { name, password });
             let response = timeout(registry.request_timeout, response).await;
-            token = match response.map_err(|_| RegistryError::timed_out())? {
+            auth_token = match response.map_err(|_| RegistryError::timed_out())? {
                 Ok(response) => {
-                    let given = MetadataValue::try_from(response.into_inner().token);
-                    let given = given.map_err(|_| "discovery: the token is not ASCII text");
-                    Some(given.map_err(RegistryError::Permanent)?)
+                    let token = MetadataValue::try_from(response.into_inner().token);
+                    let token = token.map_err(|_| "discovery: the auth token from the discovery service is not ASCII text");
+                    Some(token.map_err(RegistryError::Permanent)?)
                 }
                 // The service has authentication disabled, so requests need no token.
                 Err(status) if status.message() == Error::AuthNotEnabled.text() => None,
@@ -212,14 +215,14 @@ impl Service {
         }
         Ok(Service {
             kv: KvClient::new(channel),
-            token,
+            auth_token,
             request_timeout: registry.request_timeout,
         })
     }
 
     fn request<T>(&self, message: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
-        if let Some(token) = &self.token {
+        if let Some(token) = &self.auth_token {
             request.metadata_mut().insert("token", token.clone());
         }
         request

@@ -4,21 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mainstay_api::{Jwt, LoginSettings, PasswordHash, SIGN_METHODS, TokenKind};
+use mainstay_api::{Jwt, LoginSettings, PasswordAlgorithm, SIGN_METHODS, TokenKind};
 
 use super::values::Values;
 use super::{FlagError, go};
 
 /// The costs that bcrypt supports.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u64> = 4..=31;
-/// Lifetime of a signed token if its option `ttl` is not set, and of a simple token if `--auth-token-ttl` is 0, as in
-/// etcd.
+/// The default lifetime of a token, as in etcd. It applies to signed tokens if the option `ttl` is not set, and to simple
+/// tokens if `--auth-token-ttl` is 0.
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
 
 pub fn read(values: &Values) -> Result<LoginSettings, FlagError> {
     let attempts = values.unsigned("auth-attempts-per-minute");
     Ok(LoginSettings {
-        tokens: tokens(values.text("auth-token"))?,
+        tokens: token_kind(values.text("auth-token"))?,
         password_hash: password_hash(values)?,
         attempts_per_minute: u32::try_from(attempts).unwrap_or(u32::MAX),
         by_certificate: values.boolean("client-cert-auth"),
@@ -33,7 +33,7 @@ pub fn token_ttl(values: &Values) -> Duration {
     }
 }
 
-fn password_hash(values: &Values) -> Result<PasswordHash, FlagError> {
+fn password_hash(values: &Values) -> Result<PasswordAlgorithm, FlagError> {
     let cost = values.unsigned("bcrypt-cost");
     if !BCRYPT_COSTS.contains(&cost) {
         return Err(FlagError::new(format!(
@@ -43,18 +43,18 @@ fn password_hash(values: &Values) -> Result<PasswordHash, FlagError> {
         )));
     }
     match values.text("password-hash") {
-        "bcrypt" => Ok(PasswordHash::Bcrypt {
+        "bcrypt" => Ok(PasswordAlgorithm::Bcrypt {
             cost: u32::try_from(cost).unwrap_or(u32::MAX),
         }),
-        "argon2id" => Ok(PasswordHash::Argon2id),
+        "argon2id" => Ok(PasswordAlgorithm::Argon2id),
         other => Err(FlagError::new(format!(
             "invalid value {other:?} for flag -password-hash: must be bcrypt or argon2id"
         ))),
     }
 }
 
-fn tokens(given: &str) -> Result<TokenKind, FlagError> {
-    let mut parts = given.split(',');
+fn token_kind(flag_value: &str) -> Result<TokenKind, FlagError> {
+    let mut parts = flag_value.split(',');
     let kind = parts.next().unwrap_or_default();
     let mut options = BTreeMap::new();
     for part in parts {
@@ -62,21 +62,21 @@ fn tokens(given: &str) -> Result<TokenKind, FlagError> {
             .split_once('=')
             .filter(|(_, value)| !value.contains('='));
         let Some((name, value)) = pair else {
-            return Err(refused(format_args!("{part:?} is not an option")));
+            return Err(invalid(format_args!("{part:?} is not an option")));
         };
         if !["pub-key", "priv-key", "sign-method", "ttl"].contains(&name) {
-            return Err(refused(format_args!("option {name:?} is not known")));
+            return Err(invalid(format_args!("option {name:?} is not known")));
         }
         if options.insert(name, value).is_some() {
-            return Err(refused(format_args!("option {name:?} is given twice")));
+            return Err(invalid(format_args!("option {name:?} is given twice")));
         }
     }
     match kind {
         "" if options.is_empty() => Ok(TokenKind::None),
         "simple" if options.is_empty() => Ok(TokenKind::Simple),
         "jwt" => Ok(TokenKind::Jwt(Arc::new(jwt(&options)?))),
-        "" | "simple" => Err(refused(format_args!("only jwt has options"))),
-        other => Err(refused(format_args!(
+        "" | "simple" => Err(invalid(format_args!("only jwt has options"))),
+        other => Err(invalid(format_args!(
             "must be simple or jwt, not {other:?}"
         ))),
     }
@@ -87,31 +87,31 @@ fn jwt(options: &BTreeMap<&str, &str>) -> Result<Jwt, FlagError> {
     if !SIGN_METHODS.iter().any(|(name, _)| *name == method) {
         let known: Vec<&str> = SIGN_METHODS.iter().map(|(name, _)| *name).collect();
         let known = known.join(", ");
-        return Err(refused(format_args!(
+        return Err(invalid(format_args!(
             "sign-method must be one of {known}, not {method:?}"
         )));
     }
     let ttl = match options.get("ttl").copied() {
         None | Some("") => DEFAULT_TTL,
         Some(text) => {
-            go::duration(text).map_err(|reason| refused(format_args!("ttl {text:?}: {reason}")))?
+            go::duration(text).map_err(|reason| invalid(format_args!("ttl {text:?}: {reason}")))?
         }
     };
-    let file = |name: &str| {
+    let read_key = |name: &str| {
         let path = options.get(name).filter(|path| !path.is_empty());
-        let read = path.map(|path| {
-            let read = std::fs::read(path).map(zeroize::Zeroizing::new);
-            read.map_err(|error| refused(format_args!("{name} {path}: {error}")))
+        let key = path.map(|path| {
+            let bytes = std::fs::read(path).map(zeroize::Zeroizing::new);
+            bytes.map_err(|error| invalid(format_args!("{name} {path}: {error}")))
         });
-        read.transpose()
+        key.transpose()
     };
-    let (public, private) = (file("pub-key")?, file("priv-key")?);
+    let (public, private) = (read_key("pub-key")?, read_key("priv-key")?);
     let public = public.as_ref().map(|bytes| bytes.as_slice());
     let private = private.as_ref().map(|bytes| bytes.as_slice());
-    Jwt::new(method, public, private, ttl).map_err(|error| refused(format_args!("{error}")))
+    Jwt::new(method, public, private, ttl).map_err(|error| invalid(format_args!("{error}")))
 }
 
-fn refused(reason: std::fmt::Arguments<'_>) -> FlagError {
+fn invalid(reason: std::fmt::Arguments<'_>) -> FlagError {
     FlagError::new(format!("invalid value for flag -auth-token: {reason}"))
 }
 
@@ -142,7 +142,10 @@ mod tests {
                 "option \"ttl\" is given twice",
             ),
             ("--auth-token=jwt,sign-method=HS256,ttl=x", "ttl \"x\""),
-            ("--auth-token=jwt,sign-method=HS256", "it needs priv-key"),
+            (
+                "--auth-token=jwt,sign-method=HS256",
+                "this sign-method needs priv-key",
+            ),
             (
                 "--auth-token=jwt,sign-method=HS256,priv-key=/nonexistent",
                 "priv-key /nonexistent",
@@ -161,11 +164,11 @@ mod tests {
     fn the_defaults_are_those_of_etcd() {
         let defaults = settings(&[], &[]).unwrap();
         assert_eq!(defaults.token_ttl.as_secs(), 300);
-        let bcrypt = mainstay_api::PasswordHash::Bcrypt { cost: 10 };
+        let bcrypt = mainstay_api::PasswordAlgorithm::Bcrypt { cost: 10 };
         assert_eq!(defaults.logins.password_hash, bcrypt);
         assert!(!defaults.logins.by_certificate);
         let argon = settings(&["--password-hash=argon2id", "--auth-token="], &[]).unwrap();
-        let argon2id = mainstay_api::PasswordHash::Argon2id;
+        let argon2id = mainstay_api::PasswordAlgorithm::Argon2id;
         assert_eq!(argon.logins.password_hash, argon2id);
     }
 }

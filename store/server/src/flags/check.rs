@@ -71,7 +71,7 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
         intent_file: Some(values.text("membership-intent-file"))
             .filter(|file| !file.is_empty())
             .map(PathBuf::from),
-        members: MembershipPolicy {
+        membership_policy: MembershipPolicy {
             strict: values.boolean("strict-reconfig-check"),
             learners_max: in_range(&values, "max-learners", values.integer("max-learners"))?,
         },
@@ -176,7 +176,7 @@ fn compaction(values: &Values) -> Result<AutoCompaction, FlagError> {
         "" => "0",
         given => given,
     };
-    let wrong = |reason: &str| {
+    let invalid = |reason: &str| {
         FlagError::new(format!(
             "invalid value {given:?} for flag -auto-compaction-retention: {reason}"
         ))
@@ -186,8 +186,8 @@ fn compaction(values: &Values) -> Result<AutoCompaction, FlagError> {
             let period = match given.parse::<i64>() {
                 Ok(hours) => u32::try_from(hours)
                     .map(|hours| HOUR * hours)
-                    .map_err(|_| wrong("value out of range"))?,
-                Err(_) => go::duration(given).map_err(wrong)?,
+                    .map_err(|_| invalid("value out of range"))?,
+                Err(_) => go::duration(given).map_err(invalid)?,
             };
             Ok(if period.is_zero() {
                 AutoCompaction::Off
@@ -195,10 +195,10 @@ fn compaction(values: &Values) -> Result<AutoCompaction, FlagError> {
                 AutoCompaction::Periodic(period)
             })
         }
-        "revision" => match given.parse::<i64>().map_err(|_| wrong("parse error"))? {
+        "revision" => match given.parse::<i64>().map_err(|_| invalid("parse error"))? {
             0 => Ok(AutoCompaction::Off),
             revisions if revisions > 0 => Ok(AutoCompaction::Revisions(revisions)),
-            _ => Err(wrong("value out of range")),
+            _ => Err(invalid("value out of range")),
         },
         other => Err(FlagError::new(format!(
             "unknown auto-compaction-mode {other:?} for flag -auto-compaction-mode"
@@ -315,7 +315,7 @@ fn log(values: &mut Values) -> Result<LogSettings, FlagError> {
     })
 }
 
-/// The levels of zap, in upper or lower case.
+/// Accepts the levels of zap, etcd's logging library, in upper or lower case.
 fn log_level(given: &str) -> Result<String, FlagError> {
     let level = match given.to_ascii_lowercase().as_str() {
         "debug" => "debug",
@@ -358,7 +358,7 @@ mod tests {
     use super::super::tests::settings as read;
     use super::*;
 
-    fn refused(arguments: &[&str]) -> String {
+    fn error_of(arguments: &[&str]) -> String {
         read(arguments, &[]).unwrap_err()
     }
 
@@ -373,39 +373,39 @@ mod tests {
         assert_eq!(settings.listen_client, [plain(2379)]);
         assert_eq!(settings.listen_peer, [plain(2380)]);
         assert!(settings.listen_metrics.is_empty());
-        let alone = (
+        let only_member = (
             "default".to_owned(),
             vec!["http://localhost:2380".to_owned()],
         );
-        assert_eq!(settings.initial_cluster, [alone]);
+        assert_eq!(settings.initial_cluster, [only_member]);
         assert_eq!(settings.max_request_bytes, 1_572_864);
         assert_eq!(settings.keepalive.interval.as_secs(), 7200);
         assert_eq!(settings.max_concurrent_streams, 10_000);
         assert_eq!(settings.auto_compaction, AutoCompaction::Off);
         assert_eq!(settings.log.outputs, [LogOutput::Stderr]);
-        assert!(!settings.join && settings.members.strict);
-        assert_eq!(settings.members.learners_max, 1);
+        assert!(!settings.join && settings.membership_policy.strict);
+        assert_eq!(settings.membership_policy.learners_max, 1);
     }
 
     #[test]
     fn contradictions_have_the_messages_of_etcd() {
         assert_eq!(
-            refused(&["--listen-client-urls=http://127.0.0.1:1"]),
+            error_of(&["--listen-client-urls=http://127.0.0.1:1"]),
             "--advertise-client-urls is required when --listen-client-urls is set explicitly"
         );
         assert_eq!(
-            refused(&["--election-timeout=499"]),
+            error_of(&["--election-timeout=499"]),
             "--election-timeout[499ms] should be at least as 5 times as --heartbeat-interval[100ms]"
         );
         assert_eq!(
-            refused(&["--election-timeout=50001"]),
+            error_of(&["--election-timeout=50001"]),
             "--election-timeout[50001ms] is too long, and should be set less than 50000ms"
         );
-        assert!(refused(&["--listen-peer-urls=http://host:1"]).contains("expected IP in URL"));
-        assert!(refused(&["--auto-compaction-mode=x"]).contains("unknown auto-compaction-mode"));
-        assert!(refused(&["--initial-cluster-state=x"]).contains("initial-cluster-state"));
-        assert!(refused(&["--max-request-bytes=70000000"]).contains("at most"));
-        assert!(refused(&["--log-level=loud"]).contains("-log-level"));
+        assert!(error_of(&["--listen-peer-urls=http://host:1"]).contains("expected IP in URL"));
+        assert!(error_of(&["--auto-compaction-mode=x"]).contains("unknown auto-compaction-mode"));
+        assert!(error_of(&["--initial-cluster-state=x"]).contains("initial-cluster-state"));
+        assert!(error_of(&["--max-request-bytes=70000000"]).contains("at most"));
+        assert!(error_of(&["--log-level=loud"]).contains("-log-level"));
     }
 
     #[test]
@@ -413,7 +413,7 @@ mod tests {
         let threads = |arguments: &[&str]| read(arguments, &[]).unwrap().client_threads.get();
         assert_eq!(threads(&[]), (mainstay_threads::cores() - 1).max(1));
         assert_eq!(threads(&["--client-threads=5"]), 5);
-        assert!(refused(&["--client-threads=2000"]).contains("at most 1024"));
+        assert!(error_of(&["--client-threads=2000"]).contains("at most 1024"));
     }
 
     #[test]
@@ -426,8 +426,8 @@ mod tests {
         let revision = "--auto-compaction-mode=revision";
         let kept = mode(&[revision, "--auto-compaction-retention=1000"]);
         assert_eq!(kept, AutoCompaction::Revisions(1000));
-        assert!(refused(&[revision, "--auto-compaction-retention=5m"]).contains("retention"));
-        assert!(refused(&["--auto-compaction-retention=-1"]).contains("out of range"));
+        assert!(error_of(&[revision, "--auto-compaction-retention=5m"]).contains("retention"));
+        assert!(error_of(&["--auto-compaction-retention=-1"]).contains("out of range"));
     }
 
     #[test]

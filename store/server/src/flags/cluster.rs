@@ -10,14 +10,14 @@ use crate::settings::{DEFAULT_INITIAL_CLUSTER, DEFAULT_NAME};
 /// Members with their peer URLs, sorted by name.
 pub type Members = Vec<(String, Vec<String>)>;
 
-/// The initial cluster; only this member if the flag is not set. If the member `has_data`, it knows its cluster, so
-/// errors in `--initial-cluster` are ignored, as in etcd.
+/// The members of the initial cluster. If the flag is not set, this member is the only one. A member with data already
+/// knows its cluster, so it ignores errors in `--initial-cluster`, as in etcd.
 pub fn members(values: &Values, has_data: bool) -> Result<Members, FlagError> {
     let name = values.text("name");
     let advertised = urls::list(values, "initial-advertise-peer-urls")?;
     let given = values.text("initial-cluster");
-    // With discovery, the flag is not set, and the other members are found later. The flag's default value counts as
-    // not set, as in etcd, unless this member also has the default name.
+    // With discovery, the flag is not set, and the other members are found later. If the flag has its default value
+    // but this member does not have the default name, the flag also counts as not set, as in etcd.
     let is_given = values.is_set("initial-cluster")
         && (given != DEFAULT_INITIAL_CLUSTER || name == DEFAULT_NAME);
     let listed = match is_given {
@@ -36,7 +36,7 @@ pub fn members(values: &Values, has_data: bool) -> Result<Members, FlagError> {
     }
 }
 
-/// Parses a list, which must contain the member with this name.
+/// Parses a value of `--initial-cluster`. Fails if it has no member with this name.
 pub fn parse_with_member(name: &str, given: &str) -> Result<Members, FlagError> {
     let members = parse(given).map_err(|reason| {
         FlagError::new(format!(
@@ -52,8 +52,8 @@ pub fn parse_with_member(name: &str, given: &str) -> Result<Members, FlagError> 
     Ok(members)
 }
 
-/// Fails if the URLs of this member in the list differ from those that the member advertises. Returns true if they
-/// are the same, and false if host names must be resolved to decide that ([`mainstay_raft::same_urls`]).
+/// Fails if the URLs of this member in `--initial-cluster` differ from its advertised URLs. Returns true if they are
+/// the same, and false if host names must be resolved to decide that ([`mainstay_raft::same_urls`]).
 pub fn check_advertised_urls(
     name: &str,
     members: &Members,
@@ -68,7 +68,7 @@ pub fn check_advertised_urls(
     }
 }
 
-/// The error message if the URLs of this member in the list differ from those that the member advertises.
+/// The error message if the URLs of this member in `--initial-cluster` differ from its advertised URLs.
 pub fn url_mismatch(name: &str, listed: &[String], advertised: &[String]) -> String {
     format!(
         "--initial-cluster has {name}={} but --initial-advertise-peer-urls={}",
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_with_data_ignores_an_invalid_list() {
+    fn a_member_with_data_ignores_an_invalid_initial_cluster() {
         for given in [
             "",
             "a",
@@ -137,12 +137,12 @@ mod tests {
     }
 
     #[test]
-    fn names_are_resolved_later_and_a_joining_member_is_not_checked() {
+    fn host_names_are_resolved_later_and_a_joining_member_is_not_checked() {
         let list = ("initial-cluster", "a=http://host.example:1");
-        let own = |url| ("initial-advertise-peer-urls", url);
-        assert!(read(&[list, ("name", "a"), own("http://10.0.0.1:1")]).is_ok());
+        let advertise = |url| ("initial-advertise-peer-urls", url);
+        assert!(read(&[list, ("name", "a"), advertise("http://10.0.0.1:1")]).is_ok());
         let list = ("initial-cluster", "a=http://10.0.0.2:1");
-        assert!(read(&[list, ("name", "a"), own("http://10.0.0.1:1")]).is_err());
+        assert!(read(&[list, ("name", "a"), advertise("http://10.0.0.1:1")]).is_err());
         let joins = ("initial-cluster-state", "existing");
         assert!(read(&[list, ("name", "a"), joins]).is_ok());
         // etcd's default counts as not set.
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_list_the_cluster_has_only_this_member() {
+    fn without_the_flag_the_cluster_has_only_this_member() {
         let alone = read(&[
             ("name", "a"),
             ("initial-advertise-peer-urls", "http://1.2.3.4:5"),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_must_have_the_advertised_urls_of_this_member() {
+    fn the_initial_cluster_must_have_the_advertised_urls_of_this_member() {
         let list = (
             "initial-cluster",
             "b=http://h:2,a=http://localhost:2380,a=http://h:1",
@@ -172,8 +172,8 @@ mod tests {
         let members = read(&[list, ("name", "a"), ("initial-advertise-peer-urls", both)]).unwrap();
         assert_eq!(members[0].1, ["http://h:1", "http://localhost:2380"]);
         assert_eq!(members[1].0, "b");
-        let differs = read(&[list, ("name", "a")]).unwrap_err();
-        assert!(differs.starts_with("--initial-cluster has a="), "{differs}");
+        let error = read(&[list, ("name", "a")]).unwrap_err();
+        assert!(error.starts_with("--initial-cluster has a="), "{error}");
         let missing = read(&[list, ("name", "c")]).unwrap_err();
         assert!(
             missing.starts_with("couldn't find local name \"c\""),

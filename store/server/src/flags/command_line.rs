@@ -1,5 +1,5 @@
-//! Parses the command line by the rules of Go's flag package: one or two dashes, the value after an equals sign or in
-//! the next argument, and a boolean flag without a value means true.
+//! Parses the command line by the rules of Go's flag package: a flag begins with one or two dashes. Its value follows
+//! an equals sign or is the next argument. A boolean flag never takes the next argument; without a value it is true.
 
 use super::FlagError;
 use super::table::{Kind, find};
@@ -15,7 +15,7 @@ pub enum CommandLine {
 
 pub fn read(arguments: &[String]) -> Result<CommandLine, FlagError> {
     let mut values = Values::default();
-    let mut version = false;
+    let mut wants_version = false;
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let Some(flag) = without_dashes(argument)? else {
@@ -28,7 +28,7 @@ pub fn read(arguments: &[String]) -> Result<CommandLine, FlagError> {
         match name {
             "h" | "help" => return Ok(CommandLine::Help),
             "version" => {
-                version = value.is_none_or(|value| value != "false");
+                wants_version = value.is_none_or(|value| value != "false");
                 continue;
             }
             _ => {}
@@ -46,7 +46,7 @@ pub fn read(arguments: &[String]) -> Result<CommandLine, FlagError> {
         };
         values.set(definition, value)?;
     }
-    Ok(if version {
+    Ok(if wants_version {
         CommandLine::Version
     } else {
         CommandLine::Values(values)
@@ -59,7 +59,7 @@ fn without_dashes(argument: &str) -> Result<Option<&str>, FlagError> {
         return Ok(None);
     };
     let flag = after_dash.strip_prefix('-').unwrap_or(after_dash);
-    // In Go, `--` ends the flags. Here it is an error, because only flags are allowed.
+    // In Go, `--` ends the flags. In Mainstay, `--` is an error, because all arguments must be flags.
     if flag.is_empty() || flag.starts_with(['-', '=']) {
         return Err(FlagError::new(format!("bad flag syntax: {argument}")));
     }
@@ -94,34 +94,34 @@ mod tests {
             assert_eq!(values.text("name"), "a");
             assert!(!values.boolean("pre-vote"));
         }
-        let alone = values(&["--unsafe-no-fsync", "--name=x=y"]).unwrap();
-        assert!(alone.boolean("unsafe-no-fsync"));
-        assert_eq!(alone.text("name"), "x=y");
+        let parsed = values(&["--unsafe-no-fsync", "--name=x=y"]).unwrap();
+        assert!(parsed.boolean("unsafe-no-fsync"));
+        assert_eq!(parsed.text("name"), "x=y");
     }
 
     #[test]
     fn the_error_names_the_wrong_argument() {
-        let refused = |line: &[&str]| values(line).unwrap_err();
+        let error_of = |line: &[&str]| values(line).unwrap_err();
         assert_eq!(
-            refused(&["--nmae=a"]),
+            error_of(&["--nmae=a"]),
             "flag provided but not defined: -nmae"
         );
         assert_eq!(
-            refused(&["--enable-v2"]),
+            error_of(&["--enable-v2"]),
             "flag provided but not defined: -enable-v2"
         );
         assert_eq!(
-            refused(&["--experimental-x=1"]),
+            error_of(&["--experimental-x=1"]),
             "flag provided but not defined: -experimental-x"
         );
-        assert_eq!(refused(&["--name"]), "flag needs an argument: -name");
-        assert_eq!(refused(&["serve"]), "'serve' is not a valid flag");
+        assert_eq!(error_of(&["--name"]), "flag needs an argument: -name");
+        assert_eq!(error_of(&["serve"]), "'serve' is not a valid flag");
         assert_eq!(
-            refused(&["--pre-vote", "false"]),
+            error_of(&["--pre-vote", "false"]),
             "'false' is not a valid flag"
         );
-        assert_eq!(refused(&["--=x"]), "bad flag syntax: --=x");
-        assert_eq!(refused(&["-"]), "'-' is not a valid flag");
+        assert_eq!(error_of(&["--=x"]), "bad flag syntax: --=x");
+        assert_eq!(error_of(&["-"]), "'-' is not a valid flag");
     }
 
     #[test]

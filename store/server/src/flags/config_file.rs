@@ -1,10 +1,9 @@
 //! `--config-file`: the settings in a YAML file, in the format of etcd.
 //!
-//! A file replaces all flags and environment variables, as in etcd. A warning names each ignored flag, but not the
-//! ignored variables. The keys are the names of the flags, except that some flags are keys inside a section and
-//! may have another name there (`SECTIONS`). A list has the same meaning as a flag value with commas. A duration is a
-//! number of nanoseconds, as in etcd, or a text as on the command line, such as `5s`.
-//! Unknown keys are ignored with a warning.
+//! A file replaces all flags and environment variables, as in etcd. Each ignored flag causes a warning; an ignored
+//! variable does not. Most keys are the names of the flags. Some flags are keys inside a section, and may have another
+//! name there (`SECTIONS`). A list has the same meaning as a flag value with commas. A duration is a number of
+//! nanoseconds, as in etcd, or a text as on the command line, such as `5s`. Unknown keys are ignored with a warning.
 //!
 //! This module reads YAML like etcd's library, which implements YAML 1.1: `on` means true, `8e9` is an integer, the
 //! case of keys does not matter, and everything after the first document is ignored.
@@ -116,21 +115,21 @@ pub fn path(given: &Values, environment: &[(String, String)]) -> Option<String> 
 
 /// Reads the file. The result replaces the flags in `given`.
 pub fn load(given: &Values, path: &str) -> Result<Values, FlagError> {
-    let wrong = |reason: String| FlagError::new(format!("--{FLAG} {path}: {reason}"));
-    let text = text(Path::new(path)).map_err(|error| wrong(error.to_string()))?;
-    let mut values = read(&text).map_err(wrong)?;
+    let invalid = |reason: String| FlagError::new(format!("--{FLAG} {path}: {reason}"));
+    let text = read_file(Path::new(path)).map_err(|error| invalid(error.to_string()))?;
+    let mut values = read(&text).map_err(invalid)?;
     for name in given.names().filter(|name| *name != FLAG) {
-        let ignored = format!("--{name} is ignored: --{FLAG} replaces it");
-        values.warnings.push(ignored);
+        let warning = format!("--{name} is ignored: --{FLAG} replaces it");
+        values.warnings.push(warning);
     }
     Ok(values)
 }
 
-fn text(path: &Path) -> std::io::Result<String> {
+fn read_file(path: &Path) -> std::io::Result<String> {
     let bytes = std::fs::metadata(path)?.len();
     if bytes > FILE_BYTES_MAX {
-        let large = format!("{bytes} bytes exceed the limit of {FILE_BYTES_MAX}");
-        return Err(std::io::Error::other(large));
+        let message = format!("{bytes} bytes exceed the limit of {FILE_BYTES_MAX}");
+        return Err(std::io::Error::other(message));
     }
     std::fs::read_to_string(path)
 }
@@ -144,7 +143,7 @@ fn read(text: &str) -> Result<Values, String> {
         // An empty file means the defaults.
         Value::Null => {}
         Value::Mapping(map) => read_section(&mut values, &mut Vec::new(), &map)?,
-        _ => return Err("it is not a mapping of settings".to_owned()),
+        _ => return Err("the file is not a mapping of settings".to_owned()),
     }
     Ok(values)
 }
@@ -203,7 +202,7 @@ fn section_of(name: &str) -> Option<(&'static [&'static str], &'static str)> {
     })
 }
 
-/// A hint for a key that is the name of a flag but must be in a section.
+/// If a top-level key names a flag that belongs in a section, returns a text with the correct key. Otherwise the text is empty.
 fn section_hint(path: &[String]) -> String {
     let found = match path {
         [key] => section_of(key),
@@ -224,8 +223,8 @@ fn set(
         return Err(format!("{}: is given twice", key_name(path, "")));
     }
     let text = flag_text(flag, value).ok_or_else(|| key_name(path, ": is not a valid value"))?;
-    let set = values.set(flag, &text);
-    set.map_err(|error| format!("{}: {error}", key_name(path, "")))
+    let result = values.set(flag, &text);
+    result.map_err(|error| format!("{}: {error}", key_name(path, "")))
 }
 
 /// Converts a value or a list of values into the text of a flag.
@@ -245,7 +244,7 @@ fn scalar(flag: &Flag, value: &Value) -> Option<String> {
     match value {
         Value::String(text) if flag.kind == Kind::Bool => Some(boolean(text).to_owned()),
         Value::String(text) => Some(text.clone()),
-        Value::Bool(truth) => Some(truth.to_string()),
+        Value::Bool(value) => Some(value.to_string()),
         Value::Number(number) if flag.kind == Kind::Duration => {
             number.as_u64().map(|nanos| format!("{nanos}ns"))
         }
@@ -275,7 +274,7 @@ mod tests {
     use super::super::tests::settings;
     use super::*;
 
-    fn from(text: &str) -> Result<crate::settings::Settings, String> {
+    fn from_file(text: &str) -> Result<crate::settings::Settings, String> {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("etcd.yaml");
         std::fs::write(&path, text).unwrap();
@@ -286,8 +285,8 @@ mod tests {
     }
 
     #[test]
-    fn a_file_replaces_flags_with_a_warning() {
-        let settings = from(
+    fn a_file_replaces_the_flags_and_an_ignored_flag_causes_a_warning() {
+        let settings = from_file(
             "name: infra1\n\
              data-dir: /var/lib/x\n\
              heartbeat-interval: 200\n\
@@ -362,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn the_error_names_the_wrong_key() {
+    fn the_error_names_the_invalid_key() {
         for (text, part) in [
             ("heartbeat-interval: fast", "flag -heartbeat-interval"),
             (
@@ -382,14 +381,14 @@ mod tests {
             ("a: b: c", "line 1"),
             ("1: a", "not a string"),
         ] {
-            let error = from(text).unwrap_err();
+            let error = from_file(text).unwrap_err();
             assert!(error.starts_with("--config-file /"), "{error}");
             assert!(error.contains(part), "{text}: {error}");
         }
-        let nowhere = settings(&["--config-file=/nonexistent/x"], &[]).unwrap_err();
+        let no_file = settings(&["--config-file=/nonexistent/x"], &[]).unwrap_err();
         assert!(
-            nowhere.starts_with("--config-file /nonexistent/x: "),
-            "{nowhere}"
+            no_file.starts_with("--config-file /nonexistent/x: "),
+            "{no_file}"
         );
         let by_variable = settings(&[], &[("ETCD_CONFIG_FILE", "/nonexistent/y")]).unwrap_err();
         assert!(by_variable.contains("/nonexistent/y"), "{by_variable}");

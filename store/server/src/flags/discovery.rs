@@ -9,8 +9,8 @@ use super::urls;
 use super::values::Values;
 use crate::settings::{Discovery, Registry};
 
-/// The discovery method, if one is set. A member that `has_data` does not use discovery, but its flags are checked
-/// as in etcd.
+/// The discovery method, if one is set. A member with data does not use discovery. Its discovery flags are
+/// still checked, as in etcd.
 pub fn read(values: &Values, has_data: bool) -> Result<Option<Discovery>, FlagError> {
     let domain = values.text("discovery-srv");
     let (endpoints, token) = (
@@ -67,7 +67,7 @@ pub fn read(values: &Values, has_data: bool) -> Result<Option<Discovery>, FlagEr
 }
 
 /// The TLS settings for the discovery service; `None` without TLS. As in etcd, the scheme of the first endpoint decides
-/// for all endpoints. If it has no scheme, TLS is used if any TLS flag for discovery differs from its default.
+/// for all endpoints. Without a scheme, TLS is used if any TLS flag for discovery differs from its default.
 fn tls(values: &Values, endpoints: &str) -> Result<Option<ClientFiles>, FlagError> {
     let file = |name| match values.text(name) {
         "" => None,
@@ -98,7 +98,7 @@ fn tls(values: &Values, endpoints: &str) -> Result<Option<ClientFiles>, FlagErro
 }
 
 /// Parses the endpoints. Their scheme is optional, as in etcd.
-fn parse_endpoints(given: &str, uses_tls: bool) -> Result<Vec<String>, FlagError> {
+fn parse_endpoints(flag_value: &str, uses_tls: bool) -> Result<Vec<String>, FlagError> {
     let scheme = if uses_tls { "https" } else { "http" };
     let endpoint = |endpoint: &str| {
         let endpoint = endpoint.trim();
@@ -108,12 +108,12 @@ fn parse_endpoints(given: &str, uses_tls: bool) -> Result<Vec<String>, FlagError
         let url = format!("{scheme}://{}", without_scheme.unwrap_or(endpoint));
         urls::check(&url).map_err(|reason| {
             FlagError::new(format!(
-                "invalid value {given:?} for flag -discovery-endpoints: {reason}"
+                "invalid value {flag_value:?} for flag -discovery-endpoints: {reason}"
             ))
         })?;
         Ok(url)
     };
-    given.split(',').map(endpoint).collect()
+    flag_value.split(',').map(endpoint).collect()
 }
 
 fn login(values: &Values) -> Result<Option<(String, String)>, FlagError> {
@@ -148,8 +148,8 @@ mod tests {
             "--initial-cluster=default=http://localhost:2380",
         ];
         assert!(read_from(&both).unwrap_err().contains("Choose one of"));
-        let half = read_from(&["--discovery-token=t"]).unwrap_err();
-        assert!(half.contains("must be set"), "{half}");
+        let error = read_from(&["--discovery-token=t"]).unwrap_err();
+        assert!(error.contains("must be set"), "{error}");
         let srv = read_from(&["--discovery-srv=a.example", "--discovery-srv-name=x"]);
         let (domain, suffix) = ("a.example".to_owned(), "x".to_owned());
         assert_eq!(srv, Ok(Some(Discovery::Srv { domain, suffix })));
@@ -158,9 +158,9 @@ mod tests {
     #[test]
     fn a_registry_has_endpoints_and_an_optional_login() {
         let token = "--discovery-token=t";
-        let read = |more: &str| read_from(&[token, "--discovery-endpoints=a:1,http://b:2", more]);
+        let read = |flag: &str| read_from(&[token, "--discovery-endpoints=a:1,http://b:2", flag]);
         let Ok(Some(Discovery::Registry(registry))) = read("--discovery-user=u:p") else {
-            panic!("a registry");
+            panic!("expected a registry");
         };
         assert_eq!(registry.endpoints, ["http://a:1", "http://b:2"]);
         assert_eq!(registry.login, Some(("u".to_owned(), "p".to_owned())));
@@ -170,13 +170,13 @@ mod tests {
                 .unwrap_err()
                 .contains("one password")
         );
-        let empty = read_from(&[token, "--discovery-endpoints=a:1,"]).unwrap_err();
-        assert!(empty.contains("must not contain empty"), "{empty}");
+        let error = read_from(&[token, "--discovery-endpoints=a:1,"]).unwrap_err();
+        assert!(error.contains("must not contain empty"), "{error}");
     }
 
-    fn registry(endpoints: &str, more: &[&str]) -> Registry {
+    fn registry(endpoints: &str, flags: &[&str]) -> Registry {
         let endpoints = format!("--discovery-endpoints={endpoints}");
-        let arguments = [&["--discovery-token=t", &endpoints], more].concat();
+        let arguments = [&["--discovery-token=t", &endpoints], flags].concat();
         match read_from(&arguments) {
             Ok(Some(Discovery::Registry(registry))) => registry,
             other => panic!("{other:?}"),
@@ -186,7 +186,7 @@ mod tests {
     #[test]
     fn the_first_endpoint_or_the_flags_decide_whether_tls_is_used() {
         let ca = "--discovery-cacert=/ca";
-        for (endpoints, more, secure) in [
+        for (endpoints, flags, uses_tls) in [
             ("a:1", &[][..], false),
             ("https://a:1", &[], true),
             ("a:1", &[ca], true),
@@ -196,9 +196,9 @@ mod tests {
             ("https://a:1,http://b:2", &[], true),
             ("http://a:1,https://b:2", &[ca], false),
         ] {
-            let found = registry(endpoints, more);
-            assert_eq!(found.tls.is_some(), secure, "{endpoints} {more:?}");
-            let scheme = if secure { "https://" } else { "http://" };
+            let found = registry(endpoints, flags);
+            assert_eq!(found.tls.is_some(), uses_tls, "{endpoints} {flags:?}");
+            let scheme = if uses_tls { "https://" } else { "http://" };
             for url in &found.endpoints {
                 assert!(url.starts_with(scheme), "{url}");
             }
@@ -215,8 +215,8 @@ mod tests {
             skip_verify: false,
         };
         assert_eq!(files, Some(expected));
-        let half = ["--discovery-token=t", "--discovery-endpoints=a:1", cert];
-        let half = read_from(&half).unwrap_err();
-        assert!(half.contains("must be set together"), "{half}");
+        let without_key = ["--discovery-token=t", "--discovery-endpoints=a:1", cert];
+        let error = read_from(&without_key).unwrap_err();
+        assert!(error.contains("must be set together"), "{error}");
     }
 }

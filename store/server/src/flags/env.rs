@@ -1,4 +1,4 @@
-//! Reads flags from environment variables: `ETCD_` and the name of the flag in upper case.
+//! Reads flags from environment variables. The name of a variable is `ETCD_` followed by the flag's name in upper case.
 
 use super::FlagError;
 use super::table::FLAGS;
@@ -44,7 +44,7 @@ pub fn variable_of(flag: &str) -> String {
 mod tests {
     use super::*;
 
-    fn from(pairs: &[(&str, &str)]) -> Result<Values, String> {
+    fn read_variables(pairs: &[(&str, &str)]) -> Result<Values, String> {
         let mut values = Values::default();
         let pairs = pairs
             .iter()
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn names_are_in_upper_case() {
-        let values = from(&[
+        let values = read_variables(&[
             ("ETCD_MAX_TXN_OPS", "5"),
             ("PATH", "/bin"),
             ("ETCD_NAME", ""),
@@ -68,12 +68,12 @@ mod tests {
 
     #[test]
     fn unknown_variables_warn_and_wrong_values_fail() {
-        let values = from(&[("ETCD_NMAE", "x"), ("ETCDCTL_API", "3")]).unwrap();
+        let values = read_variables(&[("ETCD_NMAE", "x"), ("ETCDCTL_API", "3")]).unwrap();
         assert_eq!(
             values.warnings,
             ["unrecognized environment variable ETCD_NMAE"]
         );
-        let error = from(&[("ETCD_PRE_VOTE", "x")]).unwrap_err();
+        let error = read_variables(&[("ETCD_PRE_VOTE", "x")]).unwrap_err();
         assert!(
             error.contains("ETCD_PRE_VOTE") && error.contains("-pre-vote"),
             "{error}"

@@ -1,5 +1,5 @@
 //! `--feature-gates`: the names and values are checked as in etcd. Gates that only change the internals of etcd have
-//! no effect here.
+//! no effect in Mainstay.
 
 use mainstay_api::Feature;
 
@@ -21,7 +21,7 @@ const GATES: &[(&str, &str, bool)] = &[
     ("PriorityRequest", "ALPHA", false),
 ];
 
-/// The gates with an effect here.
+/// The gates with an effect in Mainstay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Gates {
     pub initial_corrupt_check: bool,
@@ -49,26 +49,26 @@ pub fn read(values: &mut Values) -> Result<Gates, FlagError> {
     // The value of a single gate overrides `AllAlpha`.
     let (mut all_alpha, mut initial_corrupt_check, mut compact_hash_check) = (false, None, None);
     let (mut lease_checkpoint, mut lease_checkpoint_persist) = (None, None);
-    let given = values.text("feature-gates").to_owned();
-    for entry in given
+    let flag_value = values.text("feature-gates").to_owned();
+    for entry in flag_value
         .split(',')
         .map(str::trim)
         .filter(|entry| !entry.is_empty())
     {
-        let wrong = |reason: String| {
+        let invalid = |reason: String| {
             FlagError::new(format!(
-                "invalid value {given:?} for flag -feature-gates: {reason}"
+                "invalid value {flag_value:?} for flag -feature-gates: {reason}"
             ))
         };
         let (name, value) = match entry.split_once('=') {
             Some((name, value)) => (name.trim(), value.trim()),
-            None => return Err(wrong(format!("missing bool value for {entry}"))),
+            None => return Err(invalid(format!("missing bool value for {entry}"))),
         };
         let Some((_, _, default)) = GATES.iter().find(|(gate, ..)| *gate == name) else {
-            return Err(wrong(format!("unrecognized feature gate: {name}")));
+            return Err(invalid(format!("unrecognized feature gate: {name}")));
         };
         let value = go::boolean(value).map_err(|_| {
-            wrong(format!(
+            invalid(format!(
                 "invalid value of {name}={value}, err: not a boolean"
             ))
         })?;

@@ -45,14 +45,14 @@ pub fn unsigned(value: &str) -> Result<u64, &'static str> {
         [b'0', _, ..] => (8, &lower[1..]),
         _ => (10, lower.as_str()),
     };
-    let separated = match radix {
+    let with_underscores = match radix {
         10 => digits,
         _ => digits.strip_prefix('_').unwrap_or(digits),
     };
-    if separated.split('_').any(str::is_empty) {
+    if with_underscores.split('_').any(str::is_empty) {
         return Err("parse error");
     }
-    let digits = separated.replace('_', "");
+    let digits = with_underscores.replace('_', "");
     if digits.is_empty() || !digits.chars().all(|digit| digit.is_digit(radix)) {
         return Err("parse error");
     }
@@ -72,10 +72,10 @@ pub fn duration(value: &str) -> Result<Duration, &'static str> {
     }
     let mut nanos = 0f64;
     while !rest.is_empty() {
-        let digits = rest
+        let number_end = rest
             .find(|c: char| !c.is_ascii_digit() && c != '.')
             .ok_or("parse error")?;
-        let (number, after) = rest.split_at(digits);
+        let (number, after) = rest.split_at(number_end);
         let number: f64 = number.parse().map_err(|_| "parse error")?;
         let unit_end = after.find(|c: char| c.is_ascii_digit() || c == '.');
         let (unit, after) = after.split_at(unit_end.unwrap_or(after.len()));

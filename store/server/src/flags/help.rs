@@ -22,8 +22,8 @@ pub fn help() -> String {
     }
     text.push_str(
         "  --version\n  --help\n\n\
-         To import the data directory of a stopped etcd member, start with its flags and\n\
-         --import-etcd-data; etcd's files are kept.\n\n\
+         To import the data directory of a stopped etcd member, run mainstay with\n\
+         that member's flags and --import-etcd-data; etcd's files are kept.\n\n\
          --client-threads=0 uses the number of cores minus one, but at least one.\n",
     );
     text

@@ -99,14 +99,14 @@ mod tests {
 
     fn rotation_of(json: &str) -> Result<Rotation, String> {
         let json = format!("--log-rotation-config-json={json}");
-        let on = ["--enable-log-rotation", "--log-outputs=/tmp/x.log", &json];
-        read(&on).map(|rotation| rotation.expect("rotation is enabled"))
+        let flags = ["--enable-log-rotation", "--log-outputs=/tmp/x.log", &json];
+        read(&flags).map(|rotation| rotation.expect("rotation is enabled"))
     }
 
     #[test]
     fn the_defaults_are_those_of_etcd() {
         assert_eq!(read(&[]), Ok(None));
-        let on = read(&["--enable-log-rotation", "--log-outputs=/tmp/x.log"]);
+        let rotation = read(&["--enable-log-rotation", "--log-outputs=/tmp/x.log"]);
         let expected = Rotation {
             max_bytes: 100 << 20,
             max_age: None,
@@ -114,7 +114,7 @@ mod tests {
             local_time: false,
             compress: false,
         };
-        assert_eq!(on, Ok(Some(expected.clone())));
+        assert_eq!(rotation, Ok(Some(expected.clone())));
         for json in ["{}", "null", r#"{"unknown": 1, "maxsize": null}"#] {
             assert_eq!(rotation_of(json), Ok(expected.clone()), "{json}");
         }

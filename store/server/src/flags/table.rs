@@ -1,4 +1,4 @@
-//! Every flag of etcd 3.7, with its default, the kind of its value, and whether it has an effect here.
+//! Every flag of etcd 3.7, with its default, the kind of its value, and whether it has an effect in Mainstay.
 
 /// The kind of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

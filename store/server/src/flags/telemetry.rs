@@ -12,17 +12,19 @@ pub fn read(values: &Values) -> Result<Option<Tracing>, FlagError> {
         return Ok(None);
     }
     let rate = values.integer("distributed-tracing-sampling-rate");
-    let wrong = |reason: String| {
+    let rate_error = |reason: String| {
         FlagError::new(format!(
             "distributed tracing configuration is not valid: {reason} \
              (--distributed-tracing-sampling-rate={rate})"
         ))
     };
     if rate < 0 {
-        return Err(wrong("tracing sampling rate must be positive".to_owned()));
+        return Err(rate_error(
+            "tracing sampling rate must be positive".to_owned(),
+        ));
     }
     if rate > PER_MILLION {
-        return Err(wrong(format!(
+        return Err(rate_error(format!(
             "tracing sampling rate must be at most {PER_MILLION}"
         )));
     }
@@ -49,20 +51,27 @@ mod tests {
     #[test]
     fn the_defaults_are_those_of_etcd() {
         assert_eq!(read(&[]), Ok(None));
-        let on = read(&[ON]).unwrap().unwrap();
-        assert_eq!(on.address, "localhost:4317");
-        assert_eq!(on.service_name, "etcd");
-        assert_eq!(on.instance_id, None);
-        assert_eq!(on.sampling_rate, 0.0);
+        let tracing = read(&[ON]).unwrap().unwrap();
+        assert_eq!(tracing.address, "localhost:4317");
+        assert_eq!(tracing.service_name, "etcd");
+        assert_eq!(tracing.instance_id, None);
+        assert_eq!(tracing.sampling_rate, 0.0);
     }
 
     #[test]
     fn the_sampling_rate_is_per_million() {
-        let rate = |rate: &str| read(&[ON, &format!("--distributed-tracing-sampling-rate={rate}")]);
-        assert_eq!(rate("1000000").unwrap().unwrap().sampling_rate, 1.0);
-        assert_eq!(rate("250000").unwrap().unwrap().sampling_rate, 0.25);
+        let read_with_rate =
+            |rate: &str| read(&[ON, &format!("--distributed-tracing-sampling-rate={rate}")]);
+        assert_eq!(
+            read_with_rate("1000000").unwrap().unwrap().sampling_rate,
+            1.0
+        );
+        assert_eq!(
+            read_with_rate("250000").unwrap().unwrap().sampling_rate,
+            0.25
+        );
         for invalid in ["-1", "1000001"] {
-            let error = rate(invalid).unwrap_err();
+            let error = read_with_rate(invalid).unwrap_err();
             assert!(error.contains("tracing sampling rate must be"), "{error}");
         }
         // The rate is not checked if tracing is disabled.

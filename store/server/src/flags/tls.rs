@@ -102,7 +102,7 @@ pub fn protocol(values: &mut Values) -> Result<Protocol, FlagError> {
     })
 }
 
-/// TLS settings for clients. `urls` are all client URLs.
+/// TLS settings for clients. `urls` contains every list of listen URLs for clients.
 pub fn client(
     values: &mut Values,
     protocol: &Protocol,
@@ -114,7 +114,7 @@ pub fn client(
             .into_iter()
             .any(|flag| values.is_set(flag))
         {
-            values.warnings.push(no_effect(&CLIENT));
+            values.warnings.push(no_effect_warning(&CLIENT));
         }
         return Ok(None);
     }
@@ -176,7 +176,7 @@ fn tls_settings(
     };
     // Without an https listener, return the settings anyway: outgoing connections to other members use them.
     if first_https_url.is_none() {
-        values.warnings.push(no_effect(flags));
+        values.warnings.push(no_effect_warning(flags));
     }
     let policy = policy(values, flags, protocol, &certificate)?;
     Ok(Some(TlsSettings {
@@ -185,7 +185,7 @@ fn tls_settings(
     }))
 }
 
-fn no_effect(flags: &FlagNames) -> String {
+fn no_effect_warning(flags: &FlagNames) -> String {
     format!(
         "no listen URL uses https, so --{} and related flags have no effect on listeners",
         flags.cert
@@ -201,8 +201,8 @@ fn certificate(
     match (cert, key) {
         (Some(cert), Some(key)) => {
             if automatic {
-                let ignored = format!("--{} is ignored because certificates are set", flags.auto);
-                values.warnings.push(ignored);
+                let warning = format!("--{} is ignored because certificates are set", flags.auto);
+                values.warnings.push(warning);
             }
             let client_cert = path(values, flags.client_cert);
             let client_key = path(values, flags.client_key);
@@ -321,8 +321,8 @@ mod tests {
     #[test]
     fn https_needs_a_certificate_with_its_key() {
         assert!(client_with(&[]).unwrap_err().contains("with HTTPS scheme"));
-        let alone = client_with(&["--cert-file=c"]).unwrap_err();
-        assert_eq!(alone, "--cert-file and --key-file must both be present");
+        let error = client_with(&["--cert-file=c"]).unwrap_err();
+        assert_eq!(error, "--cert-file and --key-file must both be present");
         let auth = client_with(&["--cert-file=c", "--key-file=k", "--client-cert-auth"]);
         assert!(auth.unwrap_err().contains("--trusted-ca-file"));
         let plain = read(&["--cert-file=c", "--key-file=k"], &[]).unwrap();
@@ -346,9 +346,9 @@ mod tests {
         assert_eq!(policy.min_version, TlsVersion::Tls13);
         assert_eq!(policy.allowed_hostnames, ["a", "b"]);
         assert_eq!(policy.alpn.len(), 2);
-        let refused = |flag| client_with(&["--cert-file=c", "--key-file=k", flag]).unwrap_err();
-        assert!(refused("--tls-min-version=TLS1.0").contains("must be TLS1.2 or TLS1.3"));
-        assert!(refused("--cipher-suites=TLS_NULL").contains("TLS_NULL"));
+        let error_of = |flag| client_with(&["--cert-file=c", "--key-file=k", flag]).unwrap_err();
+        assert!(error_of("--tls-min-version=TLS1.0").contains("must be TLS1.2 or TLS1.3"));
+        assert!(error_of("--cipher-suites=TLS_NULL").contains("TLS_NULL"));
     }
 
     #[test]

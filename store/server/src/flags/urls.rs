@@ -57,9 +57,9 @@ pub fn listeners(values: &Values, flag: &str) -> Result<Vec<ListenUrl>, FlagErro
 /// Checks the URL of a member: http or https with only a host and a port, or a unix socket.
 pub fn check(url: &str) -> Result<(), String> {
     if url.starts_with("unix:") || url.starts_with("unixs:") {
-        let missing =
+        let path_error =
             || format!("URL must name a socket file, for example unix:///run/member.sock: {url}");
-        return unix_path(url).map(|_| ()).ok_or_else(missing);
+        return unix_path(url).map(|_| ()).ok_or_else(path_error);
     }
     host_and_port(url).map(drop)
 }
@@ -105,8 +105,8 @@ mod tests {
         ] {
             assert_eq!(check(good), Ok(()), "{good}");
         }
-        let port = check("http://10.0.0.1").unwrap_err();
-        assert!(port.contains("does not have the form"), "{port}");
+        let error = check("http://10.0.0.1").unwrap_err();
+        assert!(error.contains("does not have the form"), "{error}");
         assert!(
             check("http://a:1/path")
                 .unwrap_err()
@@ -127,12 +127,13 @@ mod tests {
 
     #[test]
     fn listeners_need_an_ip_address_or_a_socket_file() {
-        let listens = |url, at: &str| assert_eq!(address(url).unwrap().to_string(), at);
-        listens("http://localhost:2379", "127.0.0.1:2379");
-        listens("http://[::1]:5", "[::1]:5");
-        listens("http://[::ffff:10.0.0.1]:5", "10.0.0.1:5");
-        listens("unix:///run/a.sock", "/run/a.sock");
-        listens("unixs://localhost:2379", "localhost:2379");
+        let assert_address =
+            |url, expected: &str| assert_eq!(address(url).unwrap().to_string(), expected);
+        assert_address("http://localhost:2379", "127.0.0.1:2379");
+        assert_address("http://[::1]:5", "[::1]:5");
+        assert_address("http://[::ffff:10.0.0.1]:5", "10.0.0.1:5");
+        assert_address("unix:///run/a.sock", "/run/a.sock");
+        assert_address("unixs://localhost:2379", "localhost:2379");
         assert_eq!(
             address("http://host.example:1"),
             Err("expected IP in URL for binding (http://host.example:1)".to_owned())

@@ -80,9 +80,11 @@ impl Values {
                     self.warnings
                         .push(format!("--{} has no effect in Mainstay", flag.name));
                 }
-                Status::Replaced(what) => {
-                    self.warnings
-                        .push(format!("--{} has no effect in Mainstay: {what}", flag.name));
+                Status::Replaced(alternative) => {
+                    self.warnings.push(format!(
+                        "--{} has no effect in Mainstay: {alternative}",
+                        flag.name
+                    ));
                 }
             }
         }

@@ -38,8 +38,8 @@ impl Acceptor {
             let accepted = listener.accept().await;
             match accepted.and_then(|(socket, from)| Ok((socket.detach()?, from))) {
                 Ok((socket, from)) => {
-                    let (slot, evicted) = self.limiter.admit(from);
-                    let connection = self.clone().run(socket, from, slot, evicted);
+                    let (slot, eviction) = self.limiter.admit(from);
+                    let connection = self.clone().run(socket, from, slot, eviction);
                     threads.spawn(connection).await;
                 }
                 Err(error) => {
@@ -51,7 +51,13 @@ impl Acceptor {
     }
 
     /// Serves the connection until it ends or a connection limit closes it.
-    async fn run(self, socket: DetachedSocket, from: RemoteAddress, slot: Slot, evicted: Eviction) {
+    async fn run(
+        self,
+        socket: DetachedSocket,
+        from: RemoteAddress,
+        slot: Slot,
+        eviction: Eviction,
+    ) {
         let socket = match socket.attach() {
             Ok(socket) => socket,
             Err(error) => return tracing::warn!(%from, %error, "cannot serve a connection"),
@@ -62,7 +68,7 @@ impl Acceptor {
         tokio::pin!(serving);
         tokio::select! {
             () = &mut serving => return,
-            _ = evicted => {}
+            _ = eviction => {}
         }
         if slot.is_active() {
             let _ = close.send(());
@@ -80,12 +86,12 @@ impl Acceptor {
         let local = socket.local();
         let opened = match self.security.open(socket, from, &self.timeouts).await {
             Ok(opened) => opened,
-            Err(OpenError::Handshake(refused)) => {
-                let reason = refused.label();
-                return tracing::warn!(%from, reason, error = %refused, "TLS handshake with a client failed");
+            Err(OpenError::Handshake(error)) => {
+                let reason = error.label();
+                return tracing::warn!(%from, reason, %error, "TLS handshake with a client failed");
             }
-            Err(closed) => {
-                return tracing::debug!(%from, reason = %closed, "a connection was closed before its first request");
+            Err(error) => {
+                return tracing::debug!(%from, reason = %error, "a connection was closed before its first request");
             }
         };
         let mut info = ConnectionInfo {
@@ -126,9 +132,9 @@ impl Acceptor {
                 _ = close_requested => {}
             }
         };
-        // The future is boxed, so that a connection uses little memory before it gets here.
-        let served = Box::pin(self.api.serve(stream, listener, info, stop)).await;
-        if let ConnectionEnd::Broken(reason) = served {
+        // The future is boxed, so that a connection uses little memory until the API starts to serve it.
+        let end = Box::pin(self.api.serve(stream, listener, info, stop)).await;
+        if let ConnectionEnd::Broken(reason) = end {
             tracing::debug!(reason, "a client connection failed");
         }
     }

@@ -9,11 +9,11 @@ use mainstay_transport::{AcceptedConnection, HandshakeError, RemoteAddress, Sock
 use tokio::time::{Instant, sleep, timeout};
 
 /// Timeout for the first byte on a plain URL, as in etcd. It is long because connection pools open connections
-/// before they need them. The limit for pending connections protects against idle ones.
+/// before they need them. Idle connections cannot pile up, because the number of pending connections is limited.
 const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// Timeout for the rest of the HTTP/2 preface after the first byte. It is also the timeout for the first byte if
-/// the listener accepts only TLS, because TLS clients send it immediately.
+/// the listener accepts only TLS, because TLS clients send their first byte immediately.
 const PROTOCOL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The first byte of a TLS handshake. No HTTP request starts with it.
@@ -32,7 +32,7 @@ pub struct Security {
     pub tls: Option<Tls>,
 }
 
-/// The timeouts of a new connection, with counters for the connections that were closed after each timeout.
+/// The timeouts of a new connection, and for each timeout a counter of the connections that exceeded it.
 #[derive(Clone)]
 pub struct OpenTimeouts {
     first_byte: Duration,
@@ -62,7 +62,7 @@ pub enum ClientStream {
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error("the client closed the connection before it sent anything")]
-    ByClient,
+    ClosedByClient,
     #[error("the client sent nothing in time")]
     Silent,
     #[error("the client did not finish its HTTP/2 preface in time")]
@@ -87,7 +87,7 @@ impl Security {
         let first = first_byte(&socket, limit, timeouts).await?;
         match &self.tls {
             Some(tls) if !self.accepts_plain || first == TLS_HANDSHAKE => {
-                // Boxed because it is large, and most idle connections never get here.
+                // The future is boxed because it is large, and most idle connections never start a handshake.
                 let accepted = Box::pin(tls.accept(socket, from)).await?;
                 Ok(ClientStream::Secure(Box::new(accepted)))
             }
@@ -107,7 +107,7 @@ async fn first_byte(
     let mut first = [0];
     match timeout(limit, socket.peek(&mut first)).await {
         Ok(Ok(1..)) => Ok(first[0]),
-        Ok(_) => Err(OpenError::ByClient),
+        Ok(_) => Err(OpenError::ClosedByClient),
         Err(_) => {
             timeouts.late_first_byte.fetch_add(1, Relaxed);
             Err(OpenError::Silent)
@@ -119,11 +119,11 @@ async fn first_byte(
 async fn wait_for_preface(socket: &Socket, timeouts: &OpenTimeouts) -> Result<(), OpenError> {
     let deadline = Instant::now() + timeouts.protocol;
     let mut pause = PREFACE_PAUSE;
-    let mut sent = [0; HTTP2_PREFACE.len()];
+    let mut buffer = [0; HTTP2_PREFACE.len()];
     loop {
-        let length = socket.peek(&mut sent).await;
-        let length = length.map_err(|_| OpenError::ByClient)?;
-        let received = sent.get(..length).unwrap_or_default();
+        let length = socket.peek(&mut buffer).await;
+        let length = length.map_err(|_| OpenError::ClosedByClient)?;
+        let received = buffer.get(..length).unwrap_or_default();
         if length == HTTP2_PREFACE.len() || !HTTP2_PREFACE.starts_with(received) {
             return Ok(());
         }
@@ -148,14 +148,14 @@ mod tests {
 
     /// Opens a connection whose client sends `sent`, with timeouts of 50 ms.
     async fn open_with(sent: &[u8]) -> Result<ClientStream, OpenError> {
-        let any: SocketAddr = ([127, 0, 0, 1], 0).into();
-        let listening = ListenSocket::bind(&any.into()).unwrap();
-        let ListenAddress::Tcp(address) = listening.address().unwrap() else {
-            panic!("not TCP");
+        let any_port: SocketAddr = ([127, 0, 0, 1], 0).into();
+        let listener = ListenSocket::bind(&any_port.into()).unwrap();
+        let ListenAddress::Tcp(address) = listener.address().unwrap() else {
+            panic!("expected a TCP address");
         };
         let mut client = TcpStream::connect(address).await.unwrap();
         client.write_all(sent).await.unwrap();
-        let (socket, from) = listening.accept().await.unwrap();
+        let (socket, from) = listener.accept().await.unwrap();
         let timeouts = OpenTimeouts {
             first_byte: Duration::from_millis(50),
             protocol: Duration::from_millis(50),

@@ -20,7 +20,7 @@ const CLIENT_PENDING_MAX: usize = 2048;
 const METRICS_CONNECTIONS_MAX: usize = 256;
 const METRICS_PENDING_MAX: usize = 512;
 
-/// Largest number of connections from other members. Each of them opens three, and three more while it reconnects.
+/// Largest number of connections from other members. Each member opens three, and three more while it reconnects.
 const PEER_CONNECTIONS_MAX: usize = 256;
 /// Largest number of peer connections that have not sent their cluster id yet.
 const PEER_PENDING_MAX: usize = 256;

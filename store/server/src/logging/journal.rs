@@ -62,11 +62,11 @@ fn datagram(line: &[u8]) -> Vec<u8> {
 /// The priority of a log line. The level is the first field in JSON, and between tabs in the console format.
 fn priority(line: &[u8]) -> u8 {
     let text = String::from_utf8_lossy(line);
-    let has = |level: &str| {
+    let has_level = |level: &str| {
         text.starts_with(&format!("{{\"level\":\"{level}\""))
             || text.contains(&format!("\t{}\t", level.to_uppercase()))
     };
-    let found = PRIORITIES.iter().find(|(level, _)| has(level));
+    let found = PRIORITIES.iter().find(|(level, _)| has_level(level));
     found.map_or(DEFAULT_PRIORITY, |(_, priority)| *priority)
 }
 
@@ -80,8 +80,8 @@ mod tests {
         let expected =
             "PRIORITY=4\nSYSLOG_IDENTIFIER=mainstay\nMESSAGE={\"level\":\"warn\",\"msg\":\"m\"}\n";
         assert_eq!(String::from_utf8(sent).unwrap(), expected);
-        let two = datagram(b"a\nb\n");
-        assert!(two.ends_with(b"MESSAGE\n\x03\0\0\0\0\0\0\0a\nb\n"));
+        let two_lines = datagram(b"a\nb\n");
+        assert!(two_lines.ends_with(b"MESSAGE\n\x03\0\0\0\0\0\0\0a\nb\n"));
         assert_eq!(priority(b"2026-01-01T00:00:00Z\tERROR\tx"), 3);
     }
 }

@@ -105,7 +105,7 @@ fn level(metadata: &Metadata<'_>) -> &'static str {
     }
 }
 
-/// Directory, file and line of the log call, in the short form of zap.
+/// Directory, file and line of the log call, in the short form of zap, etcd's logging library.
 fn caller(metadata: &Metadata<'_>) -> String {
     let file = metadata.file().unwrap_or_default();
     let mut from_the_end = file.rmatch_indices('/').map(|(at, _)| at + 1);
@@ -159,7 +159,8 @@ mod tests {
             let line = logged(json, || {
                 tracing::warn!(user = name, list = ?[name.as_str(); 2], "refused {name}");
             });
-            // A control character has six bytes in JSON, and becomes `\u{1}` with `{:?}`.
+            // Each of the three texts is cut to `FIELD_BYTES`. Escaping then makes it at most six times longer:
+            // a control character has six bytes in JSON. With `{:?}` it becomes `\u{1}` before the text is cut.
             assert!(line.len() < 3 * 6 * FIELD_BYTES, "{}", line.len());
             assert!(line.contains("… (2097152 bytes)\""), "{line}");
             assert!(line.ends_with("}\n") && line.lines().count() == 1);

@@ -1,7 +1,8 @@
 //! Rotates a log file when it is full, like the lumberjack package in etcd.
 //!
 //! `etcd.log` is renamed to `etcd-2026-11-26T18-30-00.000.log`, with the current time, and a new file is created. If
-//! the configuration says so, a separate thread compresses old files and deletes those that are too old or too many.
+//! the configuration says so, a separate thread compresses old files, and deletes those that exceed the limit for their
+//! age or number.
 //!
 //! The crates `file-rotate`, `flexi_logger` and `logroller` are not used: they give the old files other names, which
 //! log collectors for etcd do not find.
@@ -32,7 +33,7 @@ pub struct RotatingFile {
     max_bytes: u64,
     backups: Backups,
     /// Wakes the thread that compresses and deletes old files.
-    cleaning: SyncSender<()>,
+    wake_cleaner: SyncSender<()>,
 }
 
 impl RotatingFile {
@@ -44,14 +45,14 @@ impl RotatingFile {
         let file = open_to_append(path)?;
         let bytes = file.metadata()?.len();
         let backups = Backups::new(path, rotation.clone());
-        let cleaning = start_cleaning(backups.clone())?;
+        let wake_cleaner = start_cleaning(backups.clone())?;
         let rotating = RotatingFile {
             path: path.to_owned(),
             file,
             bytes,
             max_bytes: rotation.max_bytes,
             backups,
-            cleaning,
+            wake_cleaner,
         };
         rotating.wake();
         Ok(rotating)
@@ -59,18 +60,18 @@ impl RotatingFile {
 
     /// Wakes the cleaning thread. If the channel is full, the thread will run again anyway, so the error is ignored.
     fn wake(&self) {
-        let _ = self.cleaning.try_send(());
+        let _ = self.wake_cleaner.try_send(());
     }
 
     fn rotate(&mut self, now: DateTime<Utc>) -> io::Result<()> {
         let old_metadata = self.file.metadata()?;
-        let mut backup = self.backups.name(now);
+        let mut backup = self.backups.path_at(now);
         // Do not replace existing files: there may be two rotations in the same millisecond.
         for millis in 1.. {
             if !backup.exists() {
                 break;
             }
-            backup = self.backups.name(now + TimeDelta::milliseconds(millis));
+            backup = self.backups.path_at(now + TimeDelta::milliseconds(millis));
         }
         match fs::rename(&self.path, backup) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -121,8 +122,8 @@ fn open_to_append(path: &Path) -> io::Result<File> {
 /// Starts the thread that cleans up old files each time it is woken.
 fn start_cleaning(backups: Backups) -> io::Result<SyncSender<()>> {
     let (wake, woken) = sync_channel(1);
-    let cleaning = std::thread::Builder::new().name("log backups".to_owned());
-    cleaning.spawn(move || {
+    let builder = std::thread::Builder::new().name("log backups".to_owned());
+    builder.spawn(move || {
         for () in woken {
             if let Err(error) = backups.clean(Utc::now()) {
                 tracing::warn!(%error, "cannot clean up old log files");
@@ -146,7 +147,7 @@ mod tests {
         RotatingFile::open(path, &rotation).unwrap()
     }
 
-    /// Names and contents of the other files in the directory.
+    /// Names and contents of all files in the directory except `x.log`.
     fn old_files(dir: &Path) -> Vec<(String, String)> {
         let mut found: Vec<(String, String)> = fs::read_dir(dir)
             .unwrap()

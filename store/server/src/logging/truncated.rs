@@ -5,11 +5,11 @@ use std::fmt::{self, Write};
 /// Largest size in bytes of a message or a field in the log. The server's own texts have at most a few hundred bytes.
 pub const FIELD_BYTES: usize = 2048;
 
-/// Formatting of a value stops after this many bytes, because it delays the thread that calls the log macro. For a
-/// shortened value of up to this size, the log states the exact original length.
+/// Formatting of a value stops after this many bytes, because formatting delays the thread that calls the log macro. If a
+/// shortened value was not longer than this, the log states its exact original length.
 const COUNTED_BYTES: usize = 64 * 1024;
 
-/// Returns the first [`FIELD_BYTES`] of a text. If this is not all, a note with the full length follows.
+/// Returns the first [`FIELD_BYTES`] bytes of a text. If the text is longer, appends a note with its full length.
 pub fn text(value: &str) -> String {
     let mut truncated = TruncatedText::default();
     truncated.add(value);
@@ -32,7 +32,7 @@ struct TruncatedText {
 
 impl TruncatedText {
     fn add(&mut self, part: &str) {
-        // After the first missing part, add nothing more.
+        // If an earlier part did not fit completely, add nothing more.
         if self.bytes == self.start.len() {
             let space = FIELD_BYTES - self.start.len();
             let kept = part.get(..part.floor_char_boundary(space));
@@ -74,8 +74,8 @@ mod tests {
     #[test]
     fn long_texts_are_shortened_between_characters_and_show_their_length() {
         let long = format!("x{}", "é".repeat(FIELD_BYTES));
-        let cut = text(&long);
-        let start = cut.strip_suffix("… (4097 bytes)").unwrap();
+        let log_text = text(&long);
+        let start = log_text.strip_suffix("… (4097 bytes)").unwrap();
         assert_eq!(start.len(), FIELD_BYTES - 1);
         // Later parts are left out even if they would fit.
         assert!(!debug(&format_args!("{long}{}", "z")).contains('z'));
@@ -91,7 +91,10 @@ mod tests {
                 }
             }
         }
-        let cut = debug(&Endless);
-        assert!(cut.ends_with("… (more than 65540 bytes)"), "{cut}");
+        let log_text = debug(&Endless);
+        assert!(
+            log_text.ends_with("… (more than 65540 bytes)"),
+            "{log_text}"
+        );
     }
 }

@@ -33,7 +33,7 @@ pub struct Writer {
 /// Keeps the log open. Dropping it waits a short time for the remaining lines.
 pub struct Guard {
     lines: SyncSender<String>,
-    written: Receiver<()>,
+    thread_done: Receiver<()>,
 }
 
 /// Opens the outputs and starts the writing thread. The error names the output that cannot be opened.
@@ -53,17 +53,17 @@ pub fn open(
             LogOutput::File(path) => file(path, rotation).map_err(|error| (path.clone(), error))?,
         });
     }
-    let (lines, received) = sync_channel::<String>(LINES_MAX);
+    let (lines, receiver) = sync_channel::<String>(LINES_MAX);
     let waiting_bytes = Arc::new(AtomicUsize::new(0));
     let writer = Writer {
         lines: lines.clone(),
         waiting_bytes: waiting_bytes.clone(),
     };
-    let (done, written) = sync_channel(1);
-    let writing = std::thread::Builder::new()
+    let (done, thread_done) = sync_channel(1);
+    let spawn_result = std::thread::Builder::new()
         .name("log".to_owned())
         .spawn(move || {
-            for line in received {
+            for line in receiver {
                 if line.is_empty() {
                     break;
                 }
@@ -75,8 +75,8 @@ pub fn open(
             }
             let _ = done.send(());
         });
-    writing.map_err(|error| (PathBuf::from("log thread"), error))?;
-    Ok((writer, Guard { lines, written }))
+    spawn_result.map_err(|error| (PathBuf::from("log thread"), error))?;
+    Ok((writer, Guard { lines, thread_done }))
 }
 
 fn file(path: &Path, rotation: Option<&Rotation>) -> io::Result<Box<dyn Write + Send>> {
@@ -110,10 +110,10 @@ impl Guard {
     /// Waits a short time for the remaining lines, and ends the log. Call this before `process::exit` or `exec`,
     /// because both end the writing thread without dropping the guard.
     pub fn close(&self) {
-        // The subscriber never drops its sender, so an empty line marks the end. If the queue is full, the output
-        // does not work anyway, so do not wait.
+        // The `tracing` subscriber never drops its sender, so an empty line marks the end. If the queue is full,
+        // the output does not work anyway, so do not wait.
         if self.lines.try_send(String::new()).is_ok() {
-            let _ = self.written.recv_timeout(SHUTDOWN_TIMEOUT);
+            let _ = self.thread_done.recv_timeout(SHUTDOWN_TIMEOUT);
         }
     }
 }
@@ -149,13 +149,13 @@ mod tests {
     fn a_full_queue_drops_and_counts_lines() {
         let half = "x".repeat(BYTES_MAX / 2);
         for (capacity, line) in [(1, "x\n"), (LINES_MAX, &half)] {
-            let (lines, received) = sync_channel(capacity);
+            let (lines, receiver) = sync_channel(capacity);
             let writer = Writer::to(lines);
             let before = DROPPED.load(Relaxed);
             for _ in 0..4 {
                 writer.write(line.to_owned());
             }
-            let kept = received.try_iter().count();
+            let kept = receiver.try_iter().count();
             assert_eq!(kept as u64 + DROPPED.load(Relaxed) - before, 4);
             assert_eq!(kept, capacity.min(2));
         }

@@ -1,4 +1,4 @@
-//! Connects an offline command to a running member, with etcdctl's flags.
+//! Connects the command `snapshot save` to a running member. The flags are those of etcdctl.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! `mainstay import`: creates a new data directory from that of a stopped etcd member.
 //!
-//! The database of an etcd member can lack the newest entries of its log. So these entries are applied here, in
+//! The database of an etcd member can lack the newest entries of its log. So the import applies these entries, in
 //! the same way as in a running member.
 
 use std::fs::File;
@@ -44,14 +44,14 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> Result<()> {
-    let member = arguments.from_data_dir.join("member");
-    let path = member.join("snap/db");
-    let named = || path.display().to_string();
+    let member_dir = arguments.from_data_dir.join("member");
+    let path = member_dir.join("snap/db");
+    let path_for_error = || path.display().to_string();
     let file = open(&path)?;
     lock(&file, &path)?;
-    let origin = origin(file.try_clone()?).with_context(named)?;
+    let origin = origin(file.try_clone()?).with_context(path_for_error)?;
     let log = arguments.from_wal_dir.clone();
-    let log = log.unwrap_or_else(|| member.join("wal"));
+    let log = log.unwrap_or_else(|| member_dir.join("wal"));
     let tail = read_log_tail(&log, origin.index).with_context(|| log.display().to_string())?;
     let entries = committed_entries(&origin, tail);
     let dir = NewDir::begin(&arguments.cluster)?;
@@ -66,8 +66,8 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             membership: None,
         },
     };
-    let mut imported =
-        mainstay_snapshot::import(file, &options, &start_position, None).with_context(named)?;
+    let mut imported = mainstay_snapshot::import(file, &options, &start_position, None)
+        .with_context(path_for_error)?;
     if !entries.is_empty() {
         let store = apply(&options, &entries)?;
         println!("applied {} entries of the log", entries.len());
@@ -80,16 +80,16 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     dir.finish()
 }
 
-/// The committed entries. In a cluster with one voter, all entries are committed. In other clusters only those that
-/// the member knows to be committed are used. The rest may be committed too, so a warning is printed.
+/// The committed entries. In a cluster with one voter, all entries are committed. In other clusters, the import ignores
+/// the entries after the member's commit index. They may be committed too, so it prints a warning.
 fn committed_entries(origin: &Origin, mut tail: LogTail) -> Vec<LogEntry> {
     if origin.voters > 1 {
-        let all = tail.entries.len();
+        let total_count = tail.entries.len();
         tail.entries.retain(|entry| entry.index <= tail.commit);
-        let ignored = all - tail.entries.len();
-        if ignored > 0 {
+        let ignored_count = total_count - tail.entries.len();
+        if ignored_count > 0 {
             eprintln!(
-                "warning: {ignored} entries after index {} are ignored: this member does not know whether \
+                "warning: {ignored_count} entries after index {} are ignored: this member does not know whether \
                  they are committed; import from the member with the longest log",
                 tail.commit
             );
@@ -98,7 +98,7 @@ fn committed_entries(origin: &Origin, mut tail: LogTail) -> Vec<LogEntry> {
     tail.entries
 }
 
-/// Applies the entries to the imported store and returns it, flushed.
+/// Applies the entries to the imported store, then flushes and returns the store.
 fn apply(options: &Options, entries: &[LogEntry]) -> Result<Store> {
     let (store, writer) = Store::open(options.clone())?;
     let hub_options =
@@ -127,14 +127,14 @@ fn apply(options: &Options, entries: &[LogEntry]) -> Result<Store> {
         waiters,
     )?;
     for chunk in entries.chunks(BATCH_ENTRIES) {
-        let batch: Vec<CommittedEntry> = chunk.iter().map(entry).collect::<Result<_>>()?;
+        let batch: Vec<CommittedEntry> = chunk.iter().map(convert).collect::<Result<_>>()?;
         applier.apply(&batch)?;
     }
     store.flush()?;
     Ok(store)
 }
 
-fn entry(entry: &LogEntry) -> Result<CommittedEntry> {
+fn convert(entry: &LogEntry) -> Result<CommittedEntry> {
     let payload = match entry.command()? {
         Some((caller, body)) => {
             EntryPayload::Command(encode(0, entry.index, caller, NO_QUOTA, body)?)
@@ -156,7 +156,7 @@ fn mark_initial(options: &Options, applied: &AppliedPosition) -> Result<()> {
     Ok(store.flush()?)
 }
 
-/// Fails if etcd is running: it locks its database.
+/// Locks the database file. Fails if etcd is running, because etcd holds a lock on this file.
 fn lock(file: &File, path: &Path) -> Result<()> {
     match flock(file, FlockOperation::NonBlockingLockShared) {
         Ok(()) => Ok(()),

@@ -63,7 +63,7 @@ impl Log {
 
 pub fn run(arguments: &Arguments) -> Result<()> {
     let mut out = Output {
-        to: io::BufWriter::new(io::stdout().lock()),
+        writer: io::BufWriter::new(io::stdout().lock()),
         damaged: false,
     };
     match &arguments.subject {
@@ -71,7 +71,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         Subject::Db(arguments) => db::show(arguments, &mut out)?,
         Subject::Members(arguments) => members::show(arguments, &mut out)?,
     }
-    out.to.flush()?;
+    out.writer.flush()?;
     match out.damaged {
         true => bail!("the data is damaged, see above"),
         false => Ok(()),
@@ -80,13 +80,13 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 
 /// The output of the command.
 struct Output<W: Write> {
-    to: W,
+    writer: W,
     damaged: bool,
 }
 
 impl<W: Write> Output<W> {
     fn line(&mut self, text: impl std::fmt::Display) -> io::Result<()> {
-        writeln!(self.to, "{text}")
+        writeln!(self.writer, "{text}")
     }
 
     fn damage(&mut self, text: impl std::fmt::Display) -> io::Result<()> {
@@ -95,7 +95,8 @@ impl<W: Write> Output<W> {
     }
 }
 
-/// The member's directory, locked while the returned file is open. Fails if another process uses it.
+/// Locks the member's directory and returns its path. The lock is held while the returned file is open. Fails if another
+/// process uses the directory.
 fn lock_member(directory: &Directory) -> Result<(PathBuf, Option<File>)> {
     let member = directory.data_dir.join(MEMBER);
     if !member.is_dir() {
@@ -171,7 +172,7 @@ fn salvage<W: Write>(member: &Path, dir: &Path, out: &mut Output<W>) -> Result<S
     })
 }
 
-fn applied(store: &Inspector) -> Result<AppliedPosition> {
+fn applied_position(store: &Inspector) -> Result<AppliedPosition> {
     let row = store.applied()?;
     Ok(AppliedPosition::decode(row.as_deref())?)
 }
@@ -193,12 +194,12 @@ fn print_rows<W: Write>(
     store: &Inspector,
     prefix: &[u8],
     out: &mut Output<W>,
-    text: impl Fn(&[u8], &[u8]) -> Result<String>,
+    format_row: impl Fn(&[u8], &[u8]) -> Result<String>,
 ) -> Result<()> {
     for row in store.meta_scan(prefix) {
         let result = row
             .map_err(Into::into)
-            .and_then(|(key, value)| text(&key, &value));
+            .and_then(|(key, value)| format_row(&key, &value));
         match result {
             Ok(text) => out.line(text)?,
             Err(error) => out.damage(format!("{}: {error:#}", prefix.escape_ascii()))?,

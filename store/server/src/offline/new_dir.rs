@@ -19,7 +19,7 @@ use crate::{data_dir, local_member};
 /// [`NewDir::finish`] deletes the directory.
 pub struct NewDir {
     target: PathBuf,
-    building: PathBuf,
+    temporary: PathBuf,
     identity: Identity,
     /// The applied position in the store, which is the same for all members of the new cluster.
     pub applied: AppliedPosition,
@@ -27,11 +27,12 @@ pub struct NewDir {
 }
 
 impl NewDir {
-    /// Checks the flags, and that the target does not exist or is empty.
+    /// Checks the flags and creates the temporary directory. Fails if the target exists and is not empty.
     pub fn begin(new_cluster: &NewCluster) -> Result<NewDir> {
         let flag = "initial-advertise-peer-urls";
         let advertised = urls::split(&new_cluster.initial_advertise_peer_urls, flag)?;
         let members = cluster::parse_with_member(&new_cluster.name, &new_cluster.initial_cluster)?;
+        // `false` means that the check cannot decide without resolving the host names.
         if !cluster::check_advertised_urls(&new_cluster.name, &members, &advertised)? {
             check_resolved_urls(&new_cluster.name, &members, &advertised)?;
         }
@@ -55,29 +56,29 @@ impl NewDir {
     pub fn of(target: PathBuf, initial: &InitialCluster, name: &str) -> Result<NewDir> {
         let identity = initial.identity(name)?;
         check_unused(&target)?;
-        let building = temporary_path(&target)?;
+        let temporary = temporary_path(&target)?;
         // The name contains our process id. So if the directory exists, it is from an earlier process with the same
         // id and can be deleted. In a container the id is often the same after a restart.
-        match fs::remove_dir_all(&building) {
+        match fs::remove_dir_all(&temporary) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
-                return Err(error).with_context(|| building.display().to_string());
+                return Err(error).with_context(|| temporary.display().to_string());
             }
             _ => {}
         }
         let dir = NewDir {
-            building,
+            temporary,
             target,
             identity,
             applied: initial.initial_position(),
             finished: false,
         };
-        create_private(&dir.member()).with_context(|| dir.building.display().to_string())?;
+        create_private(&dir.member()).with_context(|| dir.temporary.display().to_string())?;
         Ok(dir)
     }
 
     /// The member's directory in the new data directory.
     pub fn member(&self) -> PathBuf {
-        self.building.join(data_dir::MEMBER)
+        self.temporary.join(data_dir::MEMBER)
     }
 
     /// The path for the store, which does not exist yet.
@@ -96,11 +97,11 @@ impl NewDir {
     /// Syncs the directory and gives it its final name.
     pub fn finish(mut self) -> Result<()> {
         identity::save(&self.member(), self.identity, false)?;
-        for dir in [self.store(), self.member(), self.building.clone()] {
+        for dir in [self.store(), self.member(), self.temporary.clone()] {
             sync(&dir)?;
         }
         // The rename fails if the target exists and is not an empty directory.
-        fs::rename(&self.building, &self.target)
+        fs::rename(&self.temporary, &self.target)
             .with_context(|| format!("data-dir {}", self.target.display()))?;
         self.finished = true;
         sync_parent(&self.target).with_context(|| format!("data-dir {}", self.target.display()))
@@ -110,10 +111,10 @@ impl NewDir {
 impl Drop for NewDir {
     fn drop(&mut self) {
         if !self.finished
-            && let Err(error) = fs::remove_dir_all(&self.building)
+            && let Err(error) = fs::remove_dir_all(&self.temporary)
             && error.kind() != ErrorKind::NotFound
         {
-            eprintln!("cannot delete {}: {error}", self.building.display());
+            eprintln!("cannot delete {}: {error}", self.temporary.display());
         }
     }
 }
@@ -163,7 +164,7 @@ fn create_private(dir: &Path) -> std::io::Result<()> {
 mod tests {
     use super::*;
 
-    fn new(data_dir: &Path) -> NewCluster {
+    fn new_cluster(data_dir: &Path) -> NewCluster {
         NewCluster {
             data_dir: Some(data_dir.to_owned()),
             name: "default".into(),
@@ -179,35 +180,35 @@ mod tests {
         let target = dir.path().join("a.etcd");
         // The same path with a slash at the end, as the tab completion of a shell writes it.
         let slashed = dir.path().join("a.etcd/");
-        let abandoned = NewDir::begin(&new(&slashed)).unwrap();
+        let abandoned = NewDir::begin(&new_cluster(&slashed)).unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
         fs::create_dir(abandoned.store()).unwrap();
-        // A killed process leaves its directory. The next process with the same id starts again.
+        // A killed process leaves its directory. The next process with the same id replaces it with an empty one.
         let store = abandoned.store();
         std::mem::forget(abandoned);
-        let abandoned = NewDir::begin(&new(&slashed)).unwrap();
+        let abandoned = NewDir::begin(&new_cluster(&slashed)).unwrap();
         assert!(abandoned.store() == store && !store.exists());
         fs::create_dir(abandoned.store()).unwrap();
         drop(abandoned);
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
         fs::create_dir(&target).unwrap();
-        let whole = NewDir::begin(&new(&slashed)).unwrap();
-        fs::create_dir(whole.store()).unwrap();
-        let identity = whole.identity();
-        whole.finish().unwrap();
+        let complete = NewDir::begin(&new_cluster(&slashed)).unwrap();
+        fs::create_dir(complete.store()).unwrap();
+        let identity = complete.identity();
+        complete.finish().unwrap();
         let saved = identity::load(&target.join("member")).unwrap();
         assert_eq!(saved.map(|saved| saved.identity), Some(identity));
-        let again = NewDir::begin(&new(&target)).map(drop).unwrap_err();
-        assert!(again.to_string().contains("not empty"), "{again}");
+        let error = NewDir::begin(&new_cluster(&target)).map(drop).unwrap_err();
+        assert!(error.to_string().contains("not empty"), "{error}");
     }
 
     #[test]
     fn the_member_must_be_in_the_initial_cluster() {
         let dir = tempfile::tempdir().unwrap();
-        let mut other = new(&dir.path().join("x"));
+        let mut other = new_cluster(&dir.path().join("x"));
         other.name = "b".into();
-        let refused = NewDir::begin(&other).map(drop).unwrap_err();
-        assert!(refused.to_string().contains("couldn't find local name"));
+        let error = NewDir::begin(&other).map(drop).unwrap_err();
+        assert!(error.to_string().contains("couldn't find local name"));
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 }

@@ -30,8 +30,8 @@ pub struct Arguments {
 
 pub fn run(arguments: &Arguments) -> Result<()> {
     if (arguments.bump_revision > 0) != arguments.mark_compacted {
-        // This is the error text of etcdutl. It says `--revision-bump`, although the flag is `--bump-revision`
-        // there too.
+        // This is the error text of etcdutl. The text says `--revision-bump`, although etcdutl also
+        // calls the flag `--bump-revision`.
         bail!("--mark-compacted required if --revision-bump > 0");
     }
     let file = open(&arguments.file)?;
@@ -47,13 +47,13 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 
 /// Imports a backup into the store of a new data directory.
 pub fn import(dir: &NewDir, file: File, bump_revision: u64) -> Result<ImportSummary> {
-    let raise = Some(bump_revision).filter(|by| *by > 0);
+    let raise_by = Some(bump_revision).filter(|by| *by > 0);
     let options = Options::new(dir.store());
     Ok(mainstay_snapshot::import(
         file,
         &options,
         &dir.applied,
-        raise,
+        raise_by,
     )?)
 }
 

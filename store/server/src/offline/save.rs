@@ -14,8 +14,8 @@ use mainstay_snapshot::trailer;
 use super::connect::Server;
 use crate::data_dir;
 
-/// Timeout for the next message of the stream. It is long, because the member writes the whole backup to disk before it
-/// sends the first byte.
+/// Timeout for the next message of the snapshot stream. It is long, because the member writes the whole backup to disk
+/// before it sends the first byte.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Args)]
@@ -65,8 +65,7 @@ fn warn_about_argon2id_users(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes the stream into a new file, verifies its checksum and syncs it. Returns the member's
-/// version.
+/// Downloads a backup into a new file, verifies the checksum and syncs the file. Returns the member's version.
 async fn save(server: &Server, part: &Path) -> Result<String> {
     let (channel, token) = server.connect().await?;
     let mut request = tonic::Request::new(SnapshotRequest {});

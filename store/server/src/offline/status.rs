@@ -42,13 +42,13 @@ fn cells(status: &Status) -> [String; 5] {
         format!("{:x}", status.hash),
         status.revision.to_string(),
         status.total_key.to_string(),
-        human(status.total_size),
+        format_size(status.total_size),
         status.version.clone(),
     ]
 }
 
 /// Formats a size in decimal units. Values below ten have one decimal place.
-fn human(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
     if bytes < 10 {
         return format!("{bytes} B");
@@ -104,7 +104,7 @@ mod tests {
             (24_576, "25 kB"),
             (4_096_000_000, "4.1 GB"),
         ] {
-            assert_eq!(human(bytes), text);
+            assert_eq!(format_size(bytes), text);
         }
     }
 

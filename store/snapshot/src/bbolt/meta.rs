@@ -1,4 +1,4 @@
-//! The two meta pages: the root of the tree and the number of pages.
+//! The two meta pages of a bbolt file. Each contains the id of the root page and the number of pages.
 
 use std::hash::Hasher;
 
@@ -9,8 +9,8 @@ use crate::Error;
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
-/// The page number that means "no freelist". etcd writes no freelist either; bbolt then
-/// treats all pages that the tree does not reach as free.
+/// The page number that means "no freelist". Like etcd, we write no freelist. bbolt then
+/// treats every page that is not in the tree as free.
 const NO_FREELIST: u64 = u64::MAX;
 /// Number of bytes that the checksum covers.
 const SUMMED_BYTES: usize = 56;

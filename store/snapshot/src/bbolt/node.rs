@@ -81,7 +81,8 @@ impl Node {
         }
     }
 
-    /// Moves all elements except the last `keep` into a new node and returns it.
+    /// Moves the first elements into a new node and returns that node. `keep` is the number of elements
+    /// that stay in this node.
     pub fn split_off_front(&mut self, keep: usize) -> Node {
         let at = self.elements.len().saturating_sub(keep);
         let rest = self.elements.split_off(at);
@@ -116,8 +117,7 @@ impl Node {
             overflow,
         };
         header.write(&mut out);
-        // The offset of an element's data counts from the element itself. The data comes after all
-        // elements.
+        // Each offset is the distance from an element to its data. The data comes after all elements.
         let mut offset = ELEMENT_BYTES * self.elements.len();
         for element in &self.elements {
             let word = |number: usize| u32::try_from(number).unwrap_or(u32::MAX).to_le_bytes();

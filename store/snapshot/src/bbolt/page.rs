@@ -2,7 +2,7 @@
 
 use crate::Error;
 
-/// Page size of the files that we write, which is also bbolt's on most machines.
+/// Page size of the files that we write. bbolt uses the same size on most machines.
 pub const PAGE_BYTES: usize = 4096;
 /// Size of a page header.
 pub const HEADER_BYTES: usize = 16;
@@ -13,10 +13,10 @@ pub const BRANCH: u16 = 0x01;
 pub const LEAF: u16 = 0x02;
 pub const META: u16 = 0x04;
 
-/// Marks an element of a leaf whose value is a bucket.
+/// Flag of an element in a leaf: the value of the element is a bucket.
 pub const BUCKET_FLAG: u32 = 0x01;
 /// Size of a bucket's header.
-pub const BUCKET_BYTES: usize = 16;
+pub const BUCKET_HEADER_BYTES: usize = 16;
 
 /// The header of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,9 +54,9 @@ impl Header {
     }
 }
 
-/// Row number `at` of a leaf page. `page` includes its overflow pages.
-pub fn row(page: &[u8], at: u16) -> Result<Row<'_>, Error> {
-    let element = element_offset(at);
+/// Returns the row with the given index from a leaf page. `page` includes its overflow pages.
+pub fn row(page: &[u8], index: u16) -> Result<Row<'_>, Error> {
+    let element = element_offset(index);
     let flags = u32_at(page, element)?;
     let offset = u32_at(page, element + 4)?;
     let key_bytes = u32_at(page, element + 8)?;
@@ -71,9 +71,9 @@ pub fn row(page: &[u8], at: u16) -> Result<Row<'_>, Error> {
     })
 }
 
-/// First key and page id of child number `at` of a branch page.
-pub fn child(page: &[u8], at: u16) -> Result<(&[u8], u64), Error> {
-    let element = element_offset(at);
+/// Reads the child with the given index from a branch page. Returns its first key and its page id.
+pub fn child(page: &[u8], index: u16) -> Result<(&[u8], u64), Error> {
+    let element = element_offset(index);
     let offset = u32_at(page, element)?;
     let key_bytes = u32_at(page, element + 4)?;
     let id = u64_at(page, element + 8)?;
@@ -82,18 +82,18 @@ pub fn child(page: &[u8], at: u16) -> Result<(&[u8], u64), Error> {
     Ok((key, id))
 }
 
-fn element_offset(at: u16) -> usize {
-    HEADER_BYTES + ELEMENT_BYTES * usize::from(at)
+fn element_offset(index: u16) -> usize {
+    HEADER_BYTES + ELEMENT_BYTES * usize::from(index)
 }
 
-/// Returns the bytes that an element points to, `offset + skip` bytes after the element.
-fn data(page: &[u8], element: usize, offset: u32, skip: u32, bytes: u32) -> Result<&[u8], Error> {
+/// Returns the bytes that an element points to. They begin `offset + skip` bytes after the start of the element.
+fn data(page: &[u8], element: usize, offset: u32, skip: u32, len: u32) -> Result<&[u8], Error> {
     let to_usize = |number: u32| usize::try_from(number).ok();
     let slice = || {
         let start = element
             .checked_add(to_usize(offset)?)?
             .checked_add(to_usize(skip)?)?;
-        page.get(start..start.checked_add(to_usize(bytes)?)?)
+        page.get(start..start.checked_add(to_usize(len)?)?)
     };
     slice().ok_or_else(|| Error::damaged("an element points outside its page"))
 }

@@ -1,18 +1,18 @@
 //! Reads untrusted files. Every number is checked before it is used. Each page is visited at most
-//! once, so reading always ends. One page per level is in memory.
+//! once, so reading always ends. Only one page per level of the tree is in memory.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 use super::meta::{META_BYTES, Meta, PAGE_BYTES_MAX, PAGE_BYTES_MIN};
-use super::page::{self, BRANCH, BUCKET_BYTES, HEADER_BYTES, Header, LEAF, u64_at};
+use super::page::{self, BRANCH, BUCKET_HEADER_BYTES, HEADER_BYTES, Header, LEAF, u64_at};
 use crate::Error;
 
 /// Maximum number of levels in a tree. With pages of 4096 bytes, six levels already hold more than
 /// any disk.
 const DEPTH_MAX: usize = 32;
-/// Maximum size of a page with its overflow pages. A value is at most as large as a request, and
-/// bbolt puts at least two values on a page.
+/// Maximum size of a page with its overflow pages. bbolt puts at least two values on a page, even if
+/// they are long. Each value is at most as large as a request, so this limit leaves enough room.
 const NODE_BYTES_MAX: u64 = 1 << 30;
 /// Maximum number of buckets in a file; etcd has ten.
 const BUCKETS_MAX: usize = 256;
@@ -75,11 +75,11 @@ impl Db {
 
     /// Reads a page with its overflow pages.
     fn node(&self, id: u64) -> Result<(Header, Vec<u8>), Error> {
-        let outside = || Error::damaged(format!("page {id} is outside of the file"));
+        let outside_error = || Error::damaged(format!("page {id} is outside of the file"));
         let page_bytes = u64::from(self.meta.page_bytes);
-        let start = id.checked_mul(page_bytes).ok_or_else(outside)?;
+        let start = id.checked_mul(page_bytes).ok_or_else(outside_error)?;
         if id >= self.meta.pages {
-            return Err(outside());
+            return Err(outside_error());
         }
         let mut head = [0; HEADER_BYTES];
         self.file.read_exact_at(&mut head, start)?;
@@ -95,15 +95,15 @@ impl Db {
         if id.saturating_add(count) > self.meta.pages || bytes > NODE_BYTES_MAX {
             return Err(Error::damaged(format!("page {id} is too long")));
         }
-        let mut node = vec![0; usize::try_from(bytes).map_err(|_| outside())?];
+        let mut node = vec![0; usize::try_from(bytes).map_err(|_| outside_error())?];
         self.file.read_exact_at(&mut node, start)?;
         Ok((header, node))
     }
 }
 
-/// Returns the valid meta page with the higher transaction number. The second meta page comes directly
-/// after the first. If the first is broken, the page size is unknown, so all sizes are tried (as in
-/// bbolt).
+/// Returns the valid meta page with the higher transaction number. The offset of the second meta page
+/// is the page size. If the first meta page is broken, the page size is unknown, so all sizes are tried
+/// (as in bbolt).
 fn newest_meta(file: &File, bytes: u64) -> Result<Meta, Error> {
     let read = |start: u64| -> Result<Option<Meta>, Error> {
         let mut page = [0; META_BYTES];
@@ -116,8 +116,8 @@ fn newest_meta(file: &File, bytes: u64) -> Result<Meta, Error> {
     let first = read(0)?;
     let mut second = None;
     let mut size = first.map_or(PAGE_BYTES_MIN, |meta| meta.page_bytes);
-    let last = first.map_or(PAGE_BYTES_MAX, |meta| meta.page_bytes);
-    while second.is_none() && size <= last {
+    let size_max = first.map_or(PAGE_BYTES_MAX, |meta| meta.page_bytes);
+    while second.is_none() && size <= size_max {
         second = read(size.into())?.filter(|meta| meta.page_bytes == size);
         size = size.saturating_mul(2);
     }
@@ -230,7 +230,7 @@ fn leaf_rows(
 fn location(bucket: &[u8]) -> Result<BucketLocation, Error> {
     match u64_at(bucket, 0)? {
         0 => {
-            let leaf = bucket.get(BUCKET_BYTES..).unwrap_or_default();
+            let leaf = bucket.get(BUCKET_HEADER_BYTES..).unwrap_or_default();
             Header::read(leaf)?;
             Ok(BucketLocation::Inline(leaf.to_vec()))
         }
@@ -257,7 +257,7 @@ impl Branch {
     }
 }
 
-/// Checks that keys ascend, and that no key of a child is before the child's first key in the parent.
+/// Checks that keys ascend. A branch stores a first key for each child; no key in that child may be smaller.
 #[derive(Default)]
 struct KeyOrder {
     last: Vec<u8>,

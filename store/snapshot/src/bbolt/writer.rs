@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{BufWriter, Seek, SeekFrom, Write};
 
 use super::meta::Meta;
-use super::page::{BUCKET_BYTES, PAGE_BYTES};
+use super::page::{BUCKET_HEADER_BYTES, PAGE_BYTES};
 use super::tree::{FinishedTree, Pages, Tree};
 use crate::Error;
 
@@ -86,7 +86,7 @@ impl BucketWriter<'_> {
             }
             FinishedTree::Unwritten(leaf) => (writer.pages.write(&leaf)?, Vec::new()),
         };
-        let mut value = Vec::with_capacity(BUCKET_BYTES + inline.len());
+        let mut value = Vec::with_capacity(BUCKET_HEADER_BYTES + inline.len());
         value.extend_from_slice(&root.to_le_bytes());
         value.extend_from_slice(&0_u64.to_le_bytes());
         value.extend_from_slice(&inline);

@@ -9,11 +9,11 @@ use crate::support::{Buckets, file, read, rows, write};
 
 /// A file with several pages, an inline bucket and a value longer than one page.
 fn sample() -> Buckets {
-    let mut key = rows(120, 90);
-    key.insert(b"zz".to_vec(), vec![9; 5000]);
+    let mut key_rows = rows(120, 90);
+    key_rows.insert(b"zz".to_vec(), vec![9; 5000]);
     Buckets::from([
         (b"empty".to_vec(), Default::default()),
-        (b"key".to_vec(), key),
+        (b"key".to_vec(), key_rows),
         (b"small".to_vec(), rows(3, 5)),
     ])
 }
@@ -33,19 +33,19 @@ fn a_truncated_file_is_refused() {
 fn a_flipped_bit_is_refused_or_changes_only_rows() {
     let good = write(&sample());
     let buckets = sample();
-    let (mut refused, mut equal, mut other) = (0, 0, 0);
+    let (mut refused, mut unchanged, mut changed) = (0, 0, 0);
     for at in 0..good.len() {
         let mut bytes = good.clone();
         bytes[at] ^= 1 << (at % 8);
         match read(&bytes) {
             Err(_) => refused += 1,
-            Ok(found) if found == buckets => equal += 1,
-            Ok(_) => other += 1,
+            Ok(found) if found == buckets => unchanged += 1,
+            Ok(_) => changed += 1,
         }
     }
     // bbolt has no checksum over rows. Only the checksum at the end of a backup detects changes in
     // them.
-    assert!(refused > 100 && equal > 100 && other > 100);
+    assert!(refused > 100 && unchanged > 100 && changed > 100);
 }
 
 proptest! {

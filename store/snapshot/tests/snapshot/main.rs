@@ -1,5 +1,5 @@
-//! Writes files and reads them back. Undamaged files must give the same data. Damaged files must not
-//! cause a panic or an endless loop.
+//! Writes snapshot files and reads them back. Undamaged files must give the same data. Damaged files
+//! must not cause a panic or an endless loop.
 
 mod damage;
 mod pages;

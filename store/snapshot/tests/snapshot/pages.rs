@@ -36,20 +36,20 @@ proptest! {
 
 #[test]
 fn trees_of_different_heights_are_read_back() {
-    // With these values a leaf has only three rows, so the tree grows quickly.
+    // With values of 1,200 bytes, a leaf has only three rows, so the tree grows quickly.
     for count in [0, 1, 2, 3, 4, 500, 501, 502, 503, 3000, 40_000] {
         let rows = rows(count, 1200);
-        let one = Buckets::from([(b"key".to_vec(), rows)]);
-        assert!(read(&write(&one)).unwrap() == one, "{count} rows");
+        let buckets = Buckets::from([(b"key".to_vec(), rows)]);
+        assert!(read(&write(&buckets)).unwrap() == buckets, "{count} rows");
     }
 }
 
 #[test]
 fn keys_of_the_maximum_length_are_read_back() {
-    let long = |at: u8| (vec![at; 32_768], vec![at]);
-    let rows = (0..40).map(long).collect();
-    let one = Buckets::from([(b"b".to_vec(), rows)]);
-    assert!(read(&write(&one)).unwrap() == one);
+    let long_row = |byte: u8| (vec![byte; 32_768], vec![byte]);
+    let rows = (0..40).map(long_row).collect();
+    let buckets = Buckets::from([(b"b".to_vec(), rows)]);
+    assert!(read(&write(&buckets)).unwrap() == buckets);
 }
 
 #[test]

@@ -17,6 +17,7 @@ const LEASE: i64 = 0x1234;
 
 #[derive(Debug, Clone)]
 enum Op {
+    /// The key and the length of the value.
     Put(u8, usize),
     Leased(u8),
     Delete(u8, u8),
@@ -28,7 +29,7 @@ enum Op {
 
 fn op() -> impl Strategy<Value = Op> {
     prop_oneof![
-        6 => (any::<u8>(), 0..3000_usize).prop_map(|(key, value)| Op::Put(key % 32, value)),
+        6 => (any::<u8>(), 0..3000_usize).prop_map(|(key, length)| Op::Put(key % 32, length)),
         2 => any::<u8>().prop_map(|key| Op::Leased(key % 32)),
         2 => (any::<u8>(), 1..6_u8).prop_map(|(key, width)| Op::Delete(key % 32, width)),
         2 => vec(0..32_u8, 1..6).prop_map(Op::Txn),
@@ -41,8 +42,8 @@ fn run(writer: &mut Writer, ops: &[Op]) {
         let mut batch = writer.begin();
         let mut mutation = batch.mutate();
         match op {
-            Op::Put(key, value) => {
-                let value = Bytes::from(vec![*key; *value]);
+            Op::Put(key, length) => {
+                let value = Bytes::from(vec![*key; *length]);
                 mutation.put(&[*key], value, 0, false).unwrap();
             }
             Op::Leased(key) => {
@@ -71,7 +72,7 @@ fn run(writer: &mut Writer, ops: &[Op]) {
         }
         let (key, value) = lease_row::encode(LEASE, 60);
         batch.put_meta(key, Some(value));
-        batch.put_meta(rows::alarm(1, 7), Some(Bytes::new()));
+        batch.put_meta(rows::alarm_key(1, 7), Some(Bytes::new()));
         batch.commit(applied().encode()).unwrap();
     }
 }
@@ -92,8 +93,8 @@ fn backup(store: &Store) -> Vec<u8> {
     bytes(export(store, file, &Cancel::default()).unwrap())
 }
 
-fn restore(backup: &[u8], dir: &Path, raise: Option<u64>) -> Result<ImportSummary, Error> {
-    import(file(backup), &Options::new(dir), &applied(), raise)
+fn restore(backup: &[u8], dir: &Path, raise_by: Option<u64>) -> Result<ImportSummary, Error> {
+    import(file(backup), &Options::new(dir), &applied(), raise_by)
 }
 
 /// All data that a client can read, from the compact revision on.
@@ -130,16 +131,16 @@ proptest! {
         let (store, mut writer) = open(&dir.path().join("a"));
         run(&mut writer, &ops);
         store.flush().unwrap();
-        let compact = store.compact_revision();
+        let compact_revision = store.compact_revision();
         let backup = backup(&store);
         let imported = restore(&backup, &dir.path().join("b"), None).unwrap();
         prop_assert_eq!(imported.revision, store.revision());
-        prop_assert_eq!(imported.compact_revision, compact);
+        prop_assert_eq!(imported.compact_revision, compact_revision);
         let (copy, mut copy_writer) = open(&dir.path().join("b"));
         prop_assert_eq!(visible_state(&copy), visible_state(&store));
         prop_assert_eq!(copy.stats().keys, store.stats().keys);
-        // Open the store again, because otherwise it returns stored hashes of compactions instead
-        // of computed ones.
+        // A store remembers the hashes of its last compactions and may return one of them. Open the
+        // original store again, so that it must compute the hash.
         drop((store, writer));
         let (store, mut writer) = open(&dir.path().join("a"));
         prop_assert_eq!(copy.hash_kv(0).unwrap(), store.hash_kv(0).unwrap());
@@ -179,8 +180,8 @@ fn a_raised_revision_compacts_all_earlier_ones() {
         revision,
         ..RangeRequest::default()
     };
-    let now = copy.range(&request(0)).unwrap();
-    assert_eq!((now.kvs.len(), now.kvs[0].mod_revision), (1, 3));
+    let latest = copy.range(&request(0)).unwrap();
+    assert_eq!((latest.kvs.len(), latest.kvs[0].mod_revision), (1, 3));
     assert!(copy.range(&request(1004)).is_err());
     run(&mut copy_writer, &[Op::Put(3, 1)]);
     assert_eq!(copy.revision(), 1006);
@@ -191,12 +192,12 @@ fn a_raised_revision_compacts_all_earlier_ones() {
     drop((copy, copy_writer));
     let (copy, _writer) = open(&dir.path().join("b"));
     assert_eq!(copy.hash_kv(0).unwrap(), hash);
-    // Export and import again: in the file, this record is a row without a value.
-    let again = self::backup(&copy);
-    restore(&again, &dir.path().join("c"), None).unwrap();
+    // Export and import again. In the file, the record that raised the revision is a row without a value.
+    let new_backup = self::backup(&copy);
+    restore(&new_backup, &dir.path().join("c"), None).unwrap();
     let (second, _writer) = open(&dir.path().join("c"));
     assert_eq!(second.hash_kv(0).unwrap(), copy.hash_kv(0).unwrap());
-    assert!(restore(&again, &dir.path().join("d"), Some(u64::MAX)).is_err());
+    assert!(restore(&new_backup, &dir.path().join("d"), Some(u64::MAX)).is_err());
 }
 
 #[test]
@@ -223,7 +224,7 @@ proptest! {
 
     /// The import must fail or create a store that can be opened.
     #[test]
-    fn an_unchecked_file_with_flipped_bits_ends_in_a_store_or_an_error(
+    fn an_unchecked_file_with_flipped_bits_gives_a_usable_store_or_an_error(
         flips in vec((any::<prop::sample::Index>(), 0..8_u8), 1..6),
     ) {
         let dir = tempfile::tempdir().unwrap();

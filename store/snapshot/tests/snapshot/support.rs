@@ -50,7 +50,7 @@ pub fn read(bytes: &[u8]) -> Result<Buckets, Error> {
     Ok(all)
 }
 
-/// Rows of equal size, `count` of them.
+/// Creates `count` rows of equal size.
 pub fn rows(count: usize, value_bytes: usize) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let row = |at: usize| (format!("{at:08}").into_bytes(), vec![at as u8; value_bytes]);
     (0..count).map(row).collect()

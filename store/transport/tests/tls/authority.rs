@@ -17,11 +17,11 @@ pub fn write_files(
     dir: &Path,
     name: &str,
     leaf: &Leaf,
-    trusted: &str,
+    trusted_cas: &str,
 ) -> MemberTlsFiles {
     let pair = authority.write(dir, name, leaf).unwrap();
     let ca = dir.join(format!("{name}.ca"));
-    write_atomically(&ca, trusted).unwrap();
+    write_atomically(&ca, trusted_cas).unwrap();
     MemberTlsFiles {
         cert: pair.cert,
         key: pair.key,

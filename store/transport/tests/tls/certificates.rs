@@ -41,17 +41,17 @@ async fn error_for(case: Case) -> Option<HandshakeError> {
         &case.leaf,
         &authority.pem(),
     );
-    let (accepted, _) = handshake(
+    let (server_result, _) = handshake(
         &open(server, case.policy),
         &open(client, TlsPolicy::default()),
         case.host,
     )
     .await;
-    accepted.err()
+    server_result.err()
 }
 
 #[tokio::test]
-async fn a_valid_certificate_is_accepted_and_read() {
+async fn a_valid_certificate_is_accepted_and_its_fields_are_read() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("ca").unwrap());
     let server = write_files(
         &authority,
@@ -71,12 +71,12 @@ async fn a_valid_certificate_is_accepted_and_read() {
         open(server, TlsPolicy::default()),
         open(client, TlsPolicy::default()),
     );
-    let (accepted, dialled) = handshake(&server, &client, "localhost").await;
-    let certificate = accepted.unwrap().certificate.unwrap();
+    let (server_result, client_result) = handshake(&server, &client, "localhost").await;
+    let certificate = server_result.unwrap().certificate.unwrap();
     assert_eq!(certificate.common_name.as_deref(), Some("member"));
     assert_eq!(certificate.dns_names, ["localhost"]);
     assert_eq!(certificate.fingerprint.len(), 64);
-    assert!(dialled.is_ok());
+    assert!(client_result.is_ok());
     assert_eq!(
         server.loaded_certificates().len(),
         2,
@@ -114,28 +114,28 @@ async fn validity_purpose_and_names_are_checked() {
         error_for(case(server_only)).await,
         Some(HandshakeError::WrongPurpose)
     );
-    let named = |allowed: &str| Case {
+    let allow_cn = |allowed: &str| Case {
         policy: TlsPolicy {
             allowed_cns: vec![allowed.into()],
             ..TlsPolicy::default()
         },
         ..Case::default()
     };
-    assert_eq!(error_for(named("member")).await, None);
+    assert_eq!(error_for(allow_cn("member")).await, None);
     assert_eq!(
-        error_for(named("other")).await,
+        error_for(allow_cn("other")).await,
         Some(HandshakeError::NotAllowed)
     );
-    let hosted = |allowed: &str| Case {
+    let allow_host = |allowed: &str| Case {
         policy: TlsPolicy {
             allowed_hostnames: vec![allowed.into()],
             ..TlsPolicy::default()
         },
         ..Case::default()
     };
-    assert_eq!(error_for(hosted("localhost")).await, None);
+    assert_eq!(error_for(allow_host("localhost")).await, None);
     assert_eq!(
-        error_for(hosted("elsewhere")).await,
+        error_for(allow_host("elsewhere")).await,
         Some(HandshakeError::NotAllowed)
     );
 }
@@ -181,8 +181,9 @@ async fn both_sides_refuse_an_unknown_ca() {
         &ours.pem(),
     );
     let server = open(server, TlsPolicy::default());
-    let (accepted, _) = handshake(&server, &open(unknown, TlsPolicy::default()), "127.0.0.1").await;
-    assert_eq!(accepted.err(), Some(HandshakeError::UnknownAuthority));
+    let (server_result, _) =
+        handshake(&server, &open(unknown, TlsPolicy::default()), "127.0.0.1").await;
+    assert_eq!(server_result.err(), Some(HandshakeError::UnknownAuthority));
     let distrusting = write_files(
         &ours,
         dir.path(),
@@ -191,8 +192,8 @@ async fn both_sides_refuse_an_unknown_ca() {
         &theirs.pem(),
     );
     let distrusting = open(distrusting, TlsPolicy::default());
-    let (_, dialled) = handshake(&server, &distrusting, "127.0.0.1").await;
-    assert_eq!(dialled.err(), Some(HandshakeError::UnknownAuthority));
+    let (_, client_result) = handshake(&server, &distrusting, "127.0.0.1").await;
+    assert_eq!(client_result.err(), Some(HandshakeError::UnknownAuthority));
 }
 
 #[tokio::test]
@@ -220,17 +221,17 @@ async fn the_certificate_of_a_server_must_contain_its_host_name() {
         open(server, TlsPolicy::default()),
         open(client, TlsPolicy::default()),
     );
-    let (_, dialled) = handshake(&server, &client, "127.0.0.1").await;
-    assert_eq!(dialled.err(), Some(HandshakeError::WrongName));
-    let (_, dialled) = handshake(&server, &client, "elsewhere.example").await;
-    assert!(dialled.is_ok());
+    let (_, client_result) = handshake(&server, &client, "127.0.0.1").await;
+    assert_eq!(client_result.err(), Some(HandshakeError::WrongName));
+    let (_, client_result) = handshake(&server, &client, "elsewhere.example").await;
+    assert!(client_result.is_ok());
 }
 
 #[tokio::test]
 async fn only_revoked_certificates_are_refused() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("ca").unwrap());
     let crl = dir.path().join("crl");
-    write_atomically(&crl, &authority.revoke(&[8]).unwrap()).unwrap();
+    write_atomically(&crl, &authority.revocation_list(&[8]).unwrap()).unwrap();
     let mut server_files = write_files(
         &authority,
         dir.path(),
@@ -246,9 +247,9 @@ async fn only_revoked_certificates_are_refused() {
             ..Leaf::default()
         };
         let client = write_files(&authority, dir.path(), "client", &leaf, &authority.pem());
-        let (accepted, _) =
+        let (server_result, _) =
             handshake(&server, &open(client, TlsPolicy::default()), "127.0.0.1").await;
-        assert_eq!(accepted.err(), expected);
+        assert_eq!(server_result.err(), expected);
     }
 }
 
@@ -263,7 +264,7 @@ async fn both_sides_need_a_common_tls_version() {
         ..TlsPolicy::default()
     };
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("ca").unwrap());
-    let new_files = |name| {
+    let create_files = |name| {
         write_files(
             &authority,
             dir.path(),
@@ -272,11 +273,11 @@ async fn both_sides_need_a_common_tls_version() {
             &authority.pem(),
         )
     };
-    let (accepted, _) = handshake(
-        &open(new_files("a"), new),
-        &open(new_files("b"), old),
+    let (server_result, _) = handshake(
+        &open(create_files("a"), new),
+        &open(create_files("b"), old),
         "127.0.0.1",
     )
     .await;
-    assert_eq!(accepted.err(), Some(HandshakeError::Incompatible));
+    assert_eq!(server_result.err(), Some(HandshakeError::Incompatible));
 }

@@ -55,7 +55,7 @@ async fn the_listener_thread_does_no_cryptography() {
                 let client = client.clone();
                 tokio::spawn(async move {
                     let mut stream = client.connect(client_end, "localhost").await.unwrap();
-                    // Arrives together with the last message of the handshake or right after it.
+                    // These bytes arrive together with the last message of the handshake, or right after it.
                     stream.write_all(b"hello").await.unwrap();
                     stream.flush().await.unwrap();
                     stream.read_u8().await.unwrap()
@@ -67,10 +67,10 @@ async fn the_listener_thread_does_no_cryptography() {
         });
     });
     let before = cpu_nanos();
-    let mut accepted = Vec::new();
+    let mut tasks = Vec::new();
     while let Some(stream) = from_clients.recv().await {
         let server = server.clone();
-        accepted.push(tokio::spawn(async move {
+        tasks.push(tokio::spawn(async move {
             let from = SocketAddr::from(([127, 0, 0, 1], 1));
             let mut accepted = server.accept(stream, from).await.unwrap();
             let mut hello = [0; 5];
@@ -80,13 +80,13 @@ async fn the_listener_thread_does_no_cryptography() {
             accepted.stream.flush().await.unwrap();
         }));
     }
-    for one in accepted {
-        one.await.unwrap();
+    for task in tasks {
+        task.await.unwrap();
     }
     let micros_each = (cpu_nanos() - before) / 1000 / CLIENTS as u128;
     clients.join().unwrap();
     assert!(
         micros_each < HANDSHAKE_MICROS_MAX,
-        "{micros_each} us per handshake"
+        "the listener thread used {micros_each} us of CPU time per handshake"
     );
 }

@@ -15,7 +15,7 @@ use crate::authority::{DialResult, handshake, open, write_files};
 /// Much longer than a verification takes.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The reason why the connection is closed.
+/// Waits until the connection is closed, and returns the reason.
 async fn closing_reason(accepted: &mut AcceptedConnection) -> Option<HandshakeError> {
     let error = accepted.stream.read(&mut [0; 1]).await.err()?;
     error.get_ref()?.downcast_ref::<HandshakeError>().cloned()
@@ -34,14 +34,14 @@ async fn removing_a_ca_closes_the_connections_it_verified() {
         Authority::new("old").unwrap(),
         Authority::new("new").unwrap(),
     );
-    let both = old.pem() + &new.pem();
+    let ca_bundle = old.pem() + &new.pem();
     let server = open(
-        write_files(&new, dir.path(), "server", &Leaf::default(), &both),
+        write_files(&new, dir.path(), "server", &Leaf::default(), &ca_bundle),
         TlsPolicy::default(),
     );
     let client = |authority: &Authority, name| {
         open(
-            write_files(authority, dir.path(), name, &Leaf::default(), &both),
+            write_files(authority, dir.path(), name, &Leaf::default(), &ca_bundle),
             TlsPolicy::default(),
         )
     };
@@ -52,21 +52,21 @@ async fn removing_a_ca_closes_the_connections_it_verified() {
     write_atomically(&dir.path().join("server.ca"), &new.pem()).unwrap();
     assert!(server.reload().unwrap());
     assert_eq!(server.reloads(), 1);
-    let ended = timeout(TIMEOUT, closing_reason(&mut with_old)).await;
-    assert_eq!(ended, Ok(Some(HandshakeError::UnknownAuthority)));
+    let reason = timeout(TIMEOUT, closing_reason(&mut with_old)).await;
+    assert_eq!(reason, Ok(Some(HandshakeError::UnknownAuthority)));
     let (accepted, _) = handshake(&server, &client(&old, "c"), "127.0.0.1").await;
     assert_eq!(accepted.err(), Some(HandshakeError::UnknownAuthority));
-    // `with_old` has noticed the reload, so `with_new` has had time to check its certificate too. A short
-    // wait is enough to see that it stays open.
-    let alive = timeout(Duration::from_millis(200), closing_reason(&mut with_new)).await;
-    assert!(alive.is_err());
+    // The connection `with_old` has noticed the reload, so `with_new` has had time to check its certificate
+    // too. A short wait is enough to see that `with_new` stays open.
+    let reason = timeout(Duration::from_millis(200), closing_reason(&mut with_new)).await;
+    assert!(reason.is_err(), "the connection must stay open");
 }
 
 #[tokio::test]
 async fn revoking_a_certificate_closes_its_connection() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("ca").unwrap());
     let crl = dir.path().join("crl");
-    write_atomically(&crl, &authority.revoke(&[]).unwrap()).unwrap();
+    write_atomically(&crl, &authority.revocation_list(&[]).unwrap()).unwrap();
     let mut server_files = write_files(
         &authority,
         dir.path(),
@@ -85,10 +85,10 @@ async fn revoking_a_certificate_closes_its_connection() {
     );
     let (mut accepted, _dialled) = connect(&server, &open(client, TlsPolicy::default())).await;
     // 7 is the serial number of `Leaf::default()`.
-    write_atomically(&crl, &authority.revoke(&[7]).unwrap()).unwrap();
+    write_atomically(&crl, &authority.revocation_list(&[7]).unwrap()).unwrap();
     assert!(server.reload().unwrap());
-    let ended = timeout(TIMEOUT, closing_reason(&mut accepted)).await;
-    assert_eq!(ended, Ok(Some(HandshakeError::Revoked)));
+    let reason = timeout(TIMEOUT, closing_reason(&mut accepted)).await;
+    assert_eq!(reason, Ok(Some(HandshakeError::Revoked)));
     let written = accepted.stream.write_all(b"late").await;
     assert!(written.is_err(), "writes fail too");
 }
@@ -98,30 +98,42 @@ async fn an_expired_certificate_closes_its_connection() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("ca").unwrap());
     let new_files = |name, leaf| write_files(&authority, dir.path(), name, &leaf, &authority.pem());
     let server = open(new_files("server", Leaf::default()), TlsPolicy::default());
-    let short = Leaf {
+    let short_lived_leaf = Leaf {
         not_after: time::Duration::seconds(3),
         ..Leaf::default()
     };
-    let client = open(new_files("short", short), TlsPolicy::default());
+    let client = open(new_files("short", short_lived_leaf), TlsPolicy::default());
     let (mut accepted, _dialled) = connect(&server, &client).await;
     // The connection must close although no file has changed.
-    let ended = timeout(TIMEOUT, closing_reason(&mut accepted)).await;
-    assert_eq!(ended, Ok(Some(HandshakeError::Expired)));
+    let reason = timeout(TIMEOUT, closing_reason(&mut accepted)).await;
+    assert_eq!(reason, Ok(Some(HandshakeError::Expired)));
 }
 
 #[tokio::test]
 async fn an_expired_ca_closes_the_connections_it_verified() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("ca").unwrap());
-    let other = Authority::valid_for("short", time::Duration::seconds(3)).unwrap();
-    let both = authority.pem() + &other.pem();
-    let server = write_files(&authority, dir.path(), "server", &Leaf::default(), &both);
+    let short_lived_ca = Authority::valid_for("short", time::Duration::seconds(3)).unwrap();
+    let ca_bundle = authority.pem() + &short_lived_ca.pem();
+    let server = write_files(
+        &authority,
+        dir.path(),
+        "server",
+        &Leaf::default(),
+        &ca_bundle,
+    );
     let server = open(server, TlsPolicy::default());
-    let client = write_files(&other, dir.path(), "client", &Leaf::default(), &both);
+    let client = write_files(
+        &short_lived_ca,
+        dir.path(),
+        "client",
+        &Leaf::default(),
+        &ca_bundle,
+    );
     let client = open(client, TlsPolicy::default());
     let (mut accepted, _dialled) = connect(&server, &client).await;
     tokio::spawn(server.clone().watch_files());
-    let ended = timeout(TIMEOUT, closing_reason(&mut accepted)).await;
-    assert_eq!(ended, Ok(Some(HandshakeError::Expired)));
+    let reason = timeout(TIMEOUT, closing_reason(&mut accepted)).await;
+    assert_eq!(reason, Ok(Some(HandshakeError::Expired)));
     let (accepted, _) = handshake(&server, &client, "127.0.0.1").await;
     assert_eq!(accepted.err(), Some(HandshakeError::Expired));
 }
@@ -167,7 +179,7 @@ fn errors_name_the_unusable_file() {
         &Leaf::default(),
         &authority.pem(),
     );
-    let fail = |files: MemberTlsFiles, policy: TlsPolicy| {
+    let error_of = |files: MemberTlsFiles, policy: TlsPolicy| {
         let resolver = mainstay_transport::Resolver::system().unwrap();
         let opened = Tls::open(mainstay_transport::Side::Client, files, policy, resolver);
         opened.err().unwrap().to_string()
@@ -176,14 +188,14 @@ fn errors_name_the_unusable_file() {
         cert: dir.path().join("nothing"),
         ..good.clone()
     };
-    assert!(fail(missing, TlsPolicy::default()).contains("nothing"));
+    assert!(error_of(missing, TlsPolicy::default()).contains("nothing"));
     let empty = dir.path().join("empty");
     write_atomically(&empty, "").unwrap();
     let keyless = MemberTlsFiles {
         key: empty,
         ..good.clone()
     };
-    assert!(fail(keyless, TlsPolicy::default()).ends_with("contains no private key"));
+    assert!(error_of(keyless, TlsPolicy::default()).ends_with("contains no private key"));
     let strict = TlsPolicy {
         client_cert_auth: true,
         ..TlsPolicy::default()
@@ -192,7 +204,7 @@ fn errors_name_the_unusable_file() {
         trusted_ca: None,
         ..good
     };
-    assert!(fail(without_ca, strict).contains("no trusted CA"));
+    assert!(error_of(without_ca, strict).contains("no trusted CA"));
 }
 
 #[tokio::test]
@@ -206,7 +218,7 @@ async fn a_self_signed_certificate_is_created_once() {
         trust_any_server: true,
         ..TlsPolicy::default()
     };
-    let side = open(files, trusting);
-    let (accepted, dialled) = handshake(&side, &side, "127.0.0.1").await;
+    let tls = open(files, trusting);
+    let (accepted, dialled) = handshake(&tls, &tls, "127.0.0.1").await;
     assert!(accepted.is_ok() && dialled.is_ok());
 }

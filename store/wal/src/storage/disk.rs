@@ -73,7 +73,7 @@ impl File for DiskFile {
 
     fn allocate(&self, len: u64) -> io::Result<()> {
         match fallocate(&self.0, FallocateFlags::empty(), 0, len) {
-            // Some file systems cannot reserve blocks. The file is sparse there and grows with each write.
+            // Some file systems cannot reserve blocks. They get a sparse file, and each write allocates its own blocks.
             Err(Errno::OPNOTSUPP) if self.len()? < len => self.0.set_len(len),
             Err(Errno::OPNOTSUPP) => Ok(()),
             other => Ok(other?),

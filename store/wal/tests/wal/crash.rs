@@ -43,7 +43,7 @@ impl Cutter {
         }))
     }
 
-    /// Lets `syncs` syncs succeed and cuts the power just before the next one.
+    /// Lets the given number of syncs succeed and cuts the power just before the next one.
     fn arm(&self, syncs: usize) {
         self.0.syncs_left.store(syncs, Ordering::SeqCst);
         self.0.armed.store(true, Ordering::SeqCst);
@@ -115,8 +115,8 @@ impl File for CutterFile {
     }
 }
 
-/// Writes a log and cuts the power during the sync of the entries `last`. If `recycled`, these entries
-/// go into a recycled segment file. Returns the acknowledged entries.
+/// Writes a log and cuts the power during the sync of the entries in `last`. If `recycled` is true, these
+/// entries go into a recycled segment file. Returns the acknowledged entries.
 fn crash(dir: &Path, recycled: bool, last: &[Entry], piece_bytes: usize, keep: Keep) -> Vec<Entry> {
     let cutter = Cutter::new(piece_bytes, keep);
     let storage = Arc::new(cutter.clone());
@@ -126,8 +126,8 @@ fn crash(dir: &Path, recycled: bool, last: &[Entry], piece_bytes: usize, keep: K
     })
     .unwrap();
     let first = last[0].id.index;
-    // The loop below writes one batch for each entry, and 15 such batches fit into a segment. If `recycled`, it
-    // purges the first segment, and the third segment reuses that file.
+    // The loop below writes one batch for each entry, and 15 such batches fit into a segment. If `recycled` is
+    // true, the loop purges the first segment, and the third segment reuses that file.
     let begin = if recycled { first - 34 } else { first - 3 };
     for index in begin..first {
         append(&wal, entries(1, index..index + 1, 900));
@@ -140,7 +140,7 @@ fn crash(dir: &Path, recycled: bool, last: &[Entry], piece_bytes: usize, keep: K
     assert_eq!(
         newest[9] == 1,
         recycled,
-        "the newest segment has the wrong kind"
+        "the `recycled` flag in the header of the newest segment is wrong"
     );
     let acknowledged = all(&wal);
     cutter.arm(0);
@@ -149,8 +149,8 @@ fn crash(dir: &Path, recycled: bool, last: &[Entry], piece_bytes: usize, keep: K
     acknowledged
 }
 
-/// Opens a crash image and checks its entries: the acknowledged ones, and `last` if it `survived`. Then opens
-/// the image again and appends new entries.
+/// Opens a crash image and checks its entries. It must have the acknowledged entries, and also the entries in
+/// `last` if `survived` is true. Then opens the image again and appends new entries.
 fn check(dir: &Path, acknowledged: &[Entry], last: &[Entry], survived: bool, what: &str) {
     let mut expected = acknowledged.to_vec();
     if survived {
@@ -197,16 +197,16 @@ fn check_subsets(
             .sum::<usize>();
     for mask in masks {
         let dir = tempdir().unwrap();
-        let mut seen = 0;
+        let mut piece_number = 0;
         let keep = move |part: &Piece| {
-            let kept = matches!(part, Piece::Data { .. }) && mask >> seen & 1 == 1;
-            seen += 1;
+            let kept = matches!(part, Piece::Data { .. }) && mask >> piece_number & 1 == 1;
+            piece_number += 1;
             kept
         };
         let acknowledged = crash(dir.path(), recycled, last, piece_bytes, Box::new(keep));
         // Pieces that contain only padding do not matter: nothing reads them.
-        let needed = (1 << batch_len.div_ceil(piece_bytes)) - 1;
-        let survived = mask & needed == needed;
+        let needed_mask = (1 << batch_len.div_ceil(piece_bytes)) - 1;
+        let survived = mask & needed_mask == needed_mask;
         let what = format!("recycled {recycled}, pieces of {piece_bytes}, kept {mask:#b}");
         check(dir.path(), &acknowledged, last, survived, &what);
     }
@@ -272,15 +272,15 @@ fn the_last_batch_may_end_at_any_byte() {
             })
             .unwrap();
             assert_eq!(all(&wal), entries(1, 0..6, 100), "cut at {cut}");
-            let found = wal
+            let torn_tail = wal
                 .state()
                 .recovered
                 .torn_tail
                 .map(|tail| (tail.offset, tail.bytes));
-            // The first bytes are a checksum, which may start with zeros.
+            // The first bytes of a batch are a checksum, which may start with zeros.
             let has_torn_bytes = image[start..start + cut].iter().any(|byte| *byte != 0);
-            assert_eq!(found.is_some(), has_torn_bytes, "cut at {cut}");
-            assert!(found.is_none_or(|(offset, bytes)| offset == start as u64 && bytes > 0));
+            assert_eq!(torn_tail.is_some(), has_torn_bytes, "cut at {cut}");
+            assert!(torn_tail.is_none_or(|(offset, bytes)| offset == start as u64 && bytes > 0));
             wal.close();
             let what = format!("cut at {cut}");
             check(dir.path(), &entries(1, 0..6, 100), &last, false, &what);
@@ -308,11 +308,11 @@ fn a_power_cut_while_segments_start_and_are_recycled_loses_nothing() {
             append(&wal, entries(1, index..index + 1, 100));
         }
         cutter.arm(syncs);
-        let mut acknowledged = 13;
+        let mut acknowledged_end = 13;
         let mut purged = None;
         for index in 13..60 {
             match wait(|done| wal.append(entries(1, index..index + 1, 100), done)) {
-                Ok(()) => acknowledged = index + 1,
+                Ok(()) => acknowledged_end = index + 1,
                 Err(_) => break,
             }
             if index == 17 && wait(|done| wal.purge(id(1, 15), done)).is_ok() {
@@ -325,11 +325,18 @@ fn a_power_cut_while_segments_start_and_are_recycled_loses_nothing() {
         let first = if purged.is_some() { 16 } else { 0 };
         assert_eq!(
             all(&wal),
-            entries(1, first..acknowledged, 100),
-            "{syncs} {keep_names}"
+            entries(1, first..acknowledged_end, 100),
+            "power cut after {syncs} syncs, keep_names: {keep_names}"
         );
-        assert_eq!(wal.state().purged, purged, "{syncs} {keep_names}");
-        append(&wal, entries(2, acknowledged..acknowledged + 20, 100));
+        assert_eq!(
+            wal.state().purged,
+            purged,
+            "power cut after {syncs} syncs, keep_names: {keep_names}"
+        );
+        append(
+            &wal,
+            entries(2, acknowledged_end..acknowledged_end + 20, 100),
+        );
         wal.close();
         assert!(Wal::open(options(dir.path())).is_ok());
     }

@@ -49,11 +49,11 @@ fn a_log_with_a_flipped_bit_below_a_durable_offset_does_not_open() {
                     assert_eq!(file, path);
                     assert!(
                         (page * PAGE..=byte).contains(&(offset as usize)),
-                        "{byte} {offset}"
+                        "byte {byte} is damaged, but the error names offset {offset}"
                     );
                     assert_ne!(expected, actual);
                 }
-                other => panic!("byte {byte}: {other:?}"),
+                other => panic!("byte {byte}: expected a checksum error, got {other:?}"),
             }
             assert!(
                 std::fs::read(&path).unwrap() == damaged,

@@ -26,7 +26,7 @@ struct Switches {
     writes: AtomicUsize,
     syncs: AtomicUsize,
     /// A sync waits while this is locked.
-    stuck: Mutex<()>,
+    sync_gate: Mutex<()>,
 }
 
 impl FailingDisk {
@@ -86,7 +86,7 @@ impl File for FailingFile {
     }
     fn sync(&self) -> io::Result<()> {
         self.switches.syncs.fetch_add(1, Ordering::SeqCst);
-        drop(self.switches.stuck.lock());
+        drop(self.switches.sync_gate.lock());
         // Like a real sync, this reports an error only once: the next sync would succeed.
         if self.switches.fail_sync.swap(false, Ordering::SeqCst) {
             return Err(io::Error::other("input/output error"));
@@ -107,9 +107,9 @@ impl Observer for FailureObserver {
 #[test]
 fn a_failed_sync_stops_the_log_and_is_not_retried() {
     let dir = tempdir().unwrap();
-    let (failing, observed) = (FailingDisk::default(), Arc::new(FailureObserver::default()));
-    let storage = Arc::new(failing.clone());
-    let observer = Arc::clone(&observed) as Arc<dyn Observer>;
+    let (disk, failure_observer) = (FailingDisk::default(), Arc::new(FailureObserver::default()));
+    let storage = Arc::new(disk.clone());
+    let observer = Arc::clone(&failure_observer) as Arc<dyn Observer>;
     let wal = Wal::open(Options {
         storage,
         observer,
@@ -117,9 +117,9 @@ fn a_failed_sync_stops_the_log_and_is_not_retried() {
     })
     .unwrap();
     append(&wal, entries(1, 0..3, 100));
-    failing.0.fail_sync.store(true, Ordering::SeqCst);
+    disk.0.fail_sync.store(true, Ordering::SeqCst);
     let (send, results) = mpsc::channel();
-    let count = failing.0.syncs.load(Ordering::SeqCst);
+    let syncs_before = disk.0.syncs.load(Ordering::SeqCst);
     for index in 3..20 {
         let send = send.clone();
         let done = Box::new(move |result| send.send(result).unwrap());
@@ -133,13 +133,13 @@ fn a_failed_sync_stops_the_log_and_is_not_retried() {
         !results.is_empty() && results.iter().all(Result::is_err),
         "{results:?}"
     );
-    assert!(observed.0.load(Ordering::SeqCst));
+    assert!(failure_observer.0.load(Ordering::SeqCst));
     let text = wal.poisoned().unwrap().to_string();
     assert!(
         text.starts_with("raft log has stopped: cannot sync "),
         "{text}"
     );
-    let writes = failing.0.writes.load(Ordering::SeqCst);
+    let writes = disk.0.writes.load(Ordering::SeqCst);
     assert!(matches!(
         wal.append(entries(1, 3..4, 1), ignore()),
         Err(Error::Poisoned(_))
@@ -153,12 +153,12 @@ fn a_failed_sync_stops_the_log_and_is_not_retried() {
     assert!(wal.read(0, 3, usize::MAX).is_err());
     wal.close();
     assert_eq!(
-        failing.0.syncs.load(Ordering::SeqCst),
-        count + 1,
+        disk.0.syncs.load(Ordering::SeqCst),
+        syncs_before + 1,
         "a second sync was tried"
     );
     assert_eq!(
-        failing.0.writes.load(Ordering::SeqCst),
+        disk.0.writes.load(Ordering::SeqCst),
         writes,
         "something was written after the failed sync"
     );
@@ -189,25 +189,25 @@ fn a_callback_that_panics_stops_the_log_and_no_caller_hangs() {
 #[test]
 fn the_log_stops_on_a_full_disk_and_opens_again_when_there_is_space() {
     let dir = tempdir().unwrap();
-    let failing = FailingDisk::default();
-    let storage = Arc::new(failing.clone());
+    let disk = FailingDisk::default();
+    let storage = Arc::new(disk.clone());
     let wal = Wal::open(Options {
         storage,
         ..options(dir.path())
     })
     .unwrap();
-    failing.0.disk_full.store(true, Ordering::SeqCst);
+    disk.0.disk_full.store(true, Ordering::SeqCst);
     let mut acknowledged = 0;
     let error = loop {
-        let one = entries(1, acknowledged..acknowledged + 1, 100);
-        match wait(|done| wal.append(one, done)) {
+        let one_entry = entries(1, acknowledged..acknowledged + 1, 100);
+        match wait(|done| wal.append(one_entry, done)) {
             Ok(()) => acknowledged += 1,
             Err(error) => break error,
         }
     };
     let text = error.to_string();
-    let start = "raft log has stopped: no space left for the raft log: cannot allocate ";
-    assert!(text.starts_with(start), "{text}");
+    let prefix = "raft log has stopped: no space left for the raft log: cannot allocate ";
+    assert!(text.starts_with(prefix), "{text}");
     assert_eq!(
         acknowledged, 15,
         "a segment of sixteen pages holds fifteen small batches"
@@ -236,24 +236,24 @@ fn changes_during_a_slow_sync_are_written_as_one_batch() {
     })
     .unwrap();
     // Callbacks run on the writer thread, so a blocked callback has the same effect as a slow sync.
-    let (resume, resumed) = mpsc::channel::<()>();
-    let (started, running) = mpsc::channel();
-    let hold = Box::new(move |_| {
-        started.send(()).unwrap();
-        resumed.recv().unwrap();
+    let (send_resume, receive_resume) = mpsc::channel::<()>();
+    let (send_started, receive_started) = mpsc::channel();
+    let blocking_callback = Box::new(move |_| {
+        send_started.send(()).unwrap();
+        receive_resume.recv().unwrap();
     });
-    wal.append(entries(1, 0..1, 10), hold).unwrap();
-    running.recv().unwrap();
+    wal.append(entries(1, 0..1, 10), blocking_callback).unwrap();
+    receive_started.recv().unwrap();
     for index in 1..50 {
         wal.append(entries(1, index..index + 1, 10), ignore())
             .unwrap();
     }
-    resume.send(()).unwrap();
+    send_resume.send(()).unwrap();
     append(&wal, entries(1, 50..51, 10));
     let batches = count.0.load(Ordering::SeqCst);
     assert!(
         batches <= 3,
-        "{batches} batches: expected the first, one with all waiting changes, and the last"
+        "{batches} batches: expected one for the first change, one for all waiting changes and one for the last change"
     );
 }
 
@@ -261,38 +261,38 @@ fn changes_during_a_slow_sync_are_written_as_one_batch() {
 fn no_change_waits_for_a_disk_that_hangs() {
     const MIB: usize = 1 << 20;
     let dir = tempdir().unwrap();
-    let failing = FailingDisk::default();
+    let disk = FailingDisk::default();
     let wal = Wal::open(Options {
-        storage: Arc::new(failing.clone()),
+        storage: Arc::new(disk.clone()),
         ..options(dir.path())
     })
     .unwrap();
-    let stuck = failing.0.stuck.lock();
-    let (queued, all_queued) = mpsc::channel();
-    let (synced, durable) = mpsc::channel();
+    let sync_blocker = disk.0.sync_gate.lock();
+    let (send_queued, receive_queued) = mpsc::channel();
+    let (send_durable, receive_durable) = mpsc::channel();
     let writer = wal.clone();
     // Use another thread, so that the test fails instead of hanging if a change waits.
-    let changes = std::thread::spawn(move || {
+    let thread = std::thread::spawn(move || {
         for index in 0..100 {
-            let large = entries(1, index..index + 1, MIB);
-            writer.append(large, ignore()).unwrap();
+            let large_entry = entries(1, index..index + 1, MIB);
+            writer.append(large_entry, ignore()).unwrap();
         }
         let vote = Bytes::from_static(b"vote");
         writer.save_vote(vote, ignore()).unwrap();
         writer.truncate_after(Some(50), ignore()).unwrap();
-        let done = Box::new(move |result| synced.send(result).unwrap());
+        let done = Box::new(move |result| send_durable.send(result).unwrap());
         writer.purge(id(1, 40), done).unwrap();
-        queued.send(()).unwrap();
+        send_queued.send(()).unwrap();
     });
-    let in_time = all_queued.recv_timeout(Duration::from_secs(60));
-    let early = durable.try_recv();
-    drop(stuck);
-    changes.join().unwrap();
-    assert!(in_time.is_ok(), "a change waited for the disk");
+    let queued_in_time = receive_queued.recv_timeout(Duration::from_secs(60));
+    let early_result = receive_durable.try_recv();
+    drop(sync_blocker);
+    thread.join().unwrap();
+    assert!(queued_in_time.is_ok(), "a change waited for the disk");
     assert!(
-        early.is_err(),
+        early_result.is_err(),
         "a change was reported durable before it was on disk"
     );
-    durable.recv().unwrap().unwrap();
+    receive_durable.recv().unwrap().unwrap();
     assert_eq!(all(&wal), entries(1, 41..51, MIB));
 }

@@ -1,4 +1,4 @@
-//! Checks that the planted fault really loses data. Only then can we expect the chaos suite to detect it.
+//! Checks that the planted fault `ack_before_sync` really loses data. Only then can the chaos suite detect this fault.
 
 use std::sync::Arc;
 

@@ -60,15 +60,15 @@ fn a_restart_without_changes_does_not_grow_the_log() {
     append(&wal, entries(1, 0..3, 10));
     wal.close();
     let path = &segments(dir.path())[0];
-    let first = std::fs::read(path).unwrap();
+    let bytes_before = std::fs::read(path).unwrap();
     for _ in 0..3 {
         open(dir.path()).close();
-        assert!(std::fs::read(path).unwrap() == first);
+        assert!(std::fs::read(path).unwrap() == bytes_before);
     }
 }
 
 #[test]
-fn entries_are_visible_before_they_are_durable_and_reads_are_limited() {
+fn entries_are_visible_before_they_are_durable_and_reads_respect_their_limits() {
     let dir = tempdir().unwrap();
     let wal = open(dir.path());
     wal.append(entries(1, 5..15, 100), ignore()).unwrap();
@@ -164,7 +164,7 @@ fn recycling_segments_keeps_the_vote_the_purge_point_and_the_committed_hint() {
         }
     }
     assert_eq!(all(&wal), entries(1, 190..200, 3000));
-    // The writer thread releases purged segments after it has run the callbacks, so wait until it has ended.
+    // The writer thread releases purged segments after it has run the callbacks, so wait until the thread has ended.
     wal.close();
     let live = segments(dir.path());
     assert!(live.len() <= 3, "{live:?}");
@@ -190,7 +190,7 @@ fn a_size_limit_purges_whole_segments() {
     assert_eq!(
         wal.purge_point_for_size(0),
         None,
-        "an empty log is not too long"
+        "an empty log has nothing to purge"
     );
     // Each batch takes one page, so fifteen entries fit into a segment.
     for index in 0..100 {
@@ -199,10 +199,10 @@ fn a_size_limit_purges_whole_segments() {
     let files = segments(dir.path()).len() as u64;
     assert!(files > 3);
     assert_eq!(wal.purge_point_for_size(files * SEGMENT), None);
-    let one = wal.purge_point_for_size((files - 1) * SEGMENT).unwrap();
-    let two = wal.purge_point_for_size((files - 2) * SEGMENT).unwrap();
-    assert!(one < two && two < 99);
-    wait(|done| wal.purge(id(1, two), done)).unwrap();
+    let to_free_one = wal.purge_point_for_size((files - 1) * SEGMENT).unwrap();
+    let to_free_two = wal.purge_point_for_size((files - 2) * SEGMENT).unwrap();
+    assert!(to_free_one < to_free_two && to_free_two < 99);
+    wait(|done| wal.purge(id(1, to_free_two), done)).unwrap();
     assert_eq!(wal.purge_point_for_size((files - 2) * SEGMENT), None);
     // The newest segment is always kept.
     assert!(wal.purge_point_for_size(0).is_some_and(|last| last < 99));
@@ -232,13 +232,13 @@ fn after_a_purge_beyond_the_last_entry_the_log_continues_there() {
 fn an_entry_larger_than_a_segment_gets_a_larger_segment() {
     let dir = tempdir().unwrap();
     let wal = open(dir.path());
-    let mut given = entries(1, 0..3, 10);
-    given.push(entry(1, 3, 300 << 10));
-    given.extend(entries(1, 4..6, 10));
-    append(&wal, given.clone());
+    let mut written = entries(1, 0..3, 10);
+    written.push(entry(1, 3, 300 << 10));
+    written.extend(entries(1, 4..6, 10));
+    append(&wal, written.clone());
     wal.close();
     let wal = open(dir.path());
-    assert_eq!(all(&wal), given);
+    assert_eq!(all(&wal), written);
     wait(|done| wal.purge(id(1, 5), done)).unwrap();
     append(&wal, entries(1, 6..8, 10));
     wal.close();

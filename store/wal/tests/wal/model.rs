@@ -66,7 +66,7 @@ impl Model {
         }
     }
 
-    fn next(&self) -> u64 {
+    fn next_index(&self) -> u64 {
         let last = self.entries.last().map(|entry| entry.id).or(self.purged);
         last.map_or(0, |last| last.index + 1)
     }
@@ -115,7 +115,7 @@ impl Run {
     fn step(&mut self, step: &Step) {
         match step {
             Step::Append { count, len } => {
-                let next = self.model().next();
+                let next = self.model().next_index();
                 let new = entries(self.term, next..next + count, *len);
                 let done = self.change(|model| model.entries.extend(new.clone()));
                 self.wal().append(new, done).unwrap();
@@ -149,9 +149,9 @@ impl Run {
             Step::Flush => self.flush(),
             Step::Restart => {
                 self.wal.take().unwrap().close();
-                let inspected = last_entry(&self.options.dir).unwrap();
+                let last_on_disk = last_entry(&self.options.dir).unwrap();
                 self.open();
-                assert_eq!(inspected, self.wal().state().last);
+                assert_eq!(last_on_disk, self.wal().state().last);
                 let found = Model::of(self.wal());
                 assert_eq!(&found, self.model(), "after a clean restart");
                 self.history = vec![found];
@@ -166,7 +166,7 @@ impl Run {
         let removed = (count * percent / 100).max(1);
         let upto = match self.model().entries.get(removed as usize - 1) {
             Some(entry) => entry.id,
-            None => id(self.term, self.model().next() + removed),
+            None => id(self.term, self.model().next_index() + removed),
         };
         let done = self.change(|model| {
             model.entries.retain(|entry| entry.id.index > upto.index);
@@ -202,7 +202,7 @@ impl Run {
             .any(|model| *model == found);
         assert!(
             matches_history,
-            "acknowledged {acknowledged}: found {found:?} after {:?}",
+            "the log matches no model from change {acknowledged} on: log {found:?}, models {:?}",
             self.history
         );
         self.history = vec![found];

@@ -1,7 +1,7 @@
 //! A file system that simulates power cuts.
 //!
 //! It works on a real directory but keeps in memory what is not durable. A write stays in memory until its file
-//! is synced. The creation, renaming or removal of a file stays there until the directory is synced.
+//! is synced. The creation, renaming or removal of a file stays in memory until the directory is synced.
 //!
 //! So after the process is killed or [`PowerCut::cut`] is called, the directory looks as it would after a
 //! power cut. `kill -9` alone does not test durability, because the kernel still writes its page cache.
@@ -180,10 +180,10 @@ impl Storage for PowerCut {
         for name in Disk.list(dir)? {
             let path = dir.join(&name);
             if name.starts_with(HIDDEN) {
-                let ours = inner.changes.iter().any(
+                let is_ours = inner.changes.iter().any(
                     |change| matches!(change, Change::Create { hidden, .. } if *hidden == path),
                 );
-                if !ours {
+                if !is_ours {
                     fs::remove_file(path)?; // From a process that was killed.
                 }
             } else if !inner.names.contains_key(&path) {
@@ -203,11 +203,11 @@ impl Storage for PowerCut {
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let mut inner = self.lock_if_powered()?;
-        let taken = match inner.names.get(path) {
+        let exists = match inner.names.get(path) {
             Some(node) => node.is_some(),
             None => path.try_exists()?,
         };
-        if taken {
+        if exists {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
         inner.hidden_count += 1;
@@ -262,11 +262,11 @@ impl Storage for PowerCut {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut inner = self.lock_if_powered()?;
-        let (here, elsewhere): (Vec<_>, Vec<_>) = std::mem::take(&mut inner.changes)
+        let (in_dir, elsewhere): (Vec<_>, Vec<_>) = std::mem::take(&mut inner.changes)
             .into_iter()
             .partition(|change| change.target().parent() == Some(dir));
         inner.changes = elsewhere;
-        here.iter().try_for_each(Change::apply)
+        in_dir.iter().try_for_each(Change::apply)
     }
 }
 
@@ -398,14 +398,14 @@ mod tests {
             .unwrap()
             .write_at(&[1; 1000], 300)
             .unwrap();
-        let mut seen = Vec::new();
+        let mut seen_pieces = Vec::new();
         power.cut_keeping(512, |piece| {
             if let Piece::Data { offset, len } = piece {
-                seen.push((*offset, *len));
+                seen_pieces.push((*offset, *len));
             }
-            seen.len() == 2
+            seen_pieces.len() == 2
         });
-        assert_eq!(seen, [(300, 212), (512, 512), (1024, 276)]);
+        assert_eq!(seen_pieces, [(300, 212), (512, 512), (1024, 276)]);
         let bytes = fs::read(&path).unwrap();
         let ones = bytes
             .iter()

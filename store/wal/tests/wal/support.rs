@@ -49,6 +49,7 @@ pub fn append(wal: &Wal, entries: Vec<Entry>) {
     wait(|done| wal.append(entries, done)).unwrap();
 }
 
+/// A callback that ignores the result of a change.
 pub fn ignore() -> Callback {
     Box::new(|_| {})
 }

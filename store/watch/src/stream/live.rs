@@ -1,4 +1,5 @@
-//! Events for live watches. A live watch gets each event as soon as it is published.
+//! Events for live watches. A live watch gets each event as soon as it is published. The hub keeps the latest
+//! revisions in a ring, and puts the numbers of matching revisions ("matches") into the mailbox of the stream.
 
 use super::Stream;
 use crate::{
@@ -11,8 +12,8 @@ impl Stream {
     /// Collects one batch of events from the ring for the live watches. Returns true if there is
     /// more to do.
     pub(super) fn drain_live(&mut self) -> bool {
-        let fetched = self.pending_revisions.wants_matches();
-        if fetched {
+        let checks_mailbox = self.pending_revisions.wants_matches();
+        if checks_mailbox {
             let (matches, fetched_to) = self.hub.take_matches(&self.mailbox);
             self.pending_revisions.add(matches, fetched_to);
         }
@@ -21,12 +22,12 @@ impl Stream {
         }
         let Some(first) = self.pending_revisions.first() else {
             self.live_revision = self.pending_revisions.fetched_to;
-            // If this call did not check the mailbox, ask for another call, which will. Matches that are
-            // still in the mailbox have already woken this stream and will not wake it again.
-            return !fetched;
+            // If this call did not check the mailbox, return true, so that the next call checks it. Matches
+            // that are still in the mailbox have already woken this stream and will not wake it again.
+            return !checks_mailbox;
         };
-        // Check for a pause after the matches are fetched: it may have begun just before their revisions
-        // were published.
+        // Fetch the matches first, and then check whether the stream is paused. The pause may have begun
+        // just before the matching revisions were published.
         if self.is_paused() {
             return true;
         }
@@ -67,8 +68,8 @@ impl Stream {
         }
     }
 
-    /// Turns the live watches into slow ones, because the ring no longer has what they need from
-    /// `first` on. They already have all events before `first`.
+    /// Turns the live watches into slow ones, because the ring no longer has what they need. They
+    /// already have all events before revision `first`, and continue at that revision.
     fn fall_behind(&mut self, first: i64) {
         let mut group = std::mem::replace(&mut self.live_group, Group::new(LIVE));
         group.id = self.new_group_id();
@@ -84,8 +85,8 @@ impl Stream {
     }
 
     pub(super) fn new_group_id(&mut self) -> u64 {
-        let id = self.next_group;
-        self.next_group += 1;
+        let id = self.next_group_id;
+        self.next_group_id += 1;
         id
     }
 }

@@ -18,7 +18,7 @@ impl Stream {
     /// Handles waiting requests. Stops after a progress request: later requests wait until it is done.
     pub(super) fn take_requests(&mut self) {
         for _ in 0..REQUESTS_MAX {
-            if self.progress.is_some() {
+            if self.progress_revision.is_some() {
                 return;
             }
             let Some(requests) = &mut self.requests else {
@@ -75,8 +75,8 @@ impl Stream {
     }
 
     fn start(&mut self, watch_id: i64, mut watcher: Watcher) {
-        // Count the watch before it is registered. If it needs previous records, changes published from now
-        // on then include them.
+        // Count the watch before it is registered. If the watch needs previous records, the changes that
+        // are published from now on include these records.
         add(&self.hub.want_prev_count, i64::from(watcher.prev_kv));
         add(&self.hub.counters.watchers, 1);
         let published = self.hub.register(&self.mailbox, &watcher.scope);
@@ -105,13 +105,13 @@ impl Stream {
     }
 
     fn recheck_permissions(&mut self, recheck: &PermissionRecheck) {
-        let ended = self.watchers.iter().filter(|(_, watcher)| {
+        let denied_watches = self.watchers.iter().filter(|(_, watcher)| {
             let (key, range_end) = watcher.scope.range();
             !(recheck.is_allowed)(key, range_end)
         });
-        let mut ended: Vec<i64> = ended.map(|(watch_id, _)| *watch_id).collect();
-        ended.sort_unstable();
-        for watch_id in ended {
+        let mut denied_ids: Vec<i64> = denied_watches.map(|(watch_id, _)| *watch_id).collect();
+        denied_ids.sort_unstable();
+        for watch_id in denied_ids {
             self.end_watch(watch_id);
             let mut response = empty_response(watch_id, self.hub.published());
             response.canceled = true;
@@ -142,13 +142,13 @@ impl Stream {
             .slow_groups
             .iter_mut()
             .find(|(_, group)| group.id == watcher.group);
-        let Some((&next, group)) = group else {
+        let Some((&next_revision, group)) = group else {
             return;
         };
         group.leave(watch_id, watcher);
         add(&self.hub.counters.slow_watchers, -1);
         if group.watches.is_empty() {
-            self.slow_groups.remove(&next);
+            self.slow_groups.remove(&next_revision);
         }
     }
 
@@ -169,7 +169,7 @@ impl Stream {
                 .push_front(Outgoing::Response(empty_response(NO_WATCH, published)));
             return;
         }
-        self.progress = Some(published);
+        self.progress_revision = Some(published);
     }
 
     fn refuse(&mut self, reason: String) {

@@ -1,4 +1,4 @@
-//! Events for slow watches, which need older revisions: from the ring if it still has them,
+//! Events for slow watches, which need older revisions: from the hub's ring if it still has them,
 //! otherwise from the history of the store.
 
 use std::{collections::btree_map::Entry, sync::Arc};
@@ -15,7 +15,7 @@ use crate::{
     watcher::LIVE,
 };
 
-/// Revisions for a group, complete up to `to`.
+/// The revisions that were read for a group. They have no gap up to revision `to`.
 struct ReadRevisions {
     revisions: Vec<Arc<Revision>>,
     to: i64,
@@ -31,13 +31,13 @@ impl Stream {
             return self.promote(next);
         }
         let want_prev = group.want_prev_count > 0;
-        let compacted = self.hub.store().compact_revision();
-        if next < compacted {
-            return self.cancel_compacted(next, compacted);
+        let compact_revision = self.hub.store().compact_revision();
+        if next < compact_revision {
+            return self.cancel_compacted(next, compact_revision);
         }
         match self.read(next, want_prev).await {
-            // The pause may have begun before these revisions were published. So drop them; the stream
-            // reads them again after the pause.
+            // The stream is paused, and the pause may have begun before these revisions were published.
+            // So drop them; the stream reads them again after the pause.
             Ok(_) if self.is_paused() => {}
             Ok(read) => self.deliver(next, &read),
             // The next call sees that the compact revision has passed `next`, and cancels these
@@ -90,12 +90,12 @@ impl Stream {
         // As in etcd, these responses have the current revision in their header. Read it only now,
         // so that it is not below the revision of any event in the response.
         let header_revision = Some(self.hub.published());
-        let compacted = self.hub.store().compact_revision();
+        let compact_revision = self.hub.store().compact_revision();
         let collected = group.collect(
             &mut self.watchers,
             &read.revisions,
             header_revision,
-            compacted,
+            compact_revision,
             &mut self.out,
         );
         self.count_pending(&collected);
@@ -111,8 +111,8 @@ impl Stream {
         }
     }
 
-    /// Makes the watches of a group live, because they have all published events. They miss no later
-    /// event: the hub adds the matches of every watch to the mailbox, even while the watch is slow.
+    /// Makes the watches of a group live, because they have caught up with the published events. They miss no
+    /// later event: the hub adds the matches of every watch to the mailbox, even while the watch is slow.
     fn promote(&mut self, next: i64) {
         let Some(mut group) = self.slow_groups.remove(&next) else {
             return;
@@ -142,25 +142,26 @@ impl Stream {
     /// Cancels the watches that need revisions below the compact revision. The other watches of the group
     /// are not cancelled, because they start at or after the compact revision. The header of the response
     /// has revision 0, as in etcd.
-    fn cancel_compacted(&mut self, next: i64, compacted: i64) {
+    fn cancel_compacted(&mut self, next: i64, compact_revision: i64) {
         let Some(group) = self.slow_groups.get(&next) else {
             return;
         };
-        let lost = |watch_id: &&i64| {
+        let needs_compacted_revision = |watch_id: &&i64| {
             let watcher = self.watchers.get(watch_id);
-            watcher.is_some_and(|watcher| watcher.min_revision.max(next) < compacted)
+            watcher.is_some_and(|watcher| watcher.min_revision.max(next) < compact_revision)
         };
-        let mut ids: Vec<i64> = group.watches.iter().filter(lost).copied().collect();
+        let lost_watches = group.watches.iter().filter(needs_compacted_revision);
+        let mut ids: Vec<i64> = lost_watches.copied().collect();
         ids.sort_unstable();
         for watch_id in ids {
             self.end_watch(watch_id);
             let mut response = empty_response(watch_id, 0);
             response.canceled = true;
-            response.compact_revision = compacted;
+            response.compact_revision = compact_revision;
             self.out.push_back(Outgoing::Response(response));
         }
         if let Some(group) = self.slow_groups.remove(&next) {
-            self.add_slow_group(compacted.max(next), group);
+            self.add_slow_group(compact_revision.max(next), group);
         }
     }
 

@@ -36,7 +36,7 @@ async fn slow_clients_share_one_memory_limit() {
     let bytes: usize = held_frames.iter().map(|frame| frame.len()).sum();
     assert!(
         bytes <= BUDGET_BYTES + CLIENTS * STREAM_BYTES_MAX,
-        "{bytes} bytes"
+        "the streams hold {bytes} bytes, more than the limit"
     );
     assert!(harness.hub.stats().pending_bytes > 0);
 

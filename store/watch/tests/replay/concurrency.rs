@@ -16,7 +16,7 @@ const FIRST: i64 = 2;
 const LAST: i64 = FIRST - 1 + COMMITS / 3 * 6 + (COMMITS % 3) * (COMMITS % 3 + 1) / 2;
 const STREAMS: u64 = 6;
 /// Number of responses after which a stream replaces its watch with a new one.
-const RESPONSES: u32 = 20;
+const RESPONSES_PER_WATCH: u32 = 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn streams_lose_no_events_during_concurrent_commits() {
@@ -77,7 +77,7 @@ async fn response(stream: &mut Stream) -> WatchResponse {
 
 /// Returns true when the last event has arrived.
 async fn watch_for_a_while(control: &StreamControl, stream: &mut Stream, round: u64) -> bool {
-    // Every second watch begins in the past; every third needs previous records.
+    // Half of the watches begin in the past. A third of the watches need previous records.
     let from_now = round.is_multiple_of(2);
     let start_revision = match from_now {
         true => 0,
@@ -90,29 +90,29 @@ async fn watch_for_a_while(control: &StreamControl, stream: &mut Stream, round: 
         ..all_from(start_revision)
     };
     control.create(request).await.expect("an open stream");
-    let (mut next, mut left) = (start_revision, RESPONSES);
-    while left > 0 {
+    let (mut next_revision, mut responses_left) = (start_revision, RESPONSES_PER_WATCH);
+    while responses_left > 0 {
         let response = response(stream).await;
-        left -= 1;
+        responses_left -= 1;
         // If all commits are published, this watch reads to the end. A new watch would start in the
         // past again and might never reach the end.
         if response.created && revision(&response) >= LAST {
-            left = u32::MAX;
+            responses_left = u32::MAX;
         }
         assert_eq!(response.watch_id, watch_id(round));
         if response.created && from_now {
-            next = revision(&response) + 1;
+            next_revision = revision(&response) + 1;
         }
         for event in &response.events {
             let kv = event.kv.as_ref().expect("a record");
             assert_eq!(
-                kv.mod_revision, next,
+                kv.mod_revision, next_revision,
                 "an event is lost, duplicated or out of order"
             );
             assert_eq!(event.prev_kv.is_some(), prev_kv && kv.version > 1);
-            next += 1;
+            next_revision += 1;
         }
-        if next > LAST {
+        if next_revision > LAST {
             // If this is the `created` response, the watch began after the last event and gets nothing.
             // Then return false: the watch of the next round begins in the past.
             return !response.created;

@@ -24,29 +24,32 @@ async fn publishing_costs_one_match_per_stream_not_per_watch() {
         harness.hub.stats().watchers,
         (STREAMS * WATCHES_PER_STREAM) as u64
     );
-    let mut publishing = Duration::ZERO;
-    let mut pulling = Duration::ZERO;
+    let mut publish_time = Duration::ZERO;
+    let mut pull_time = Duration::ZERO;
     let rounds = 20;
     for _ in 0..rounds {
         let begin = Instant::now();
         harness.write(&[("k", Some("value"))]);
-        publishing += begin.elapsed();
+        publish_time += begin.elapsed();
         let begin = Instant::now();
         for client in &mut clients {
             for _ in 0..WATCHES_PER_STREAM {
                 assert_eq!(client.next().await.events.len(), 1);
             }
         }
-        pulling += begin.elapsed();
+        pull_time += begin.elapsed();
     }
     let events = (rounds * STREAMS * WATCHES_PER_STREAM) as u32;
     println!(
-        "commit and publish {:?} each, pull {:?} an event",
-        publishing / rounds as u32,
-        pulling / events
+        "{:?} to commit and publish one write, {:?} to pull one event",
+        publish_time / rounds as u32,
+        pull_time / events
     );
     assert_eq!(harness.hub.stats().events_total, u64::from(events));
     // Compare two durations of the same run: if publishing did work for each of the ten thousand
     // watches, it would take about as long as pulling ten thousand responses.
-    assert!(publishing * 2 < pulling, "{publishing:?} {pulling:?}");
+    assert!(
+        publish_time * 2 < pull_time,
+        "publishing took {publish_time:?}, pulling took {pull_time:?}"
+    );
 }

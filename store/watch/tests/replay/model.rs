@@ -1,5 +1,5 @@
-//! Compares the events of watches with the history of the store, after random creates, cancels,
-//! commits, slow reads and compactions.
+//! Compares the events of watches with the history of the store. The test runs random steps: it creates
+//! and cancels watches, commits changes, reads responses slowly, and compacts the store.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ enum Step {
     Create {
         from: u8,
         len: u8,
-        /// The watch begins at the current revision + 3 - `back`, or now if `back` is negative.
+        /// The start revision is `current revision + 3 - back`. If `back` is negative, the request has no start revision.
         back: i64,
         prev_kv: bool,
         fragment: bool,
@@ -57,11 +57,11 @@ struct Watch {
     /// The revision at which the watch begins.
     from: i64,
     /// All events before this revision were received.
-    next: i64,
+    next_revision: i64,
     /// The revision in the header of the last response.
     header_revision: i64,
     /// Events of a fragmented response that is not complete yet.
-    partial: Vec<Event>,
+    partial_events: Vec<Event>,
 }
 
 struct TestRun {
@@ -71,7 +71,7 @@ struct TestRun {
     next_id: i64,
 }
 
-fn name(key: u8) -> String {
+fn key_name(key: u8) -> String {
     format!("k{key}")
 }
 
@@ -112,14 +112,14 @@ impl TestRun {
                 filter,
             } => {
                 let mut request = WatchCreateRequest {
-                    key: name(from).into(),
+                    key: key_name(from).into(),
                     prev_kv,
                     fragment,
                     watch_id: self.next_id,
                     ..WatchCreateRequest::default()
                 };
                 if len > 0 {
-                    request.range_end = name(from + len).into();
+                    request.range_end = key_name(from + len).into();
                 }
                 if filter < 2 {
                     request.filters.push(filter.into());
@@ -132,13 +132,22 @@ impl TestRun {
             Step::Cancel(at) => {
                 let id = self.watches.keys().nth(at).copied();
                 if let Some(id) = id {
-                    self.client.control.cancel(id).await.expect("open");
+                    self.client
+                        .control
+                        .cancel(id)
+                        .await
+                        .expect("an open stream");
                     self.pull_until(|response| response.watch_id == id && response.canceled)
                         .await;
                 }
             }
-            // A response is optional; `receive` checks it if there is one.
-            Step::Progress => self.client.control.progress().await.expect("open"),
+            // A progress request may get no response. If it gets one, `receive` checks the response.
+            Step::Progress => self
+                .client
+                .control
+                .progress()
+                .await
+                .expect("an open stream"),
             Step::Pull(count) => {
                 for _ in 0..count {
                     let timeout = std::time::Duration::from_millis(2);
@@ -158,11 +167,16 @@ impl TestRun {
     }
 
     fn commit(&mut self, revisions: &[Vec<(u8, bool)>]) {
-        let named: Vec<Vec<(String, bool)>> = revisions
+        let owned_revisions: Vec<Vec<(String, bool)>> = revisions
             .iter()
-            .map(|writes| writes.iter().map(|(key, put)| (name(*key), *put)).collect())
+            .map(|writes| {
+                writes
+                    .iter()
+                    .map(|(key, put)| (key_name(*key), *put))
+                    .collect()
+            })
             .collect();
-        let revisions: Vec<Vec<(&str, Option<&str>)>> = named
+        let revisions: Vec<Vec<(&str, Option<&str>)>> = owned_revisions
             .iter()
             .map(|writes| {
                 writes
@@ -191,17 +205,17 @@ impl TestRun {
         let watch = Watch {
             request,
             from,
-            next: from,
+            next_revision: from,
             header_revision,
-            partial: Vec::new(),
+            partial_events: Vec::new(),
         };
         self.watches.insert(id, watch);
     }
 
-    async fn pull_until(&mut self, found: impl Fn(&WatchResponse) -> bool) -> WatchResponse {
+    async fn pull_until(&mut self, is_last: impl Fn(&WatchResponse) -> bool) -> WatchResponse {
         loop {
             let response = self.client.next().await;
-            if found(&response) {
+            if is_last(&response) {
                 if response.canceled {
                     self.receive(&response);
                 }
@@ -225,7 +239,7 @@ impl TestRun {
             let watch = self.watches.remove(&id).expect("a watch that exists");
             if response.compact_revision > 0 {
                 assert_eq!(revision(response), 0);
-                assert!(watch.next < response.compact_revision);
+                assert!(watch.next_revision < response.compact_revision);
             }
             return;
         }
@@ -237,56 +251,64 @@ impl TestRun {
             "the revision in the header decreased"
         );
         watch.header_revision = revision(response);
-        watch.partial.extend(response.events.iter().cloned());
+        watch.partial_events.extend(response.events.iter().cloned());
         if response.fragment {
             assert!(watch.request.fragment);
             return;
         }
-        let events = std::mem::take(&mut watch.partial);
+        let events = std::mem::take(&mut watch.partial_events);
         let last = events
             .last()
             .and_then(|e| e.kv.as_ref())
             .expect("an event")
             .mod_revision;
         assert!(last <= revision(response));
-        let expected = expected(changes, watch, last);
-        assert_eq!(events.len(), expected.len(), "of {:?}", watch.request);
+        let expected = expected_changes(changes, watch, last);
+        assert_eq!(
+            events.len(),
+            expected.len(),
+            "wrong number of events for {:?}",
+            watch.request
+        );
         for (event, change) in events.iter().zip(expected) {
-            check(event, change, watch, self.harness.store.compact_revision());
+            check_event(event, change, watch, self.harness.store.compact_revision());
         }
-        watch.next = last + 1;
+        watch.next_revision = last + 1;
     }
 
     /// Checks a progress response: the watch must have all events up to `revision`.
     fn check_progress(&mut self, id: i64, revision: i64) {
         let watch = self.watches.get_mut(&id).expect("a watch that exists");
-        assert!(watch.partial.is_empty(), "progress between fragments");
-        let missed = expected(&self.harness.changes, watch, revision);
-        assert!(missed.is_empty(), "progress overtook {missed:?}");
-        watch.next = watch.next.max(revision + 1);
+        assert!(
+            watch.partial_events.is_empty(),
+            "progress between fragments"
+        );
+        let missed = expected_changes(&self.harness.changes, watch, revision);
+        assert!(missed.is_empty(), "progress came before {missed:?}");
+        watch.next_revision = watch.next_revision.max(revision + 1);
     }
 
     fn is_complete(&self, revision: i64) -> bool {
         let changes = &self.harness.changes;
         let mut watches = self.watches.values();
-        watches.all(|watch| expected(changes, watch, revision).is_empty())
+        watches.all(|watch| expected_changes(changes, watch, revision).is_empty())
             && self.harness.hub.stats().slow_watchers == 0
     }
 
     /// Waits until every watch has all its events, or was cancelled because its events are compacted.
     async fn settle(&mut self) {
         let begin = std::time::Instant::now();
-        let now = self.harness.store.revision();
+        let revision = self.harness.store.revision();
         // More responses can follow even after a silent interval. So stop only when `is_complete` is true.
         while begin.elapsed() < SETTLE_TIMEOUT {
             match self.client.next_within(CHECK_INTERVAL).await {
                 Some(response) => self.receive(&response),
-                None if self.is_complete(now) => break,
+                None if self.is_complete(revision) => break,
                 None => {}
             }
         }
         for id in self.watches.keys().copied().collect::<Vec<_>>() {
-            self.check_progress(id, now);
+            self.check_progress(id, revision);
         }
         assert_eq!(self.harness.hub.stats().pending_events, 0);
         assert_eq!(self.harness.hub.stats().slow_watchers, 0);
@@ -300,26 +322,26 @@ const CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_millis(50)
 const SETTLE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// The events that the watch must get next, up to revision `to`.
-fn expected<'a>(changes: &'a [Change], watch: &Watch, to: i64) -> Vec<&'a Change> {
+fn expected_changes<'a>(changes: &'a [Change], watch: &Watch, to: i64) -> Vec<&'a Change> {
     let request = &watch.request;
-    let inside = |change: &&Change| {
+    let is_expected = |change: &&Change| {
         let key = &change.kv.key;
         let in_scope = match request.range_end.is_empty() {
             true => *key == request.key,
             false => *key >= request.key && *key < request.range_end,
         };
         let filtered = request.filters.contains(&i32::from(change.delete));
-        let from = watch.next.max(watch.from);
+        let from = watch.next_revision.max(watch.from);
         in_scope && !filtered && (from..=to).contains(&change.revision)
     };
-    changes.iter().filter(inside).collect()
+    changes.iter().filter(is_expected).collect()
 }
 
-fn check(event: &Event, change: &Change, watch: &Watch, compacted: i64) {
+fn check_event(event: &Event, change: &Change, watch: &Watch, compact_revision: i64) {
     assert_eq!(event.kv.as_ref(), Some(&change.kv));
     assert_eq!(event.r#type == 1, change.delete);
     // The previous record may only be missing if it was compacted.
-    let may_be_gone = change.revision <= compacted && event.prev_kv.is_none();
+    let may_be_gone = change.revision <= compact_revision && event.prev_kv.is_none();
     if !watch.request.prev_kv {
         assert_eq!(event.prev_kv, None);
     } else if !may_be_gone {

@@ -12,7 +12,7 @@ async fn with_the_planted_fault_progress_comes_before_earlier_events() {
     client.create(key("a")).await;
     assert!(client.next().await.created);
     harness.write(&[("a", Some("1"))]);
-    client.control.progress().await.expect("open");
+    client.control.progress().await.expect("the stream is open");
     let progress = client.next().await;
     assert_eq!((progress.watch_id, revision(&progress)), (-1, 2));
     assert_eq!(

@@ -50,33 +50,33 @@ async fn watch_ids_follow_etcds_rules() {
             ..key("a")
         })
         .await;
-    let refused = client.next().await;
+    let refusal = client.next().await;
     assert_eq!(
-        (refused.watch_id, refused.created, refused.canceled),
+        (refusal.watch_id, refusal.created, refusal.canceled),
         (-1, true, true)
     );
-    assert_eq!(refused.cancel_reason, "duplicate");
+    assert_eq!(refusal.cancel_reason, "duplicate");
     client.create(range("b", "a")).await;
     assert_eq!(client.next().await.cancel_reason, "empty");
     client.create(all_from(-1)).await;
-    let refused = client.next().await;
+    let refusal = client.next().await;
     assert_eq!(
-        (refused.cancel_reason.as_str(), refused.compact_revision),
+        (refusal.cancel_reason.as_str(), refusal.compact_revision),
         ("compacted", 0)
     );
     client
         .control
         .refuse("not allowed".into())
         .await
-        .expect("open");
-    let refused = client.next().await;
+        .expect("an open stream");
+    let refusal = client.next().await;
     assert_eq!(
-        (refused.watch_id, refused.cancel_reason.as_str()),
+        (refusal.watch_id, refusal.cancel_reason.as_str()),
         (-1, "not allowed")
     );
 
-    client.control.cancel(77).await.expect("open");
-    client.control.cancel(1).await.expect("open");
+    client.control.cancel(77).await.expect("an open stream");
+    client.control.cancel(1).await.expect("an open stream");
     let canceled = client.next().await;
     assert_eq!(
         (canceled.watch_id, canceled.canceled, canceled.created),
@@ -156,12 +156,12 @@ async fn a_watch_can_begin_in_the_past_or_in_the_future() {
     );
     for at in 5..=7 {
         harness.write(&[("a", Some("x"))]);
-        let mut ids = vec![client.next().await, client.next().await];
+        let mut responses = vec![client.next().await, client.next().await];
         if at == 7 {
-            ids.push(client.next().await);
+            responses.push(client.next().await);
         }
-        assert!(ids.iter().all(|r| keys(r) == [("a".into(), at)]));
-        let mut ids: Vec<_> = ids.iter().map(|r| r.watch_id).collect();
+        assert!(responses.iter().all(|r| keys(r) == [("a".into(), at)]));
+        let mut ids: Vec<_> = responses.iter().map(|r| r.watch_id).collect();
         ids.sort_unstable();
         assert_eq!(ids, if at == 7 { vec![0, 1, 2] } else { vec![0, 2] });
     }
@@ -197,7 +197,7 @@ async fn a_progress_request_needs_all_watches_to_be_up_to_date() {
     let mut harness = Harness::new(options());
     harness.write(&[("a", Some("1"))]);
     let mut client = Client::new(&harness);
-    client.control.progress().await.expect("open");
+    client.control.progress().await.expect("an open stream");
     assert_eq!(
         client.next_within(NO_RESPONSE_TIME).await,
         None,
@@ -206,15 +206,15 @@ async fn a_progress_request_needs_all_watches_to_be_up_to_date() {
     client.create(key("a")).await;
     assert!(client.next().await.created);
     harness.write(&[("b", Some("1")), ("b", Some("2"))]);
-    client.control.progress().await.expect("open");
-    client.control.progress().await.expect("open");
+    client.control.progress().await.expect("an open stream");
+    client.control.progress().await.expect("an open stream");
     for _ in 0..2 {
         let progress = client.next().await;
         assert_eq!((progress.watch_id, revision(&progress)), (-1, 4));
         assert!(progress.events.is_empty());
     }
     harness.write(&[("a", Some("2"))]);
-    client.control.progress().await.expect("open");
+    client.control.progress().await.expect("an open stream");
     assert_eq!(
         keys(&client.next().await),
         [("a".into(), 5)],
@@ -229,11 +229,11 @@ async fn a_progress_request_needs_all_watches_to_be_up_to_date() {
         })
         .await;
     assert!(client.next().await.created);
-    client.control.progress().await.expect("open");
+    client.control.progress().await.expect("an open stream");
     assert_eq!(
         client.next_within(NO_RESPONSE_TIME).await,
         None,
-        "one watch begins in the future"
+        "no response while a watch begins in the future"
     );
 }
 
@@ -253,14 +253,14 @@ async fn idle_watches_get_progress_notifications() {
         })
         .await;
     client.create(key("a")).await;
-    let future = WatchCreateRequest {
+    let future_watch = WatchCreateRequest {
         start_revision: 50,
         ..key("a")
     };
     client
         .create(WatchCreateRequest {
             progress_notify: true,
-            ..future
+            ..future_watch
         })
         .await;
     for _ in 0..3 {
@@ -274,7 +274,7 @@ async fn idle_watches_get_progress_notifications() {
     }
     assert!(
         begin.elapsed() >= Duration::from_millis(200),
-        "1 ms is raised to 100 ms"
+        "the progress interval of 1 ms must be raised to the minimum of 100 ms"
     );
 }
 
@@ -348,8 +348,9 @@ async fn a_previous_record_that_was_not_published_is_read_from_the_history() {
 async fn events_continue_after_half_close_and_end_when_the_hub_closes() {
     let mut harness = Harness::new(options());
     let Client { control, stream } = Client::new(&harness);
-    control.create(key("a")).await.expect("open");
+    control.create(key("a")).await.expect("an open stream");
     drop(control);
+    // `Client` needs a control, so it gets the control of another stream. That stream is dropped at once.
     let (control, _) = harness.hub.open_stream();
     let mut client = Client { control, stream };
     assert!(client.next().await.created);
@@ -359,7 +360,7 @@ async fn events_continue_after_half_close_and_end_when_the_hub_closes() {
     assert_eq!(client.stream.next().await, None);
     assert!(
         client.control.create(key("a")).await.is_err(),
-        "the stream of this control is dropped"
+        "a control must fail after its stream was dropped"
     );
     let (_, mut later_stream) = harness.hub.open_stream();
     assert_eq!(later_stream.next().await, None);
@@ -392,7 +393,7 @@ async fn a_stream_that_is_too_slow_for_the_ring_gets_all_events() {
     }
     assert_eq!(seen[0], (2..3002).collect::<Vec<_>>());
     assert!(seen[1].windows(2).all(|pair| pair[1] == pair[0] + 10));
-    client.control.progress().await.expect("open");
+    client.control.progress().await.expect("an open stream");
     assert_eq!(revision(&client.next().await), 3001);
     assert_eq!(harness.hub.stats().slow_watchers, 0);
     assert_eq!(harness.hub.stats().pending_events, 0);
@@ -452,7 +453,7 @@ async fn after_a_snapshot_missed_events_are_read_from_the_new_store() {
         keys(&client.next().await),
         [("b".into(), 3), ("c".into(), 4)]
     );
-    client.control.progress().await.expect("open");
+    client.control.progress().await.expect("an open stream");
     assert_eq!(revision(&client.next().await), 4);
     // From now on the old hub gets the commits of the new store.
     std::mem::swap(&mut newer_harness.hub, &mut harness.hub);

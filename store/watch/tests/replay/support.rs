@@ -1,4 +1,4 @@
-//! `Harness` uses a store and a hub in the same way as apply does. `Client` is the client of one stream.
+//! `Harness` uses a store and a hub in the same way as the applier does. `Client` is the client of one stream.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ pub struct Harness {
     pub hub: Hub,
     pub store: Store,
     pub writer: Writer,
-    /// All changes so far, with previous records.
+    /// All changes so far, each with the previous record of its key.
     pub changes: Vec<Change>,
     _dir: tempfile::TempDir,
 }
@@ -107,7 +107,7 @@ impl Harness {
         batch.commit(Bytes::new()).expect("a commit");
     }
 
-    /// Records the new changes with previous records, before a compaction can remove them.
+    /// Copies the new changes from the store to `self.changes`, before a compaction can remove them.
     fn record_changes(&mut self) {
         let from = self.changes.last().map_or(2, |change| change.revision + 1);
         let to = self.store.revision();

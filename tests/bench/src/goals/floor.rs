@@ -19,7 +19,7 @@ use crate::workloads::{VALUE_SIZE, random_puts};
 
 /// The goal: a put takes at most this many times as long as its floor.
 pub const GOAL: f64 = 1.25;
-/// How often the put and each part of the floor are measured.
+/// How many times the put and each part of the floor are measured.
 const SAMPLES: f64 = 2_000.0;
 /// About the size of the log entry of a put.
 const ENTRY_BYTES: usize = VALUE_SIZE + 64;
@@ -35,8 +35,8 @@ pub fn measure(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<
     // Use only the leader, because a put through a follower needs a second round trip.
     let leader = cluster.client.with_endpoint(&cluster.find_leader()?);
     let empty_calls = format!("range missing --consistency s --total {samples}");
-    readings.set(CALL, leader.load(1, 1, &empty_calls)?.p50 * 1e6);
-    readings.set(PUT, leader.load(1, 1, &random_puts(samples))?.p50 * 1e6);
+    readings.set(CALL, leader.run_load(1, 1, &empty_calls)?.p50 * 1e6);
+    readings.set(PUT, leader.run_load(1, 1, &random_puts(samples))?.p50 * 1e6);
     let sync = measure_sync(&leader.folder.join("floor"), samples);
     readings.set(SYNC, sync.context("cannot measure fdatasync")?);
     let round_trip = measure_round_trip(samples);
@@ -47,7 +47,7 @@ pub fn measure(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<
     Ok(())
 }
 
-/// The floor and our put in each round.
+/// Returns a pair for each round: the floor, and the time of a put in Mainstay.
 pub fn collect_pairs(rounds: &[[Readings; 2]]) -> Vec<[f64; 2]> {
     let pair = |[_, ours]: &[Readings; 2]| {
         let floor = ours.get(CALL)? + ours.get(SYNC)? + ours.get(ROUND_TRIP)?;

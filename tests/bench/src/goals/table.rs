@@ -12,7 +12,7 @@ pub fn table(
     heartbeats: Option<&HeartbeatResults>,
     scale: f64,
 ) -> String {
-    let busiest = |load, request: &str| {
+    let busiest_thread_row = |load, request: &str| {
         let share = busiest_share(load, rounds)?;
         let figure = format!(
             "CPU of the busiest thread (`{}`) for {request}",
@@ -20,17 +20,17 @@ pub fn table(
         );
         share_row(&figure, &share)
     };
-    let total = |load, request: &str| {
+    let all_threads_row = |load, request: &str| {
         let figure = format!("CPU of all members for {request}");
         share_row(&figure, &total_share(load, rounds)?)
     };
     let rows = [
-        busiest(PUT, "a put"),
-        busiest(READ, "a linearizable read of one key"),
-        total(PUT, "a put"),
+        busiest_thread_row(PUT, "a put"),
+        busiest_thread_row(READ, "a linearizable read of one key"),
+        all_threads_row(PUT, "a put"),
         quantity_row("put.rate", rounds),
         quantity_row("range.rate", rounds),
-        total(READ, "a linearizable read of one key"),
+        all_threads_row(READ, "a linearizable read of one key"),
         floor_row(rounds),
         quantity_row("list.rate", rounds),
         quantity_row("put-memory.rss", rounds),
@@ -53,22 +53,22 @@ pub fn table(
 }
 
 fn share_row(figure: &str, share: &Share<'_>) -> Option<String> {
-    let compared = compare_values(&share.pairs, 2, "us")?;
-    Some(row(figure, compared, share.goal, Better::Lower))
+    let comparison = compare_values(&share.pairs, 2, "us")?;
+    Some(row(figure, comparison, share.goal, Better::Lower))
 }
 
 fn quantity_row(key: &str, rounds: &[[Readings; 2]]) -> Option<String> {
     let quantity = QUANTITIES.iter().find(|quantity| quantity.key == key)?;
     let pairs = collect_pairs(key, rounds);
-    let compared = compare_values(&pairs, quantity.decimals, quantity.unit)?;
+    let comparison = compare_values(&pairs, quantity.decimals, quantity.unit)?;
     let figure = format!("{}: {}", quantity.load, quantity.name);
-    Some(row(&figure, compared, quantity.goal, quantity.better))
+    Some(row(&figure, comparison, quantity.goal, quantity.better))
 }
 
 fn floor_row(rounds: &[[Readings; 2]]) -> Option<String> {
-    let compared = compare_values(&floor::collect_pairs(rounds), 0, "us")?;
+    let comparison = compare_values(&floor::collect_pairs(rounds), 0, "us")?;
     let figure = "put, 1 client: median latency, compared with the floor";
-    Some(row(figure, compared, Some(floor::GOAL), Better::Lower))
+    Some(row(figure, comparison, Some(floor::GOAL), Better::Lower))
 }
 
 fn row(figure: &str, (cells, ratio): (String, f64), goal: Option<f64>, better: Better) -> String {
@@ -85,8 +85,8 @@ fn heartbeat_row(results: &HeartbeatResults) -> String {
     for suite in &results.failed_suites {
         ours.push_str(&format!("; `{suite}` failed"));
     }
-    let is_short = results.max_gap_millis.is_some_and(|gap| gap <= GOAL_MILLIS);
-    let outcome = describe_outcome(is_short && results.failed_suites.is_empty());
+    let is_gap_short = results.max_gap_millis.is_some_and(|gap| gap <= GOAL_MILLIS);
+    let outcome = describe_outcome(is_gap_short && results.failed_suites.is_empty());
     format!(
         "| hostile and heavy clients: longest gap between heartbeats |  | {ours} |  | \
          {GOAL_MILLIS} ms, {outcome} |"
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_busiest_thread_is_not_a_client_thread() {
+    fn client_threads_do_not_count_as_the_busiest_thread() {
         let etcd = Readings::of(&[("put-cpu.all threads", 200.0)]);
         let ours = Readings::of(&[
             ("put-cpu.all threads", 60.0),

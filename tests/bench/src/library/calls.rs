@@ -79,14 +79,14 @@ where
     C: Clone + Send + Sync + 'static,
     F: Future<Output = Result<()>> + Send,
 {
-    let next = Arc::new(AtomicU64::new(0));
+    let next_number = Arc::new(AtomicU64::new(0));
     measure(OPERATIONS, async {
         let mut tasks = JoinSet::new();
         for _ in 0..CONCURRENCY {
-            let (next, client) = (next.clone(), client.clone());
+            let (next_number, client) = (next_number.clone(), client.clone());
             tasks.spawn(async move {
                 loop {
-                    let number = next.fetch_add(1, Ordering::Relaxed);
+                    let number = next_number.fetch_add(1, Ordering::Relaxed);
                     if number >= OPERATIONS {
                         return anyhow::Ok(());
                     }

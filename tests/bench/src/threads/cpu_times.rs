@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use anyhow::Result;
 use procfs::process::{Process, Stat, Task};
 
-/// Stands for all threads of all members in the results.
+/// In the results, this name stands for all threads of all members.
 pub const ALL_THREADS: &str = "all threads";
 
 /// The CPU seconds that the members have used since they started.
@@ -41,7 +41,7 @@ impl CpuTimes {
         let total = self.total - earlier.total;
         let mut busiest = BTreeMap::from([(ALL_THREADS.to_owned(), total)]);
         for (id, (name, time)) in &self.threads {
-            // A thread that has started since then has no earlier time.
+            // A thread that has started after the earlier reading has no earlier time.
             let before = earlier.threads.get(id).map_or(0.0, |(_, time)| *time);
             let used = busiest.entry(name.clone()).or_insert(0.0);
             *used = used.max(time - before);

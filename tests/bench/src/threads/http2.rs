@@ -26,7 +26,7 @@ const END_HEADERS: u8 = 4;
 
 /// The flow-control window of a new connection.
 const FIRST_WINDOW_BYTES: usize = 65_535;
-/// The client adds this to its receive window once. No workload receives more on one connection.
+/// The client adds this number to its receive window once. No workload receives more on one connection.
 const RECEIVE_WINDOW_BYTES: u32 = 1 << 30;
 const READ_BYTES: usize = 64 << 10;
 
@@ -66,15 +66,15 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Makes one call for each message, `concurrent` at a time. Each message and each response must fit
-    /// into one frame of 16 KiB.
-    pub async fn call(&mut self, path: &str, messages: &[Bytes], concurrent: usize) -> Result<()> {
+    /// Makes one call for each message. `calls_max` limits how many calls run at the same time. Each
+    /// message and each response must fit into one frame of 16 KiB.
+    pub async fn call(&mut self, path: &str, messages: &[Bytes], calls_max: usize) -> Result<()> {
         let first_headers = first_headers(path);
         (self.responses, self.messages) = (0, 0);
         let mut sent = 0;
         while self.responses < messages.len() {
             while let Some(message) = messages.get(sent)
-                && sent < self.responses + concurrent
+                && sent < self.responses + calls_max
                 && message.len() <= self.send_window
             {
                 let headers = match sent {

@@ -1,5 +1,5 @@
-//! A client that needs little CPU time, so that the members get most of it. It uses few connections,
-//! and its requests are encoded before the measurement.
+//! A client that needs little CPU time, so that the members get most of the CPU. The client uses few
+//! connections, and its requests are encoded before the measurement.
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use prost::Message;
 
 use super::http2::Connection;
 
-/// The number of clients that share the connections. Each client has one request at a time.
+/// The number of clients that a [`LeanClient`] simulates. They share its connections, and each has one request at a time.
 pub const CLIENTS: usize = 1000;
 const CONNECTIONS_PER_MEMBER: usize = 4;
 
@@ -26,7 +26,7 @@ impl LeanClient {
         Ok(LeanClient { connections })
     }
 
-    /// Divides the messages between the clients, and waits until all of them have their responses.
+    /// Divides the messages between the simulated clients, and waits until every message has its response.
     /// `method` has the form `KV/Put`.
     pub async fn send(&mut self, method: &str, messages: &[Bytes]) -> Result<()> {
         let path = format!("/etcdserverpb.{method}");

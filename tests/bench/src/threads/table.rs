@@ -7,8 +7,8 @@ use super::{LOADS, PUT, READ};
 use crate::readings::{Better, Readings};
 use crate::report::{Spread, compare_values, describe_goal, describe_run};
 
-/// A member starts more threads with these names on a machine with more cores, so they do not limit the
-/// throughput.
+/// The names of threads that do not limit the throughput: on a machine with more cores, a member starts
+/// more of these threads.
 pub const SCALING_THREADS: [&str; 3] = ["client", "scan", "blocking"];
 /// A thread is not shown if its CPU time, divided by that of all threads of etcd, is less than this.
 const MIN_RATIO: f64 = 0.002;
@@ -18,7 +18,7 @@ pub struct Share<'a> {
     pub thread: &'a str,
     /// For each round, two CPU times in microseconds: that of all threads of etcd, and that of our thread.
     pub pairs: Vec<[f64; 2]>,
-    /// The ratio that we want to reach.
+    /// The ratio that we want to reach: our CPU time divided by that of etcd.
     pub goal: Option<f64>,
 }
 
@@ -39,7 +39,7 @@ pub fn table(rounds: &[[Readings; 2]], scale: f64) -> String {
         "CPU time for one request. On a machine with many cores, the busiest thread limits the \
          throughput: the last column shows how many requests a thread can process.\n"
             .to_owned(),
-        "| request | thread | etcd 3.7.1, all threads | Mainstay | ratio (min to max) | goal | at most |"
+        "| request | thread | etcd 3.7.1, all threads | Mainstay | ratio (min to max) | goal | maximum rate |"
             .to_owned(),
         "|---|---|---|---|---|---|---|".to_owned(),
     ];
@@ -109,8 +109,8 @@ fn goals(load: &str) -> (Option<f64>, Option<f64>) {
     }
 }
 
-/// For each thread of our members, the CPU time of all threads of etcd and that of this thread in each
-/// round.
+/// Returns pairs of CPU times for each thread of our members, one pair per round. A pair has the time of
+/// all threads of etcd, then the time of our thread.
 fn compare_threads<'a>(
     load: &str,
     rounds: &'a [[Readings; 2]],

@@ -41,11 +41,11 @@ const NICENESS: i32 = 5;
 
 const THREADS: usize = 2;
 
-/// Returns the cases whose clients log in (`authenticated`), or those whose clients never log in. The
-/// returned cases share a cluster.
+/// If `authenticated` is true, returns the cases whose clients log in. Otherwise returns the cases whose
+/// clients never log in. The returned cases share a cluster.
 pub fn cases(authenticated: bool) -> Vec<super::Case> {
-    // One run can contain cases of both suites. If the first suite fails, its directory stays, so
-    // the second one needs another directory.
+    // One run can contain the suites `abuse` and `unauthenticated`. If the first suite fails, its
+    // directory stays, so the second one needs another directory.
     let folder = match authenticated {
         true => "abuse",
         false => "unauthenticated",
@@ -54,9 +54,9 @@ pub fn cases(authenticated: bool) -> Vec<super::Case> {
         raise_open_file_limit();
         block_on(TestCluster::start(options, folder))
     });
-    let mut chosen = cases::all();
-    chosen.retain(|case| case.is_authenticated == authenticated);
-    for case in chosen {
+    let mut suite_cases = cases::all();
+    suite_cases.retain(|case| case.is_authenticated == authenticated);
+    for case in suite_cases {
         cases.add(case.name, move |_, test_cluster: &mut TestCluster| {
             test_cluster.run_check(|test_cluster| {
                 let (line, problems) = block_on(run_case(test_cluster, &case))?;
@@ -76,7 +76,7 @@ pub fn cases(authenticated: bool) -> Vec<super::Case> {
     cases.into_cases()
 }
 
-/// Runs one case. Returns its line in the report and the problems.
+/// Runs one case. Returns the report line of the case, and the problems that were found.
 async fn run_case(
     test_cluster: &mut TestCluster,
     case: &Case,
@@ -103,8 +103,8 @@ async fn run_clients(case: &Case, target: Target) -> anyhow::Result<usize> {
         false => CASE_TIMEOUT,
     };
     let threads = ClientThreads::start()?;
-    let clients = threads.0.as_ref().context("the threads have ended")?;
-    let result = timeout(limit, clients.spawn((case.run)(target))).await;
+    let runtime = threads.0.as_ref().context("the threads have ended")?;
+    let result = timeout(limit, runtime.spawn((case.run)(target))).await;
     result.with_context(|| format!("the clients did not finish within {limit:?}"))??
 }
 

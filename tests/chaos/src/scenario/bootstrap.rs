@@ -1,4 +1,4 @@
-//! New clusters, refused starts, and clean shutdown.
+//! New clusters, members that refuse to start, and clean shutdown.
 
 use std::{process::Command, time::Duration};
 
@@ -22,7 +22,7 @@ const START_GAP: Duration = Duration::from_secs(3);
 const REFUSAL_WAIT: Duration = Duration::from_secs(4);
 
 /// The time limit of a clean shutdown, including the transfer of leadership and a flush.
-const END_TIMEOUT: Duration = Duration::from_secs(8);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The election timeout. It is long, so that a fast change of the leader proves that no follower waited for
 /// this timeout.
@@ -30,7 +30,7 @@ const ELECTION_MILLIS: u64 = 3000;
 const HEARTBEAT_MILLIS: u64 = 100;
 
 /// The longest time that a put may take while leadership is transferred.
-const HANDOVER_MAX: Duration = Duration::from_millis(1500);
+const PUT_DURATION_MAX: Duration = Duration::from_millis(1500);
 
 pub fn cases(_flags: &Flags) -> Vec<Case> {
     vec![
@@ -165,20 +165,20 @@ async fn stop_leader(options: &Options) -> anyhow::Result<()> {
     cluster.recover().await?;
     let leader = cluster.leader().await.context("no leader")?;
     let other = cluster.connect()?.swap_remove((leader + 1) % 3);
-    let terminated = Instant::now();
+    let terminated_at = Instant::now();
     cluster.members[leader].terminate()?;
     let mut longest = Duration::ZERO;
-    while terminated.elapsed() < Duration::from_millis(ELECTION_MILLIS) {
+    while terminated_at.elapsed() < Duration::from_millis(ELECTION_MILLIS) {
         let started = Instant::now();
         let put = convert::put("transfer", "yes", 0, false);
         other.kv().put(put).await?;
         longest = longest.max(started.elapsed());
     }
     let leader = &mut cluster.members[leader];
-    let status = leader.wait_exit(END_TIMEOUT, sleep).await?;
+    let status = leader.wait_exit(SHUTDOWN_TIMEOUT, sleep).await?;
     println!("the longest put took {longest:.0?}; the leader exited with {status}");
     ensure!(status.success(), "the leader exited with {status}");
-    ensure!(longest <= HANDOVER_MAX, "a put took {longest:?}");
+    ensure!(longest <= PUT_DURATION_MAX, "a put took {longest:?}");
     Ok(())
 }
 
@@ -189,7 +189,7 @@ async fn stop_all(options: &Options) -> anyhow::Result<()> {
         member.terminate()?;
     }
     for member in &mut cluster.members {
-        let status = member.wait_exit(END_TIMEOUT, sleep).await?;
+        let status = member.wait_exit(SHUTDOWN_TIMEOUT, sleep).await?;
         let (name, duration) = (&member.name, started.elapsed());
         println!("{name} exited with {status} after {duration:.1?}");
         ensure!(status.success(), "{name} exited with {status}");
@@ -197,7 +197,7 @@ async fn stop_all(options: &Options) -> anyhow::Result<()> {
     cluster.recover().await
 }
 
-/// Runs the server until it exits, at most 10 seconds.
+/// Runs the server until it exits, but for at most 10 seconds.
 fn run_server(options: &Options, flags: &[String]) -> anyhow::Result<CommandOutput> {
     let mut server = Command::new("timeout");
     command::run(server.arg("10").arg(&options.bin).args(flags), "")

@@ -25,7 +25,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 /// The size of each value. Large, so that the member soon needs more space.
 const VALUE_BYTES: usize = 20_000;
 
-const CLIENT: u32 = 99;
+const CLIENT_ID: u32 = 99;
 
 /// # Errors
 /// If the scenario cannot run on this machine.
@@ -45,8 +45,9 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     let mut session = Session::start(options, "disk-full", &setup, config, &mut random).await?;
     sleep(Duration::from_secs(2)).await;
     let start = session.recorder.now();
-    let filled = session.cluster.disks[VICTIM].fill()?;
-    println!("filled the last {} MiB of member {VICTIM}", filled >> 20);
+    let filled_bytes = session.cluster.disks[VICTIM].fill()?;
+    let mebibytes = filled_bytes >> 20;
+    println!("filled the last {mebibytes} MiB on the disk of member {VICTIM}");
     let exited = wait_for_exit(&mut session).await;
     tally.outcome("the member with the full disk stops", exited);
     let logged = check_log(options, &session);
@@ -67,7 +68,7 @@ async fn wait_for_exit(session: &mut Session) -> anyhow::Result<()> {
     let status = member.wait_exit(STOP_TIMEOUT, sleep).await?;
     println!("member {VICTIM} exited with {status}");
     if status.success() {
-        bail!("it exited with code 0, expected an error");
+        bail!("the member exited with code 0, expected an error");
     }
     Ok(())
 }
@@ -94,7 +95,7 @@ async fn write_to_others(session: &mut Session) -> anyhow::Result<()> {
     others.retain(|member| *member != VICTIM);
     session.cluster.wait_serving(&others, HEAL_TIMEOUT).await?;
     for member in others {
-        let mut client = session.client(CLIENT, Some(member))?;
+        let mut client = session.client(CLIENT_ID, Some(member))?;
         let value = format!("while-full-{member}");
         let put = client.call(Request::put("k0", &value)).await;
         if !matches!(put, Outcome::Ok(_)) {

@@ -1,4 +1,4 @@
-//! Kills, pauses and power cuts under load, on a seeded schedule.
+//! Kills members, pauses them and cuts their power while clients send requests. The seed determines the schedule.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -53,9 +53,9 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that the history is not too small for the length of the run. An empty history would pass all
-/// checkers.
-fn missing_operations(history: &History, options: &Options, kinds: usize) -> Vec<String> {
+/// Describes each count of operations or faults that is too low for the length of the run. This check is
+/// necessary because an empty history would pass all checkers.
+fn missing_operations(history: &History, options: &Options, kind_count: usize) -> Vec<String> {
     let operations = history.operations.iter();
     let unknown = operations.filter(|op| op.is_unknown()).count();
     let answered = history.answered().map(|(operation, _)| &operation.request);
@@ -64,14 +64,14 @@ fn missing_operations(history: &History, options: &Options, kinds: usize) -> Vec
     let events = replies().map(|reply| reply.events.len()).sum();
     let progress = replies().filter(|reply| reply.is_progress()).count();
     let seconds = options.flags.seconds as usize;
-    let responses = seconds * MIN_RESPONSES_PER_SECOND;
+    let min_count = seconds * MIN_RESPONSES_PER_SECOND;
     let counts = [
-        ("answered operations", history.answered().count(), responses),
-        ("unknown outcomes", unknown, kinds),
+        ("answered operations", history.answered().count(), min_count),
+        ("unknown outcomes", unknown, kind_count),
         ("watch events", events, seconds * 20),
         ("progress responses", progress, seconds),
         ("lease renewals", renewals.count(), seconds / 4),
-        ("kinds of fault", kinds, expected_kinds(options)),
+        ("kinds of fault", kind_count, expected_kinds(options)),
     ];
     let too_few = counts.into_iter().filter(|(_, count, min)| count < min);
     too_few

@@ -49,10 +49,10 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     let healthy = check_healthy(&mut cluster).await;
     tally.outcome("random messages to every method", healthy);
 
-    let chosen = options.seed as usize % cluster.members.len();
-    let connection = cluster.connect()?.swap_remove(chosen);
-    let for_metadata = cluster.connect()?.swap_remove(chosen);
-    let problems = cases::run(&connection, &for_metadata, options.is_etcd()).await;
+    let member = options.seed as usize % cluster.members.len();
+    let connection = cluster.connect()?.swap_remove(member);
+    let metadata_connection = cluster.connect()?.swap_remove(member);
+    let problems = cases::run(&connection, &metadata_connection, options.is_etcd()).await;
     let name = "requests beyond limits and with extreme numbers get etcd's error";
     tally.check(name, &problems);
     let healthy = check_healthy(&mut cluster).await;

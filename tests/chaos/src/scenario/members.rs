@@ -57,8 +57,8 @@ async fn run_under_load(options: &Options, tally: &mut Tally) -> anyhow::Result<
     Ok(())
 }
 
-/// Runs a step and records it as a fault. A step can change the leader, and a new leader restarts the time
-/// to live of all leases. The checker must know when that can happen.
+/// Runs a step and records it as a fault, because the checker must know when the leader can change: a new
+/// leader restarts the time to live of all leases.
 async fn step(
     recorder: &Recorder,
     tally: &mut Tally,
@@ -83,14 +83,14 @@ async fn replace_leader(cluster: &mut Cluster) -> anyhow::Result<()> {
     let leader = cluster.leader().await.context("no leader")?;
     let id = list(cluster, leader).await?.id_of(cluster, leader)?;
     remove(cluster, leader, id).await?;
-    let removed = Instant::now();
-    while cluster.leader().await.is_none_or(|now| now == leader) {
-        if removed.elapsed() > NEW_LEADER_MAX {
-            bail!("no new leader after {:?}", removed.elapsed());
+    let removed_at = Instant::now();
+    while cluster.leader().await.is_none_or(|index| index == leader) {
+        if removed_at.elapsed() > NEW_LEADER_MAX {
+            bail!("no new leader after {:?}", removed_at.elapsed());
         }
         sleep(Duration::from_millis(20)).await;
     }
-    println!("new leader after {:.0?}", removed.elapsed());
+    println!("new leader after {:.0?}", removed_at.elapsed());
     wait_exit_code(cluster, leader, 0).await?;
     change::add_again(cluster, leader, false).await
 }
@@ -116,7 +116,7 @@ async fn replace_dead_member(cluster: &mut Cluster) -> anyhow::Result<()> {
 /// must agree on the membership.
 async fn kill_during_changes(cluster: &mut Cluster, random: &mut StdRng) -> anyhow::Result<()> {
     for round in 0..KILL_ROUNDS {
-        // Without this pause the removal could be rejected. Then no change would be in progress
+        // Without this sleep the removal could be rejected. Then no change would be in progress
         // when the member is killed.
         sleep(separate_clusters::STABLE_TIME).await;
         let leader = cluster.leader().await.context("no leader")?;
@@ -132,9 +132,9 @@ async fn kill_during_changes(cluster: &mut Cluster, random: &mut StdRng) -> anyh
         cluster.members[victim].start()?;
         let others = [leader, contact];
         cluster.wait_serving(&others, HEAL_TIMEOUT).await?;
-        let was_lost = list(cluster, contact).await?.has(id);
-        println!("round {round}: the member is still in the list: {was_lost}");
-        if was_lost {
+        let is_still_listed = list(cluster, contact).await?.has(id);
+        println!("round {round}: the member is still in the list: {is_still_listed}");
+        if is_still_listed {
             remove(cluster, contact, id).await?;
         }
         wait_exit_code(cluster, removed, 0).await?;

@@ -3,8 +3,8 @@
 //! They prove that the tests can fail. A server built with the feature `planted-faults` reads
 //! `MAINSTAY_PLANTED_FAULT` and then has one bug. For each bug there is a scenario that exposes it. The
 //! scenario runs twice: without the fault it must pass, and with the fault it must fail for the right
-//! reason. etcd has no such build, but two of the faults can be caused from outside: with a flag that
-//! disables fdatasync, and with reads that are sent as serializable.
+//! reason. etcd has no build with planted faults, but the test can cause two of the faults from outside: with
+//! a flag that disables fdatasync, and with reads that are sent as serializable.
 
 use std::{sync::Arc, time::Duration};
 
@@ -33,7 +33,7 @@ enum Planted {
     AckBeforeFsync,
     /// A linearizable read returns the member's own applied state.
     ReadWithoutReadIndex,
-    /// The applied index is committed separately from the effects of its entry.
+    /// The store commits the applied index separately from the effects of the log entry.
     AppliedIndexApart,
     /// A progress response is sent before queued events.
     ProgressBeforeEvents,
@@ -55,10 +55,10 @@ const READ_ROUNDS: u32 = 12;
 /// The time limit of a read. It includes the time for which the member is paused.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Ids of additional clients. `READERS` and `PROGRESS_WATCHERS` are each the first of six consecutive ids.
-const READERS: u32 = 100;
+/// Ids of additional clients. There are six readers and six progress watchers, with consecutive ids.
+const FIRST_READER: u32 = 100;
 const WRITER: u32 = 99;
-const PROGRESS_WATCHERS: u32 = 120;
+const FIRST_PROGRESS_WATCHER: u32 = 120;
 
 impl Planted {
     fn name(self) -> &'static str {
@@ -85,23 +85,23 @@ impl Planted {
     /// Whether the findings contain a failure that this fault can cause. Failures of other kinds do not count:
     /// they would be a coincidence or an error in the scenario.
     fn explains(self, findings: &Findings) -> bool {
-        let broke = |rules: &[Rule]| {
+        let violates = |rules: &[Rule]| {
             let mut violations = findings.violations.iter();
             violations.any(|violation| rules.contains(&violation.rule))
         };
-        let has_lost_data = broke(&[
+        let has_lost_data = violates(&[
             Rule::Timeline,
             Rule::Ownership,
             Rule::UnknownWrite,
             Rule::Orphan,
         ]) || !findings.converged;
         match self {
-            Planted::AckBeforeFsync => has_lost_data || broke(&[Rule::RealTime]),
-            Planted::ReadWithoutReadIndex => broke(&[Rule::RealTime]),
-            // Also true if a member refuses to start because its applied index does not match its data: then the
-            // members do not converge.
+            Planted::AckBeforeFsync => has_lost_data || violates(&[Rule::RealTime]),
+            Planted::ReadWithoutReadIndex => violates(&[Rule::RealTime]),
+            // A member may refuse to start because its applied index does not match its data. Then the members do
+            // not converge, so `has_lost_data` is true in this case too.
             Planted::AppliedIndexApart => has_lost_data,
-            Planted::ProgressBeforeEvents => broke(&[Rule::WatchBookmarkable]),
+            Planted::ProgressBeforeEvents => violates(&[Rule::WatchBookmarkable]),
         }
     }
 }
@@ -140,16 +140,16 @@ async fn check_detection(
     };
     let findings = run_scenario(&options, planted, true, &mut tally_with_fault).await?;
     println!("---");
-    let passes = tally_without_fault.result();
-    tally.outcome(&format!("{name}: passes without the fault"), passes);
-    let is_detected = match planted.explains(&findings) {
+    let result = tally_without_fault.result();
+    tally.outcome(&format!("{name}: passes without the fault"), result);
+    let detection = match planted.explains(&findings) {
         true => Ok(()),
         false => Err(format!(
             "not detected: {} checks failed, but none because of this fault",
             tally_with_fault.failed
         )),
     };
-    tally.outcome(&format!("{name}: is detected"), is_detected);
+    tally.outcome(&format!("{name}: is detected"), detection);
     Ok(())
 }
 
@@ -219,8 +219,8 @@ async fn cut_power(session: &mut Session) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Pauses a follower, writes to the leader, sends reads to the paused follower and resumes it. Its first
-/// responses come before it has caught up. In some rounds the leader is paused instead, until there is a new
+/// Pauses a follower, writes to the leader, sends reads to the paused follower and resumes it. The follower
+/// gets the reads before it has caught up. In some rounds the leader is paused instead, until there is a new
 /// leader.
 async fn read_after_pauses(
     session: &mut Session,
@@ -265,28 +265,28 @@ fn start_readers(
     member: usize,
     send_serializable: bool,
 ) -> anyhow::Result<JoinSet<()>> {
-    let sent = Request::Range(Range {
+    let request = Request::Range(Range {
         key: "k0".to_owned(),
         serializable: send_serializable,
         ..Range::default()
     });
     let mut readers = JoinSet::new();
-    for id in READERS..READERS + 6 {
+    for id in FIRST_READER..FIRST_READER + 6 {
         let connection = session.cluster.connect()?.swap_remove(member);
         let recorder = Arc::clone(&session.recorder);
         let mut reader = Client::new(id, recorder, vec![connection], READ_TIMEOUT);
-        let sent = sent.clone();
+        let request = request.clone();
         readers.spawn(async move {
             for _ in 0..3 {
-                reader.send(&sent, Request::get("k0")).await;
+                reader.send(&request, Request::get("k0")).await;
             }
         });
     }
     Ok(readers)
 }
 
-/// Makes a member flush its store under load and kills it. If the applied index is committed separately
-/// from the effects of its entry, the flushed data can have one without the other.
+/// Makes a member flush its store under load, and kills the member. If the store commits the applied index
+/// separately from the effects of the log entry, the flushed data can have one without the other.
 async fn kill_during_flush(session: &mut Session, random: &mut StdRng) -> anyhow::Result<()> {
     for round in 0..2 * ROUNDS {
         sleep(Duration::from_millis(random.random_range(600..1500))).await;
@@ -307,7 +307,7 @@ async fn kill_during_flush(session: &mut Session, random: &mut StdRng) -> anyhow
 /// Watches all keys on all members and requests progress every 2 ms under load.
 async fn request_progress(session: &mut Session) -> anyhow::Result<()> {
     let duration = Duration::from_secs(10);
-    for id in PROGRESS_WATCHERS..PROGRESS_WATCHERS + 6 {
+    for id in FIRST_PROGRESS_WATCHER..FIRST_PROGRESS_WATCHER + 6 {
         let mut connections = session.cluster.connect()?;
         let connection = connections.swap_remove(id as usize % connections.len());
         let recorder = Arc::clone(&session.recorder);

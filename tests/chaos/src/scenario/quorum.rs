@@ -1,4 +1,4 @@
-//! Lost members. A dead follower must cost the leader almost no CPU time. When the leader is lost, every
+//! Members fail. A dead follower must cost the leader almost no CPU time. When the leader is lost, every
 //! request must still get a response. A former leader that resumes must not return wrong lease data. Without
 //! a quorum, requests beyond the limits must be rejected and not queued.
 
@@ -34,7 +34,7 @@ const RESPONSE_MAX: Duration = Duration::from_secs(9);
 const PUTS_IN_FLIGHT: usize = 500;
 
 /// The value written by the puts that time out. These puts must never be applied.
-const TIMED_OUT: &[u8] = b"timed-out";
+const TIMED_OUT_VALUE: &[u8] = b"timed-out";
 
 /// The number of concurrent puts in one flood. A flood is sent to a member that has no quorum.
 const FLOOD_PUTS: usize = 50_000;
@@ -85,10 +85,11 @@ async fn measure_dead_follower(
     let leader = cluster.leader().await.context("no leader")?;
     let pid = cluster.members[leader].pid().context("no process")?;
     let connections = cluster.connect()?;
-    let writer = std::slice::from_ref(&connections[leader]);
-    let mut steady_writers = SteadyWriters::spawn(writer, pool, Duration::from_millis(20));
+    let leader_connection = std::slice::from_ref(&connections[leader]);
+    let mut steady_writers =
+        SteadyWriters::spawn(leader_connection, pool, Duration::from_millis(20));
     sleep(Duration::from_secs(2)).await;
-    let mut shares = Vec::new();
+    let mut measurements = Vec::new();
     for followers in [2, 1] {
         if followers == 1 {
             cluster.members[(leader + 1) % 3].kill()?;
@@ -97,27 +98,27 @@ async fn measure_dead_follower(
         let started = Instant::now();
         sleep(Duration::from_secs(seconds)).await;
         let cpu = process::cpu_time(pid)? - cpu;
-        let share = cpu.as_millis() as u64 * 1000 / started.elapsed().as_millis() as u64;
+        let millicores = cpu.as_millis() as u64 * 1000 / started.elapsed().as_millis() as u64;
         let puts = steady_writers.count() - puts;
-        println!("leader with {followers} followers: {share} millicores over {puts} puts");
-        shares.push(share);
+        println!("leader with {followers} followers: {millicores} millicores during {puts} puts");
+        measurements.push(millicores);
     }
     steady_writers.stop().await?;
     if cluster.leader().await != Some(leader) {
         bail!("the leader changed during the measurement");
     }
     cluster.recover().await?;
-    let (before, after) = (shares[0], shares[1]);
+    let (before, after) = (measurements[0], measurements[1]);
     if after > before + DEAD_FOLLOWER_MILLICORES_MAX {
         bail!("the leader's CPU time rose from {before} to {after} thousandths of a core");
     }
     Ok(())
 }
 
-/// Sends puts to a follower while `lose` kills or pauses the leader. Each must get a response in time.
+/// Sends puts to a follower and meanwhile kills or pauses the leader. Each put must get a response in time.
 async fn lose_leader(
     cluster: &mut Cluster,
-    lose: fn(&mut Member) -> anyhow::Result<()>,
+    kill_or_pause: fn(&mut Member) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let leader = cluster.leader().await.context("no leader")?;
     let follower = &cluster.connect()?[(leader + 1) % 3];
@@ -126,7 +127,7 @@ async fn lose_leader(
         puts.spawn(put(follower.clone(), number, "forwarded".into()));
         // The leader is lost after half of the puts, while some of them are being forwarded.
         if number == PUTS_IN_FLIGHT / 2 {
-            lose(&mut cluster.members[leader])?;
+            kill_or_pause(&mut cluster.members[leader])?;
         }
         tokio::task::yield_now().await;
     }
@@ -143,18 +144,18 @@ async fn check_timed_out_puts(cluster: &mut Cluster, pool: &ValuePool) -> anyhow
     let connection = cluster.connect()?.swap_remove(survivor);
     let mut puts = JoinSet::new();
     for number in 0..PUTS_IN_FLIGHT {
-        puts.spawn(put(connection.clone(), number, TIMED_OUT.into()));
+        puts.spawn(put(connection.clone(), number, TIMED_OUT_VALUE.into()));
     }
     check_failures(&puts.join_all().await, RESPONSE_MAX)?;
-    // The put after the recovery uses the same queue, so if the timed-out puts were still queued, they would
-    // be applied before this put.
+    // Send one more put through the same member. If the timed-out puts were still in that member's queue, they
+    // would be applied before the new put.
     recover_and_put(cluster, &connection, pool).await?;
-    let all = convert::range("put/", "put0", 0, 0, false);
-    let found = connection.kv().range(all).await?.into_inner().kvs;
-    let late = found.iter().filter(|kv| kv.value == TIMED_OUT).count();
-    match late {
+    let range = convert::range("put/", "put0", 0, 0, false);
+    let found = connection.kv().range(range).await?.into_inner().kvs;
+    let late_puts = found.iter().filter(|kv| kv.value == TIMED_OUT_VALUE);
+    match late_puts.count() {
         0 => Ok(()),
-        late => bail!("{late} puts were applied after they had timed out"),
+        count => bail!("{count} puts were applied after they had timed out"),
     }
 }
 
@@ -202,16 +203,16 @@ fn check_responses(
     responses: &[PutResult],
     limit: Duration,
 ) -> anyhow::Result<BTreeMap<&str, usize>> {
-    let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     let mut slowest = Duration::ZERO;
     for (response, duration) in responses {
         let response = response.as_deref().context("a put got no response")?;
-        *kinds.entry(response).or_default() += 1;
+        *counts.entry(response).or_default() += 1;
         slowest = slowest.max(*duration);
     }
-    println!("{kinds:?}, the last after {slowest:.1?}");
+    println!("{counts:?}, the slowest response took {slowest:.1?}");
     ensure!(slowest <= limit, "a response took {slowest:.1?}");
-    Ok(kinds)
+    Ok(counts)
 }
 
 /// Like [`check_responses`], but also fails if a put succeeded.
@@ -219,10 +220,10 @@ fn check_failures(
     responses: &[PutResult],
     limit: Duration,
 ) -> anyhow::Result<BTreeMap<&str, usize>> {
-    let kinds = check_responses(responses, limit)?;
-    let succeeded = kinds.contains_key("ok");
+    let counts = check_responses(responses, limit)?;
+    let succeeded = counts.contains_key("ok");
     ensure!(!succeeded, "a put succeeded without a quorum");
-    Ok(kinds)
+    Ok(counts)
 }
 
 /// Two of three members are killed. The remaining one gets a flood of puts several times.
@@ -255,12 +256,16 @@ async fn flood(cluster: &mut Cluster, pool: &ValuePool) -> anyhow::Result<()> {
             .await;
             peak = peak.max(process::resident(pid)?);
         }
-        println!("{} MiB before, {} MiB at most", before >> 20, peak >> 20);
+        println!(
+            "memory: {} MiB before, peak {} MiB",
+            before >> 20,
+            peak >> 20
+        );
         peaks.push(peak);
         let responses: Vec<PutResult> = responses.into_iter().collect::<Result<_, _>>()?;
         // The time limit is longer than in the other checks, because so many puts also keep the client busy.
-        let kinds = check_failures(&responses, 3 * RESPONSE_MAX)?;
-        rejected += kinds.get("etcdserver: too many requests").unwrap_or(&0);
+        let counts = check_failures(&responses, 3 * RESPONSE_MAX)?;
+        rejected += counts.get("etcdserver: too many requests").unwrap_or(&0);
     }
     recover_and_put(cluster, &connections[0], pool).await?;
     ensure!(rejected > 0, "no put was rejected");

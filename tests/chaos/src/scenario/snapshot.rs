@@ -93,7 +93,7 @@ impl Run {
     async fn run_steps(&mut self, megabytes: u64, tally: &mut Tally) -> anyhow::Result<()> {
         let others = self.others.map(|member| self.connections[member].clone());
         let leases = self.create_leases_and_alarm().await?;
-        let last_entry = self.last_entry(self.receiver).await?;
+        let last_entry = self.last_index(self.receiver).await?;
         self.cluster.members[self.receiver].kill()?;
         self.revoke_lease_and_alarm(&leases).await?;
 
@@ -110,36 +110,36 @@ impl Run {
 
         let mut steady_writers =
             SteadyWriters::spawn(&others, &self.pool, Duration::from_millis(2));
-        let memory = self.watch_leader_memory().await?;
-        // While the other members still have `last_entry` in their logs, the receiver would need no snapshot.
-        self.wait_compacted(last_entry).await?;
-        let killed = self.kill_while_receiving(megabytes).await;
-        tally.outcome("the receiver is killed while it gets a snapshot", killed);
-        let before = steady_writers.count();
-        let installed = self.catch_up().await;
-        tally.outcome("the receiver then installs a snapshot", installed);
-        let progress = check_progress(before, steady_writers.count());
+        let memory = self.monitor_leader_memory().await?;
+        // The receiver needs a snapshot only after the other members have deleted `last_entry` from their logs.
+        self.wait_log_compacted(last_entry).await?;
+        let result = self.kill_while_receiving(megabytes).await;
+        tally.outcome("the receiver is killed while it gets a snapshot", result);
+        let writes_before = steady_writers.count();
+        let result = self.catch_up().await;
+        tally.outcome("the receiver then installs a snapshot", result);
+        let progress = check_progress(writes_before, steady_writers.count());
         tally.outcome("writes continued while the receiver caught up", progress);
         tally.outcome("the leader used little memory", memory.finish());
         steady_writers.stop().await?;
         tally.outcome("all members have equal data", self.check_hashes().await);
-        let kept = self.check_no_loss(&steady_writers).await;
-        tally.outcome("no acknowledged write is lost", kept);
-        let current = self.check_leases_and_alarms(&leases).await;
-        tally.outcome("the receiver has the current leases and alarms", current);
+        let no_loss = self.check_no_loss(&steady_writers).await;
+        tally.outcome("no acknowledged write is lost", no_loss);
+        let result = self.check_leases_and_alarms(&leases).await;
+        tally.outcome("the receiver has the current leases and alarms", result);
         let watches = self.check_old_watches().await;
         tally.outcome("watches from old revisions are correct", watches);
 
-        let watched = watches::check_during_install(self).await;
-        tally.outcome("open watches are correct after a snapshot", watched);
-        let equal = self.check_hashes().await;
-        tally.outcome("all members have equal data after that snapshot", equal);
+        let result = watches::check_during_install(self).await;
+        tally.outcome("open watches are correct after a snapshot", result);
+        let result = self.check_hashes().await;
+        tally.outcome("all members have equal data after that snapshot", result);
 
         let steady_writers = SteadyWriters::spawn(&others, &self.pool, Duration::ZERO);
         let name = "no write is lost when all members die right after a log compaction";
         tally.outcome(name, self.kill_after_compaction(steady_writers).await);
-        let equal = self.check_hashes().await;
-        tally.outcome("all members have equal data at the end", equal);
+        let result = self.check_hashes().await;
+        tally.outcome("all members have equal data at the end", result);
         tally.check("no temporary files remain", &self.remaining_files());
         Ok(())
     }
@@ -257,7 +257,7 @@ impl Run {
     }
 
     /// The index of a member's last log entry.
-    async fn last_entry(&self, member: usize) -> anyhow::Result<u64> {
+    async fn last_index(&self, member: usize) -> anyhow::Result<u64> {
         let mut maintenance = self.connections[member].maintenance();
         let status = maintenance.status(pb::StatusRequest {}).await?;
         Ok(status.into_inner().raft_index)
@@ -292,6 +292,9 @@ fn folders(directory: &Path) -> Vec<String> {
 }
 
 fn check_progress(before: u64, after: u64) -> anyhow::Result<()> {
-    ensure!(after > before, "{before} writes before, {after} after");
+    ensure!(
+        after > before,
+        "no write succeeded: the count was {before} and is now {after}"
+    );
     Ok(())
 }

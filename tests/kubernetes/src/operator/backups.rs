@@ -23,12 +23,12 @@ pub const CLAIM: &str = "backups";
 const MANUAL_BACKUP: &str = "by-hand";
 const BUCKET_BACKUP: &str = "to-bucket";
 const SCHEDULE: &str = "often";
-/// The volume in [`restore_on_small_volume`] is larger than the backup by this number of bytes. This is not
-/// enough space for the server to restore the backup.
+/// The volume in [`restore_on_small_volume`] is larger than the backup by this number of bytes. The server
+/// needs more space than that to restore the backup.
 const EXTRA_BYTES: u64 = 64 << 10;
 /// How many backups the schedule keeps.
 const KEEP: usize = 2;
-/// The schedule starts a backup every minute. This is the time limit for three of them.
+/// The schedule starts a backup every minute. This is the time limit for three backups.
 const SCHEDULE_LIMIT: Duration = Duration::from_secs(420);
 
 struct BackupTest {
@@ -64,7 +64,7 @@ pub fn run(tally: &mut Tally, cluster: &Cluster, volumes: PathBuf) {
 
 const CASES: &[(&str, Case<BackupTest>)] = &[
     ("a cluster waits for its backup", restore_from_volume),
-    ("a volume grows for a backup", restore_on_small_volume),
+    ("a volume grows for a restore", restore_on_small_volume),
     ("a missing file is reported", check_missing_snapshot),
     ("a backup in a bucket is restored", restore_from_bucket),
     ("deletion removes or retains files", delete_backups),
@@ -87,7 +87,7 @@ fn schedule() -> Value {
 }
 
 /// The `bootstrap` of a cluster that restores [`MANUAL_BACKUP`].
-fn manual_backup() -> Value {
+fn from_manual_backup() -> Value {
     json!({"restoreFrom": {"backup": MANUAL_BACKUP}})
 }
 
@@ -127,7 +127,7 @@ fn check_status(status: &Value, content: &Content) -> Result<()> {
     let expected = (content.keys.len(), content.revision);
     ensure!(
         status["keys"] == expected.0 && status["revision"] == expected.1,
-        "expected the keys and the revision {expected:?} in the status: {status:#}"
+        "expected the key count and the revision {expected:?} in the status: {status:#}"
     );
     Ok(())
 }
@@ -136,14 +136,14 @@ fn check_status(status: &Value, content: &Content) -> Result<()> {
 /// is complete.
 fn restore_from_volume(test: &BackupTest) -> Result<()> {
     let cluster = Cluster::new(&test.cluster.kubectl, "from-volume");
-    cluster.apply(3, &json!({"bootstrap": manual_backup()}))?;
+    cluster.apply(3, &json!({"bootstrap": from_manual_backup()}))?;
     let message = format!("MainstayBackup {MANUAL_BACKUP} does not exist");
     wait_not_ready(&cluster, "BackupMissing", &message)?;
     expect_not_formed(&cluster)?;
     let since = Instant::now();
     let destination = on_volume(MANUAL_BACKUP);
     let status = back_up(&test.cluster, MANUAL_BACKUP, destination, "Retain")?;
-    times::record("backup to a volume to complete", since.elapsed());
+    times::record("complete a backup to a volume", since.elapsed());
     check_status(&status, &test.content)?;
     let took = cluster.wait_ready(3)?;
     times::record("restore from a volume to 3/3 ready", took);
@@ -161,10 +161,10 @@ fn restore_from_volume(test: &BackupTest) -> Result<()> {
         let pod = cluster.field("pod", &cluster.pod(ordinal), "{.spec}")?;
         ensure!(!pod.contains(CLAIM), "a pod mounts the backup: {pod}");
     }
-    let files_of_first = files(test, &format!("data-{}", cluster.pod(0)), "")?;
+    let first_member_files = files(test, &format!("data-{}", cluster.pod(0)), "")?;
     ensure!(
-        files_of_first == ["data"],
-        "the volume of the first member contains other files: {files_of_first:?}"
+        first_member_files == ["data"],
+        "the volume of the first member contains other files: {first_member_files:?}"
     );
     ensure!(
         Content::read(&test.cluster)? == test.content,
@@ -185,14 +185,14 @@ fn restore_on_small_volume(test: &BackupTest) -> Result<()> {
         "size": (bytes + EXTRA_BYTES).to_string(),
         "maxSize": "512Mi",
     });
-    let spec = json!({"storage": storage, "bootstrap": manual_backup()});
+    let spec = json!({"storage": storage, "bootstrap": from_manual_backup()});
     let took = cluster.apply_and_wait(1, &spec)?;
     times::record("restore on a volume that grows", took);
     test.content.compare(&Content::read(&cluster)?)?;
     let claim = format!("data-{}", cluster.pod(0));
     let size = cluster.field("pvc", &claim, "{.status.capacity.storage}")?;
     let bytes = quantity::bytes(&size);
-    ensure!(bytes == Some(512 << 20), "the volume has {size}");
+    ensure!(bytes == Some(512 << 20), "expected 512Mi, found {size}");
     cluster.delete()
 }
 
@@ -214,7 +214,10 @@ fn wait_not_ready(cluster: &Cluster, reason: &str, expected: &str) -> Result<()>
 fn expect_not_formed(cluster: &Cluster) -> Result<()> {
     let objects = cluster.all("pods,persistentvolumeclaims,statefulsets");
     let names = cluster.kubectl.output(&format!("get {objects} -o=name"))?;
-    ensure!(names.trim().is_empty(), "formed without a backup: {names}");
+    ensure!(
+        names.trim().is_empty(),
+        "the cluster was formed without its backup: {names}"
+    );
     Ok(())
 }
 
@@ -241,7 +244,7 @@ fn restore_from_bucket(test: &BackupTest) -> Result<()> {
     set_scratch_class(json!(provisioner::CLASS))?;
     let since = Instant::now();
     let status = back_up(&test.cluster, BUCKET_BACKUP, s3::destination(), "Delete")?;
-    times::record("backup to a bucket to complete", since.elapsed());
+    times::record("complete a backup to a bucket", since.elapsed());
     set_scratch_class(Value::Null)?;
     let claims = kubectl.output("get pvc -o=name")?;
     ensure!(
@@ -279,26 +282,32 @@ fn files(test: &BackupTest, claim: &str, folder: &str) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Deleting a backup with `whenDeleted: Retain` keeps its file, and with `Delete` deletes it.
+/// The file of a deleted backup remains if `whenDeleted` is `Retain`. With `Delete`, the file is deleted too.
 fn delete_backups(test: &BackupTest) -> Result<()> {
     let read_files = || {
         let in_bucket = files(test, s3::CLAIM, s3::PREFIX)?;
         anyhow::Ok((files(test, CLAIM, MANUAL_BACKUP)?, in_bucket))
     };
-    let (kept, _) = read_files()?;
-    ensure!(kept.len() == 1, "the volume contains {kept:?}");
+    let (retained_files, _) = read_files()?;
+    ensure!(
+        retained_files.len() == 1,
+        "expected one file on the volume: {retained_files:?}"
+    );
     let destination = on_volume(MANUAL_BACKUP);
     back_up(&test.cluster, "temporary", destination, "Delete")?;
     let found = read_files()?;
     let counts = (found.0.len(), found.1.len());
-    ensure!(counts == (2, 1), "volume and bucket contain {found:?}");
+    ensure!(
+        counts == (2, 1),
+        "expected two files on the volume and one in the bucket: {found:?}"
+    );
     let backups = format!("temporary {MANUAL_BACKUP} {BUCKET_BACKUP}");
     let delete = format!("delete mbk {backups} --timeout=120s");
     test.cluster.kubectl.run(&delete)?;
-    let left = read_files()?;
+    let remaining_files = read_files()?;
     ensure!(
-        left == (kept, Vec::new()),
-        "volume and bucket contain {left:?}"
+        remaining_files == (retained_files, Vec::new()),
+        "expected only the retained file on the volume, and an empty bucket: {remaining_files:?}"
     );
     Ok(())
 }
@@ -311,12 +320,12 @@ fn check_retention(test: &BackupTest) -> Result<()> {
     let names = read_names()?;
     let first = names.split_whitespace().next();
     let first = first.context("the schedule has not created a backup yet")?;
-    let is_deleted = |names: &str| {
+    let is_first_deleted = |names: &str| {
         let names: Vec<&str> = names.split_whitespace().collect();
         names.len() >= KEEP && !names.contains(&first)
     };
     let what = "the first backup is deleted";
-    wait_output(what, SCHEDULE_LIMIT, read_names, is_deleted)?;
+    wait_output(what, SCHEDULE_LIMIT, read_names, is_first_deleted)?;
     let schedule = format!("mbs {SCHEDULE}");
     kubectl.patch(&schedule, &json!({"spec": {"suspend": true}}))?;
     let what = "the schedule is suspended and ready";

@@ -22,7 +22,7 @@ const KINDS: &str =
 
 #[derive(Clone)]
 pub struct Cluster {
-    /// Uses the namespace of the cluster.
+    /// kubectl for the namespace of the cluster.
     pub kubectl: Kubectl,
     pub namespace: String,
     pub name: &'static str,
@@ -136,7 +136,7 @@ impl Cluster {
         Ok(pods)
     }
 
-    /// The arguments of kubectl for all objects of the cluster that have one of these kinds.
+    /// Returns the kubectl arguments that select the cluster's objects of these kinds.
     pub fn all(&self, kinds: &str) -> String {
         format!("{kinds} -l {}", self.selector())
     }
@@ -172,8 +172,8 @@ impl Cluster {
     }
 
     /// Waits until a ready pod with another uid has replaced the killed one, and then until this
-    /// number of members is ready. Without the first wait, the second one could accept the status from before
-    /// the kill.
+    /// number of members is ready. Without the first wait, the second wait could accept an old status
+    /// from before the kill.
     pub fn wait_pod_replaced(&self, pod: &str, killed_uid: &str, members: u32) -> Result<()> {
         let is_replaced = |pod: &Value| pod["metadata"]["uid"] != killed_uid && is_ready(pod);
         let (what, pod) = (format!("{pod} is replaced"), format!("pod {pod}"));
@@ -233,12 +233,12 @@ impl Cluster {
         self.delete_except("")
     }
 
-    /// Deletes the cluster and waits until all of its objects are deleted, except those of the kind
-    /// `kept`, such as `persistentvolumeclaim`. If `kept` is empty, all objects must be deleted.
-    pub fn delete_except(&self, kept: &str) -> Result<()> {
+    /// Deletes the cluster and waits until all of its objects are deleted, except the objects of one kind,
+    /// such as `persistentvolumeclaim`. If `kept_kind` is empty, all objects must be deleted.
+    pub fn delete_except(&self, kept_kind: &str) -> Result<()> {
         let delete = format!("delete msc {} --timeout=180s", self.name);
         self.kubectl.run(&delete)?;
-        self.wait_deleted_except(kept)
+        self.wait_deleted_except(kept_kind)
     }
 
     /// Waits until all objects of the cluster are deleted.
@@ -247,11 +247,11 @@ impl Cluster {
     }
 
     /// The second step of [`Cluster::delete_except`].
-    fn wait_deleted_except(&self, kept: &str) -> Result<()> {
+    fn wait_deleted_except(&self, kept_kind: &str) -> Result<()> {
         let get = format!("get {} -o=name", self.all(KINDS));
         let are_deleted = |text: &str| {
             let mut lines = text.lines().filter(|line| !line.is_empty());
-            lines.all(|line| !kept.is_empty() && line.starts_with(kept))
+            lines.all(|line| !kept_kind.is_empty() && line.starts_with(kept_kind))
         };
         let what = "the objects of the cluster are deleted";
         self.kubectl.wait_until(what, &get, are_deleted).map(drop)
@@ -303,14 +303,14 @@ pub fn expect_same_pods(before: &[String], now: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Copies the fields of `from` into `into`, recursively.
-fn merge(into: &mut Value, from: &Value) {
-    match (into, from) {
-        (Value::Object(into), Value::Object(from)) => {
-            for (name, value) in from {
-                merge(into.entry(name.clone()).or_insert(Value::Null), value);
+/// Copies the fields of `source` into `target`, recursively.
+fn merge(target: &mut Value, source: &Value) {
+    match (target, source) {
+        (Value::Object(target), Value::Object(source)) => {
+            for (name, value) in source {
+                merge(target.entry(name.clone()).or_insert(Value::Null), value);
             }
         }
-        (into, from) => *into = from.clone(),
+        (target, source) => *target = source.clone(),
     }
 }

@@ -26,15 +26,15 @@ pub struct Content {
 impl Content {
     pub fn read(cluster: &Cluster) -> Result<Content> {
         with_connection(cluster, async |connection| {
-            let all = convert::range("\0", "\0", 0, 0, false);
-            let all = connection.kv().range(all).await?.into_inner();
-            let keys = all.kvs.into_iter().map(|mut kv| {
+            let request = convert::range("\0", "\0", 0, 0, false);
+            let response = connection.kv().range(request).await?.into_inner();
+            let keys = response.kvs.into_iter().map(|mut kv| {
                 // The value itself would be too long for an error message.
                 kv.value = Sha256::digest(&kv.value).to_vec().into();
                 format!("{kv:?}")
             });
             Ok(Content {
-                revision: all.header.map_or(0, |header| header.revision),
+                revision: response.header.map_or(0, |header| header.revision),
                 keys: keys.collect(),
             })
         })
@@ -47,9 +47,9 @@ impl Content {
                 bail!("the restored key differs:\n{original}\n{restored}");
             }
         }
-        let (backed_up, restored_keys) = (self.keys.len(), restored.keys.len());
-        if backed_up != restored_keys {
-            bail!("the backup contains {backed_up} keys, but {restored_keys} were restored");
+        let (backup_count, restored_count) = (self.keys.len(), restored.keys.len());
+        if backup_count != restored_count {
+            bail!("the backup contains {backup_count} keys, but {restored_count} were restored");
         }
         let (old, new) = (self.revision, restored.revision);
         if new <= old {
@@ -89,8 +89,8 @@ pub fn put(cluster: &Cluster, key: &str, value: &str) -> Result<()> {
 /// Returns an error if `revision` is not compacted.
 pub fn expect_compacted(cluster: &Cluster, revision: i64) -> Result<()> {
     with_connection(cluster, async |connection| {
-        let past = convert::range("\0", "\0", revision, 0, false);
-        match connection.kv().range(past).await {
+        let request = convert::range("\0", "\0", revision, 0, false);
+        match connection.kv().range(request).await {
             Err(status) if status.message().ends_with("revision has been compacted") => Ok(()),
             other => bail!("revision {revision} should be compacted: {other:?}"),
         }

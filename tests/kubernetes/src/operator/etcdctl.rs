@@ -1,7 +1,8 @@
 //! Runs etcdctl against a cluster's client Service, with the certificate from a Secret.
 //!
-//! Service names do not resolve outside of the node. Therefore a TCP proxy on loopback, the relay,
-//! forwards the connections, like `kubectl port-forward`. The certificates of members are valid for loopback.
+//! Service names do not resolve outside of the node. Therefore etcdctl connects to a TCP proxy on a loopback
+//! address. This proxy is called the relay. It forwards the connections, like `kubectl port-forward`. The
+//! certificates of members are valid for the loopback address.
 
 use std::fs::{self, Permissions};
 use std::net::SocketAddr;
@@ -23,7 +24,7 @@ use crate::kubectl::wait_output;
 use crate::tally::expect_error;
 
 /// The time limit of a command. It is longer than a leader election takes on a busy machine.
-const TIMEOUT: &str = "--command-timeout=15s";
+const TIMEOUT_FLAG: &str = "--command-timeout=15s";
 
 /// The relay gives up a connection attempt after this time. The Service may still forward a connection to a
 /// deleted pod, which does not respond. The next connection may reach another pod.
@@ -91,7 +92,7 @@ impl Etcdctl {
             format!("--cacert={}", file("ca.crt")),
             format!("--cert={}", file("tls.crt")),
             format!("--key={}", file("tls.key")),
-            TIMEOUT.to_owned(),
+            TIMEOUT_FLAG.to_owned(),
         ]);
         command::output(command.args(arguments))
     }

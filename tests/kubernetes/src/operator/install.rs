@@ -14,10 +14,10 @@ use crate::node::Node;
 use crate::suite::fetch;
 
 pub const NAMESPACE: &str = "mainstay-system";
-/// The operator, as an argument of kubectl.
+/// The kubectl arguments that select the operator's Deployment.
 pub const DEPLOYMENT: &str = "deployment mainstay-operator --namespace=mainstay-system";
-/// The user name of the operator, as a flag of kubectl.
-pub const ACCOUNT: &str = "--as=system:serviceaccount:mainstay-system:mainstay-operator";
+/// The kubectl flag that impersonates the operator's service account.
+pub const AS_OPERATOR: &str = "--as=system:serviceaccount:mainstay-system:mainstay-operator";
 
 /// The Helm release of the operator.
 pub struct Release {
@@ -42,7 +42,8 @@ impl Release {
     }
 
     /// Waits until the operator can create objects that a MainstayCluster owns. The admission plugin
-    /// `OwnerReferencesPermissionEnforcement` reads the kinds of new CRDs only every thirty seconds.
+    /// `OwnerReferencesPermissionEnforcement` must know the owner's kind, and it reads the kinds of new
+    /// CRDs only every thirty seconds.
     fn wait_for_new_kinds(&self) -> Result<()> {
         let owner = json!({
             "apiVersion": "mainstay.dev/v1alpha1", "kind": "MainstayCluster", "name": "db", "uid": "none",
@@ -53,7 +54,7 @@ impl Release {
             "metadata": {"name": "owned", "ownerReferences": [owner]},
         });
         let create = format!(
-            "create --dry-run=server --validate=false {ACCOUNT} --namespace={NAMESPACE} -f -"
+            "create --dry-run=server --validate=false {AS_OPERATOR} --namespace={NAMESPACE} -f -"
         );
         let create = || self.kubectl.send(&create, &object);
         let limit = self.kubectl.limit;

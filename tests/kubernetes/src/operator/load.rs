@@ -31,12 +31,12 @@ use super::times;
 const CLIENTS: u32 = 4;
 /// The time limit of a request. It is longer than a leader election takes on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(4);
-/// With HTTP/2 keep-alive a client notices that the pod behind the Service was killed. A killed pod
-/// does not close the connection.
+/// The interval and the timeout of HTTP/2 keep-alive pings. A killed pod does not close its connections,
+/// so a client needs these pings to notice that the pod behind the Service was killed.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// How often the certificate is read again from its Secret.
 const REFRESH: Duration = Duration::from_secs(5);
-/// How long it may take, after the clients have stopped, until the watch event of the last write arrives.
+/// After the clients have stopped, the watch event of the last write must arrive within this time.
 const EVENT_LIMIT: Duration = Duration::from_secs(60);
 
 /// The client Service of a cluster, and the TLS settings of a client with the administrator's
@@ -56,7 +56,7 @@ pub struct Load {
     collector: Collector,
     stop: watch::Sender<bool>,
     stop_collector: watch::Sender<bool>,
-    /// The name, start and end of each scenario, in nanoseconds on the recorder's clock.
+    /// The name, start and end of each scenario. The times are in nanoseconds on the recorder's clock.
     periods: Vec<(&'static str, RangeInclusive<u64>)>,
 }
 
@@ -82,8 +82,8 @@ impl Load {
         let mut clients = Vec::new();
         for id in 0..CLIENTS {
             let client = Client::new(id, recorder.clone(), vec![service.connect()?], TIMEOUT);
-            let shared = SharedLeases::default();
-            let requests = load::run(client, config, 7, shared, stop.subscribe());
+            let leases = SharedLeases::default();
+            let requests = load::run(client, config, 7, leases, stop.subscribe());
             clients.push(runtime.spawn(requests));
         }
         service.refresh_until(stop.subscribe(), cluster.clone());
@@ -112,18 +112,18 @@ impl Load {
 
     /// Waits until a new write succeeds.
     pub fn wait_write(&self) -> Result<Duration> {
-        let from = self.recorder.revision();
+        let old_revision = self.recorder.revision();
         // Most requests are writes, so the newest revision increases quickly.
         wait_until("a write succeeds", LIMIT, || {
-            Ok(self.recorder.revision() > from)
+            Ok(self.recorder.revision() > old_revision)
         })
     }
 
-    /// Stops the clients and runs the checkers on their history. Returns the longest time without a
-    /// successful write for each scenario.
+    /// Stops the clients and runs the checkers on their history. For each scenario, returns the
+    /// longest time without a successful write.
     pub fn finish(self) -> Result<Vec<(&'static str, Duration)>> {
         self.stop.send_replace(true);
-        let collected = self.collector.last_revision();
+        let collected_revision = self.collector.last_revision();
         let (runtime, clients) = (self.runtime, self.clients);
         runtime.block_on(async {
             for client in clients {
@@ -131,9 +131,9 @@ impl Load {
             }
             anyhow::Ok(())
         })?;
-        let last = self.recorder.revision();
+        let last_revision = self.recorder.revision();
         wait_until("the last event arrives", EVENT_LIMIT, || {
-            Ok(collected.load(Ordering::Relaxed) >= last)
+            Ok(collected_revision.load(Ordering::Relaxed) >= last_revision)
         })?;
         self.stop_collector.send_replace(true);
         let end = self.recorder.now();
@@ -165,15 +165,15 @@ fn evaluate(scenario: &str, period: &RangeInclusive<u64>, history: &History) -> 
     };
     let failed = count(|outcome| matches!(outcome, Outcome::Failed { .. }));
     let unknown = count(|outcome| matches!(outcome, Outcome::Unknown { .. }));
-    let mut writes: Vec<u64> = operations
+    let mut write_times: Vec<u64> = operations
         .iter()
         .filter(|op| matches!(op.outcome, Outcome::Ok(_)))
         .filter(|op| !matches!(op.request, Request::Range { .. }))
         .map(|op| op.ret)
         .collect();
-    writes.extend([*period.start(), *period.end()]);
-    writes.sort_unstable();
-    let gaps = writes.windows(2).map(|pair| pair[1] - pair[0]);
+    write_times.extend([*period.start(), *period.end()]);
+    write_times.sort_unstable();
+    let gaps = write_times.windows(2).map(|pair| pair[1] - pair[0]);
     let longest_gap = Duration::from_nanos(gaps.max().unwrap_or(0));
     times::add(format!(
         "clients during {scenario}: {} requests, {failed} failed, {unknown} with unknown outcome; \
@@ -204,8 +204,8 @@ impl ClientService {
             while stop.has_changed().is_ok_and(|has_changed| !has_changed) {
                 std::thread::sleep(REFRESH);
                 // Errors are ignored because the next attempt follows soon.
-                if let Ok(newer) = client_tls(&cluster) {
-                    *self.tls.lock().unwrap_or_else(PoisonError::into_inner) = newer;
+                if let Ok(new_tls) = client_tls(&cluster) {
+                    *self.tls.lock().unwrap_or_else(PoisonError::into_inner) = new_tls;
                 }
             }
         });
@@ -227,8 +227,8 @@ impl ClientService {
                 let tls = tls.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 let stream = TcpStream::connect(address).await?;
                 stream.set_nodelay(true)?;
-                let secure = tls.connect(stream, &host).await;
-                secure.map(TokioIo::new).map_err(std::io::Error::other)
+                let tls_stream = tls.connect(stream, &host).await;
+                tls_stream.map(TokioIo::new).map_err(std::io::Error::other)
             }
         });
         let channel: Channel = endpoint.connect_with_connector_lazy(connector);

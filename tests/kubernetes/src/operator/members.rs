@@ -88,7 +88,7 @@ impl<'a> Members<'a> {
         loaded.unwrap_or_default()
     }
 
-    /// Asks the leader to transfer its leadership to another member.
+    /// Asks the leader in the pod `from` to transfer its leadership to the member with the id `to`.
     pub fn move_leader(&self, from: &str, to: u64) -> Result<()> {
         let secret = self.cluster.administrator_secret();
         let [ca, certificate, key] = self.cluster.credentials(&secret)?;
@@ -104,7 +104,7 @@ impl<'a> Members<'a> {
     }
 
     /// Waits until there is a leader in a later term than `old_term`, and the role labels of the pods
-    /// match the roles of their members.
+    /// match the roles of their members. The time limit and the returned durations are measured from `since`.
     pub fn wait_labels(
         &self,
         since: Instant,

@@ -11,16 +11,17 @@ use super::cluster::Cluster;
 
 /// `doctor` prints this text in its last line if it has run the planner. With a healthy cluster, the text
 /// also proves that the plugin has reached the members.
-const PLANNED: &str = "This comes from the planner of kubectl-mainstay";
+const PLANNER_NOTE: &str = "This diagnosis comes from the planner of kubectl-mainstay";
 
 /// `doctor` finds nothing wrong with a healthy cluster.
 pub fn check_healthy(cluster: &Cluster) -> Result<()> {
-    expect(cluster, "doctor", &["Nothing is wrong.", PLANNED])
+    expect(cluster, "doctor", &["Nothing is wrong.", PLANNER_NOTE])
 }
 
-/// The volume of the only member is full, and the member has stopped. `doctor` says so, and `report` contains its log.
+/// The volume of the only member is full, and the member has stopped. `doctor` reports the full volume, and the
+/// output of `report` contains the member's log.
 pub fn check_full_volume(cluster: &Cluster) -> Result<()> {
-    expect(cluster, "doctor", &["VolumeFull", PLANNED])?;
+    expect(cluster, "doctor", &["VolumeFull", PLANNER_NOTE])?;
     let pod = format!("pod: {}", cluster.pod(0));
     let log = ["kind: Log", &pod, "No space left on device"];
     expect(cluster, "report", &log)
@@ -28,13 +29,14 @@ pub fn check_full_volume(cluster: &Cluster) -> Result<()> {
 
 /// Returns an error if the output of the command does not contain all of `expected`, or contains a Secret.
 fn expect(cluster: &Cluster, subcommand: &str, expected: &[&str]) -> Result<()> {
-    let mut plugin = Command::new(paths::existing("kubectl-mainstay")?);
+    let mut plugin = Command::new(paths::debug_program("kubectl-mainstay")?);
     plugin.args([subcommand, cluster.name, "--namespace", &cluster.namespace]);
     let kubeconfig = &cluster.kubectl.kubeconfig;
     let output = command::output(plugin.arg("--kubeconfig").arg(kubeconfig))?;
     for text in expected {
         ensure!(output.contains(text), "{text:?} is missing in:\n{output}");
     }
-    ensure!(!output.contains("kind: Secret"), "{output}");
+    let has_secret = output.contains("kind: Secret");
+    ensure!(!has_secret, "the output contains a Secret:\n{output}");
     Ok(())
 }

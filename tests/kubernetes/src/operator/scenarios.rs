@@ -1,5 +1,5 @@
-//! The scenarios, in the order in which they run. During the first ones, clients write and read all
-//! the time and the checkers verify their responses. The last ones use separate clusters.
+//! The scenarios, in the order in which they run. During the first scenarios, clients write and read all the time,
+//! and the checkers verify the responses that the clients get. The last scenarios use separate clusters.
 
 mod alerts;
 mod auth;
@@ -41,9 +41,9 @@ pub use cert_manager::run as cert_manager;
 pub use certificates::rotate_authorities;
 pub use platforms::Platform;
 
-/// The longest allowed time without a successful write. It is long enough for the election of a new
-/// leader on a busy machine. The limit does not apply to [`SCALE_TO_ONE`]: on the way from three members to one,
-/// the cluster has two members, and then it has no quorum while one of them is missing.
+/// The longest allowed time without a successful write. It is long enough for the election of a new leader on a
+/// busy machine. The limit does not apply to [`SCALE_TO_ONE`]. During that scenario, the cluster has two members
+/// for a while, and a cluster of two has no quorum while one member is missing.
 const GAP_LIMIT: Duration = Duration::from_secs(20);
 const SCALE_TO_ONE: &str = "scale 3 to 1";
 
@@ -125,12 +125,12 @@ pub fn run_on_same_cluster(
     release: &Release,
     scope: TestScope,
 ) {
-    let (moves, kills) = match scope {
+    let (transfers, kills) = match scope {
         TestScope::Long => (100, 5),
         _ => (50, 2),
     };
     tally.case("role labels change when leadership is transferred", || {
-        role_labels::measure_transfers(cluster, moves)
+        role_labels::measure_transfers(cluster, transfers)
     });
     tally.case("role labels change when the leader is killed", || {
         role_labels::measure_kills(cluster, kills)

@@ -49,7 +49,7 @@ pub fn steps(
     for claim in claims {
         let find = |name: &str| volumes.iter().find(|volume| volume.name_any() == name);
         match find(&volume_name(claim)) {
-            None if is_waiting(claim) => steps.push(Step::Provision(claim.clone())),
+            None if is_waiting_for_volume(claim) => steps.push(Step::Provision(claim.clone())),
             Some(volume) if is_ours(volume) => steps.extend(expansion(claim, volume)),
             _ => {}
         }
@@ -65,7 +65,7 @@ pub fn volume_name(claim: &PersistentVolumeClaim) -> String {
 }
 
 /// The size that a claim requests.
-pub fn request(claim: &PersistentVolumeClaim) -> Option<String> {
+pub fn requested_size(claim: &PersistentVolumeClaim) -> Option<String> {
     storage(&claim.spec.as_ref()?.resources.as_ref()?.requests)
 }
 
@@ -74,7 +74,7 @@ fn storage(resources: &Option<BTreeMap<String, Quantity>>) -> Option<String> {
     Some(resources.as_ref()?.get("storage")?.0.clone())
 }
 
-fn is_waiting(claim: &PersistentVolumeClaim) -> bool {
+fn is_waiting_for_volume(claim: &PersistentVolumeClaim) -> bool {
     let needs_volume = |spec: &PersistentVolumeClaimSpec| {
         spec.volume_mode.as_deref() != Some("Block") && spec.volume_name.is_none()
     };
@@ -100,7 +100,7 @@ fn expansion(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option
     if status.phase.as_deref() != Some("Bound") {
         return None;
     }
-    let size = request(claim)?;
+    let size = requested_size(claim)?;
     let capacities = [&volume.spec.as_ref()?.capacity, &status.capacity];
     let is_expanded = capacities.map(storage) == [Some(size.clone()), Some(size.clone())];
     (!is_expanded).then(|| Step::Expand {
@@ -177,7 +177,7 @@ mod tests {
             let is_expansion = |step: &Step| matches!(step, Step::Expand { .. });
             assert!(
                 steps.len() == expected && steps.iter().all(is_expansion),
-                "{claim_size} {volume_size}: {steps:?}"
+                "the claim has {claim_size}, the volume has {volume_size}, the steps are {steps:?}"
             );
         }
     }

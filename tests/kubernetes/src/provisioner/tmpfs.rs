@@ -13,7 +13,7 @@ pub fn mount(path: &Path, size: &str) -> Result<()> {
     if is_mounted(path)? {
         return Ok(());
     }
-    // Every user may write to it, like to the other volumes.
+    // Every user may write to the tmpfs. The other volumes have the same permissions.
     let options = format!("{},mode=777", size_option(size)?);
     let arguments = ["-t", "tmpfs", "-o", &options, "volume"];
     run(Command::new("mount").args(arguments).arg(path))

@@ -1,5 +1,5 @@
-//! The state of this machine, which must be the same before a node starts and after it was stopped.
-//! Also prints the memory usage of the node.
+//! The state of this machine, which must be the same before a Kubernetes node starts and after the
+//! node has stopped. Also prints the memory usage of the node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -52,8 +52,8 @@ impl MachineState {
         Ok(Self(lines))
     }
 
-    /// Returns an error that lists all differences.
-    pub fn compare(&self, after: &Self) -> Result<()> {
+    /// Returns an error if `after` differs from this state. The error lists all differences.
+    pub fn expect_same(&self, after: &Self) -> Result<()> {
         let removed = self.0.difference(&after.0).map(|line| format!("- {line}"));
         let added = after.0.difference(&self.0).map(|line| format!("+ {line}"));
         let differences: Vec<String> = removed.chain(added).collect();

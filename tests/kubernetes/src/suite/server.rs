@@ -37,6 +37,6 @@ pub fn check_server(kubectl: &Kubectl) -> Result<()> {
     // In JSON, keys and values are encoded with base64. The key is "word" and the value is "kept".
     call("put", r#"{"key":"d29yZA==","value":"a2VwdA=="}"#)?;
     let response = call("range", r#"{"key":"d29yZA=="}"#)?;
-    ensure!(response.contains("a2VwdA=="), "{response}");
+    ensure!(response.contains("a2VwdA=="), "wrong value: {response}");
     kubectl.run("delete pod single --grace-period=2")
 }

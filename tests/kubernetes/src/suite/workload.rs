@@ -1,4 +1,4 @@
-//! Test cases with a StatefulSet of two web servers that have volumes, a Secret and two Services.
+//! Test cases with a StatefulSet, a Secret and two Services. The StatefulSet has two web servers with volumes.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -54,7 +54,7 @@ impl Workload {
         })
     }
 
-    /// A pod can resolve the name of the other pod to its address.
+    /// A pod can look up the address of the other pod by name.
     pub fn check_headless_names(&self) -> Result<()> {
         let address = self.kubectl.field("pod web-1", "{.status.podIP}")?;
         ensure!(!address.is_empty(), "web-1 has no address");
@@ -96,7 +96,7 @@ impl Workload {
         let user = self.exec("web-1", &["id", "-u"])?;
         ensure!(user.trim() == "65532", "the pod runs as {user}");
         let lines = self.kubectl.output("logs web-1")?;
-        ensure!(lines.contains("serving as web-1"), "{lines:?}");
+        ensure!(lines.contains("serving as web-1"), "wrong log: {lines:?}");
         if self.exec("web-1", &["false"]).is_ok() {
             bail!("kubectl exec does not report that the command failed");
         }
@@ -115,8 +115,8 @@ impl Workload {
         wait("the Secret changes", "new").map(drop)
     }
 
-    /// If a claim requests more storage, the capacity grows in its status and in its volume. A request for
-    /// less storage is rejected.
+    /// If a claim requests more storage, the capacity grows in the claim's status and in the volume. A request
+    /// for less storage is rejected.
     pub fn expand_claim(&self) -> Result<()> {
         let request = |size: &str| {
             let change = json!({"spec": {"resources": {"requests": {"storage": size}}}});
@@ -158,10 +158,10 @@ impl Workload {
         kubectl.wait_until("one volume is left", "get pv -o=name", |names| {
             names.trim() == retained
         })?;
-        let left: Vec<_> = std::fs::read_dir(&self.volumes)?.flatten().collect();
-        let left: Vec<_> = left.iter().map(|entry| entry.file_name()).collect();
+        let entries: Vec<_> = std::fs::read_dir(&self.volumes)?.flatten().collect();
+        let found: Vec<_> = entries.iter().map(|entry| entry.file_name()).collect();
         let name = retained.trim_start_matches("persistentvolume/");
-        ensure!(left == [name], "found {left:?} instead of {name}");
+        ensure!(found == [name], "found {found:?} instead of {name}");
         Ok(())
     }
 
@@ -193,8 +193,8 @@ impl Workload {
     }
 }
 
-/// Runs `wget` on this machine. `timeout` limits the time because the option `-T` of Debian's
-/// busybox crashes.
+/// Runs `wget` on this machine. The program `timeout` limits the time, because the `wget` of Debian's
+/// busybox crashes with the option `-T`.
 pub fn fetch(arguments: &[&str]) -> Result<String> {
     let mut command = Command::new("busybox");
     command.args(["timeout", "5", "busybox", "wget", "-q"]);

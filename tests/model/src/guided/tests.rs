@@ -18,7 +18,7 @@ fn breaks(rule: Rule, case: &str, mutate: impl FnOnce(&mut History)) {
     assert_eq!(broken_rules(mutate), [rule], "{case}");
 }
 
-fn index_of_unknown(history: &History) -> usize {
+fn index_of_unknown_write(history: &History) -> usize {
     let mut operations = history.operations.iter();
     operations.position(Operation::is_unknown).unwrap()
 }
@@ -69,11 +69,11 @@ fn rule_2_two_owners_of_one_revision_are_found() {
 
 #[test]
 fn rule_2_a_write_must_match_its_revision() {
-    breaks(Rule::Ownership, "other effects", |history| {
+    breaks(Rule::Ownership, "a wrong effect", |history| {
         let index = index_of_write(history, 3);
         history.operations[index].request = Request::put("b", "another");
     });
-    breaks(Rule::Ownership, "another response", |history| {
+    breaks(Rule::Ownership, "a wrong response", |history| {
         let index = index_of_write(history, 4);
         response_mut(history, index).body = Body::Put { prev_kv: None };
     });
@@ -92,7 +92,7 @@ fn rule_3_a_read_must_match_its_revision() {
         let index = index_of_last_get(history) - 1;
         response_mut(history, index).revision = 9;
     });
-    breaks(Rule::Read, "a failed compare", |history| {
+    breaks(Rule::Read, "a txn without its responses", |history| {
         if let Body::Txn { responses, .. } = &mut response_mut(history, 4).body {
             responses.clear();
         }
@@ -126,7 +126,7 @@ fn rule_5_an_unknown_write_is_applied_at_most_once_and_after_its_call() {
         }
     });
     breaks(Rule::UnknownWrite, "applied before its call", |history| {
-        let index = index_of_unknown(history);
+        let index = index_of_unknown_write(history);
         let mut late_write = history.operations.remove(index);
         late_write.client = 9;
         late_write.call = history.end;
@@ -138,10 +138,10 @@ fn rule_5_an_unknown_write_is_applied_at_most_once_and_after_its_call() {
 #[test]
 fn rule_6_every_event_needs_a_request() {
     breaks(Rule::Orphan, "no request", |history| {
-        history.operations.remove(index_of_unknown(history));
+        history.operations.remove(index_of_unknown_write(history));
     });
     breaks(Rule::Orphan, "a refused request", |history| {
-        let index = index_of_unknown(history);
+        let index = index_of_unknown_write(history);
         let (code, message) = ("InvalidArgument".into(), "no".into());
         history.operations[index].outcome = Outcome::Failed { code, message };
     });
@@ -149,7 +149,7 @@ fn rule_6_every_event_needs_a_request() {
 
 #[test]
 fn reads_are_refused_only_below_a_compaction() {
-    breaks(Rule::Compaction, "not refused", |history| {
+    breaks(Rule::Compaction, "old read not refused", |history| {
         let index = index_of_last_get(history);
         if let Request::Range(range) = &mut history.operations[index].request {
             range.revision = 2;
@@ -161,17 +161,19 @@ fn reads_are_refused_only_below_a_compaction() {
             count: 0,
         };
     });
-    breaks(Rule::Compaction, "refused without one", |history| {
-        let compacts = |op: &Operation| matches!(op.request, Request::Compact { .. });
-        history.operations.retain(|operation| !compacts(operation));
+    breaks(Rule::Compaction, "refused but not compacted", |history| {
+        let is_compact = |op: &Operation| matches!(op.request, Request::Compact { .. });
+        history
+            .operations
+            .retain(|operation| !is_compact(operation));
     });
 }
 
 #[test]
 fn ambiguous_deletes_are_matched_to_revisions() {
     // Two deletes of the same key have an unknown outcome, and one of them was called after a client
-    // had seen the deletion. The history is correct, but a checker that assigned the deletion to the
-    // later delete would report a violation.
+    // had seen the delete event. The history is correct, but a checker that assigned this event to the
+    // later request would report a violation.
     let mut history = samples::good();
     let delete = |client, call| Operation {
         client,

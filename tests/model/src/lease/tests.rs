@@ -49,7 +49,7 @@ fn an_expiry_soon_after_a_renewal_is_found() {
         for reply in &mut history.watchers[0].replies {
             reply.time = end;
         }
-        // Remove the last read: it returned the revision of the deletion before the watchers saw it.
+        // Remove the last read, because its client saw the revision of the deletion earlier than the watchers.
         let operations = &mut history.operations;
         operations.retain(|operation| operation.call < end - SECOND / 10);
     });
@@ -57,7 +57,7 @@ fn an_expiry_soon_after_a_renewal_is_found() {
 }
 
 #[test]
-fn a_renewal_refused_before_the_ttl_is_over_is_found() {
+fn a_refused_renewal_within_the_ttl_is_found() {
     let found = broken_rules(|history| {
         let call = history.operations[RENEWAL].call + SECOND;
         repeat(history, RENEWAL, call);
@@ -81,7 +81,7 @@ fn an_expiry_that_never_comes_is_found() {
 
 #[test]
 fn a_late_expiry_is_found_unless_a_fault_explains_it() {
-    let late = |history: &mut History| {
+    let delay_expiry = |history: &mut History| {
         let Operation { call, ret, .. } = history.operations[READ];
         repeat(history, READ, call + 9 * SECOND);
         history.faults.push(Fault {
@@ -90,10 +90,10 @@ fn a_late_expiry_is_found_unless_a_fault_explains_it() {
             end: ret,
         });
     };
-    // A new leader extends a lease by its full TTL.
-    assert_eq!(broken_rules(late), []);
+    // The fault explains the delay: it may cause an election, and a new leader extends a lease by its full TTL.
+    assert_eq!(broken_rules(delay_expiry), []);
     let without_fault = broken_rules(|history| {
-        late(history);
+        delay_expiry(history);
         history.faults.clear();
     });
     assert_eq!(without_fault, [Rule::LeaseLate]);

@@ -1,4 +1,4 @@
-//! Each case breaks one guarantee of a good watch. The checker must report that one.
+//! Each case breaks one guarantee of a good watch. The checker must report that guarantee.
 
 use super::*;
 use crate::samples;
@@ -20,14 +20,14 @@ fn broken_at(
 ) -> Vec<Rule> {
     broken_rules(index, |watcher| {
         let has_revision = |event: &Event| event.revision() == revision;
-        let found = |reply: &WatchReply| reply.events.first().is_some_and(has_revision);
-        let at = watcher.replies.iter().position(found).unwrap();
+        let is_target = |reply: &WatchReply| reply.events.first().is_some_and(has_revision);
+        let at = watcher.replies.iter().position(is_target).unwrap();
         mutate(&mut watcher.replies, at);
     })
 }
 
 #[test]
-fn filter_refuses_events_that_were_not_requested() {
+fn the_filter_rule_refuses_events_that_were_not_requested() {
     let out_of_range = broken_rules(2, |watcher| watcher.range_end = "b".into());
     assert_eq!(out_of_range, [Rule::WatchFilter]);
     let other_kind = broken_rules(0, |watcher| watcher.no_delete = true);
@@ -35,13 +35,13 @@ fn filter_refuses_events_that_were_not_requested() {
 }
 
 #[test]
-fn ordered_refuses_a_step_back() {
+fn the_ordered_rule_refuses_a_decreasing_revision() {
     let found = broken_at(0, 4, |replies, at| replies.swap(at, at + 1));
     assert_eq!(found, [Rule::WatchOrdered]);
 }
 
 #[test]
-fn unique_refuses_a_repeated_event() {
+fn the_unique_rule_refuses_a_repeated_event() {
     let found = broken_at(0, 4, |replies, at| {
         let repeated = replies[at].events[0].clone();
         replies[at].events.push(repeated);
@@ -50,7 +50,7 @@ fn unique_refuses_a_repeated_event() {
 }
 
 #[test]
-fn atomic_refuses_a_split_revision() {
+fn the_atomic_rule_refuses_a_split_revision() {
     let found = broken_at(0, 5, |replies, at| {
         let mut second = replies[at].clone();
         second.events.remove(0);
@@ -61,7 +61,7 @@ fn atomic_refuses_a_split_revision() {
 }
 
 #[test]
-fn bookmarkable_refuses_events_below_earlier_progress() {
+fn the_bookmarkable_rule_refuses_events_below_earlier_progress() {
     let found = broken_at(0, 5, |replies, at| {
         let mut progress = replies.last().unwrap().clone();
         progress.revision = 5;
@@ -71,7 +71,7 @@ fn bookmarkable_refuses_events_below_earlier_progress() {
 }
 
 #[test]
-fn resumable_refuses_a_wrong_start() {
+fn the_resumable_rule_refuses_a_wrong_start() {
     let late = broken_at(0, 2, |replies, at| drop(replies.remove(at)));
     assert_eq!(late, [Rule::WatchResumable]);
     let early = broken_rules(1, |watcher| watcher.start_revision = 5);
@@ -82,7 +82,7 @@ fn resumable_refuses_a_wrong_start() {
 }
 
 #[test]
-fn reliable_refuses_missing_and_changed_events() {
+fn the_reliable_rule_refuses_missing_and_changed_events() {
     let gap = broken_at(0, 6, |replies, at| drop(replies.remove(at)));
     assert_eq!(gap, [Rule::WatchReliable]);
     let only_progress = broken_rules(0, |watcher| {
@@ -96,7 +96,7 @@ fn reliable_refuses_missing_and_changed_events() {
 }
 
 #[test]
-fn prev_kv_refuses_a_wrong_value() {
+fn the_prev_kv_rule_refuses_a_wrong_value() {
     let wrong = broken_at(0, 4, |replies, at| {
         let prev_kv = &mut replies[at].events[0].prev_kv;
         prev_kv.as_mut().unwrap().value = "x".into();
@@ -108,18 +108,18 @@ fn prev_kv_refuses_a_wrong_value() {
 
 #[test]
 fn prev_kv_may_be_missing_only_if_it_may_be_compacted() {
-    let without = |revision| {
+    let without_prev_kv = |revision| {
         broken_at(0, revision, |replies, at| {
             replies[at].events[0].prev_kv = None;
         })
     };
     // Revision 4 was compacted before the watcher received it.
-    assert_eq!(without(4), []);
-    assert_eq!(without(6), [Rule::WatchPrevKv]);
+    assert_eq!(without_prev_kv(4), []);
+    assert_eq!(without_prev_kv(6), [Rule::WatchPrevKv]);
 }
 
 #[test]
-fn is_create_refuses_an_update_that_looks_like_a_creation() {
+fn the_is_create_rule_refuses_an_update_that_looks_like_a_creation() {
     let found = broken_at(0, 4, |replies, at| {
         replies[at].events[0].kv.create_revision = 4;
     });

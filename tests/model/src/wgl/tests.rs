@@ -69,15 +69,15 @@ fn good_histories_are_linearizable() {
 #[test]
 fn reads_must_return_the_latest_value() {
     let (first, second) = (put(0, 1, "1"), put(10, 20, "2"));
-    let puts_then = |reads: &[Step]| {
+    let accepts_reads = |reads: &[Step]| {
         let puts = [first.clone(), second.clone()];
         is_linearizable(&[&puts[..], reads].concat())
     };
     // During the second put, a read may see either value, but not the new one before the old one.
-    assert!(puts_then(&[get(12, 18, "1", 1)]));
-    assert!(puts_then(&[get(12, 18, "2", 2)]));
-    assert!(!puts_then(&[get(12, 13, "2", 2), get(14, 15, "1", 1)]));
-    assert!(!puts_then(&[get(30, 40, "1", 1)]), "a stale read");
+    assert!(accepts_reads(&[get(12, 18, "1", 1)]));
+    assert!(accepts_reads(&[get(12, 18, "2", 2)]));
+    assert!(!accepts_reads(&[get(12, 13, "2", 2), get(14, 15, "1", 1)]));
+    assert!(!accepts_reads(&[get(30, 40, "1", 1)]), "a stale read");
 }
 
 #[test]

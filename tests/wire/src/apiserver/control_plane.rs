@@ -52,16 +52,16 @@ impl ControlPlane {
             .arg("proxy")
             .arg(format!("--port={port}"))
             .arg(format!("--kubeconfig={}", server.kubeconfig.display()));
-        let plane = Self {
+        let control_plane = Self {
             kubectl,
             server,
             port,
             _proxy: Background::start(&mut proxy, &dir.path().join("proxy.log"))?,
             _dir: dir,
         };
-        let ready = plane.wait_until_ready(READY_WAIT).await;
-        ready.with_context(|| plane.server.process.log_tail())?;
-        Ok(plane)
+        let ready = control_plane.wait_until_ready(READY_WAIT).await;
+        ready.with_context(|| control_plane.server.process.log_tail())?;
+        Ok(control_plane)
     }
 
     pub async fn wait_until_ready(&self, limit: Duration) -> Result<()> {

@@ -19,9 +19,9 @@ const WORKERS: usize = 16;
 const CREATE_WAIT: Duration = Duration::from_secs(90);
 /// How long the creation of many objects may take.
 const COUNT_WAIT: Duration = Duration::from_secs(300);
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Objects per page of a list.
-const PAGE: usize = 500;
+const PAGE_SIZE: usize = 500;
 
 /// Creates ConfigMaps in parallel and repeats each request until the API server acknowledges it.
 #[derive(Debug)]
@@ -36,16 +36,20 @@ impl Load {
         let namespace = json!({"apiVersion": "v1", "kind": "Namespace",
             "metadata": {"name": NAMESPACE}});
         let (path, body) = ("/api/v1/namespaces", namespace.to_string());
-        let created = send(plane.port, "POST", path, &body).await?;
-        ensure!(created.status == 201, "namespace: {created:?}");
+        let response = send(plane.port, "POST", path, &body).await?;
+        ensure!(
+            response.status == 201,
+            "cannot create the namespace: {response:?}"
+        );
         let acknowledged = Arc::new(Mutex::new(BTreeMap::new()));
-        let next = Arc::new(AtomicUsize::new(0));
+        let next_index = Arc::new(AtomicUsize::new(0));
         let mut workers = JoinSet::new();
         for _ in 0..WORKERS {
-            let (acknowledged, next, port) = (acknowledged.clone(), next.clone(), plane.port);
+            let (acknowledged, port) = (acknowledged.clone(), plane.port);
+            let next_index = next_index.clone();
             workers.spawn(async move {
                 loop {
-                    let at = next.fetch_add(1, Ordering::Relaxed);
+                    let at = next_index.fetch_add(1, Ordering::Relaxed);
                     if at >= objects {
                         return Ok(());
                     }
@@ -76,7 +80,7 @@ impl Load {
     }
 
     /// Waits until the API server acknowledges a request that was sent after this call. At most `WORKERS`
-    /// requests are in flight now, so it waits for `WORKERS + 1` more objects.
+    /// requests are in flight now, so this function waits for `WORKERS + 1` more objects.
     pub async fn wait_for_progress(&self) -> Result<()> {
         self.wait_for_count(self.count() + WORKERS + 1).await
     }
@@ -111,24 +115,25 @@ async fn create(port: u16, name: &str, value: &str) -> Result<()> {
         if Instant::now() > deadline {
             bail!("{name} not created within {CREATE_WAIT:?}: {failure:?}");
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
 /// Reads the name and value of every object, by pages.
 pub async fn list(plane: &ControlPlane) -> Result<BTreeMap<String, String>> {
     let mut found = BTreeMap::new();
-    let mut rest = String::new();
+    let mut continue_token = String::new();
     loop {
-        let path =
-            format!("/api/v1/namespaces/{NAMESPACE}/configmaps?limit={PAGE}&continue={rest}");
+        let path = format!(
+            "/api/v1/namespaces/{NAMESPACE}/configmaps?limit={PAGE_SIZE}&continue={continue_token}"
+        );
         let page: Value = serde_json::from_str(&plane.get(&path).await?.body)?;
         for item in page["items"].as_array().context("a list without items")? {
             let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
             found.insert(text(&item["metadata"]["name"]), text(&item["data"]["x"]));
         }
         match page["metadata"]["continue"].as_str() {
-            Some(next) if !next.is_empty() => next.clone_into(&mut rest),
+            Some(next) if !next.is_empty() => next.clone_into(&mut continue_token),
             _ => return Ok(found),
         }
     }

@@ -18,20 +18,20 @@ use crate::tls::cluster::TlsCluster;
 pub fn cases() -> Vec<Case> {
     vec![
         case("CVE-2026-33413", without_credentials),
-        case("CVE-2026-33343", nested),
+        case("CVE-2026-33343", nested_txns),
         case("CVE-2026-44283", put_in_txn),
         case("GHSA-xg4h-6gfc-h4m8", watch_from_key),
         case("CVE-2023-32082", keys_of_leases),
         case("CVE-2018-16886", gateway),
         case("CVE-2021-28235", password_in_requests),
         case("alarm-does-not-change-permissions", alarms),
-        case("revoked-permission-cancels-watch", revoked),
+        case("revoked-permission-cancels-watch", revoked_permission),
     ]
 }
 
-const TENANT: &[(Type, &str, &str)] = &[(Type::Readwrite, "a", "c")];
+const TENANT_PERMISSIONS: &[(Type, &str, &str)] = &[(Type::Readwrite, "a", "c")];
 
-/// Requests about members, alarms, leases and status without a token must be refused.
+/// Without a token, requests about members, alarms, leases and status must be refused.
 async fn without_credentials(options: &Options) -> Result<()> {
     let fixtures = fixture::open_both(options, &[]).await?;
     for call in [
@@ -50,9 +50,9 @@ async fn without_credentials(options: &Options) -> Result<()> {
 }
 
 /// Permissions apply to operations in nested txns.
-async fn nested(options: &Options) -> Result<()> {
+async fn nested_txns(options: &Options) -> Result<()> {
     let fixtures = fixture::open_both(options, &[]).await?;
-    let tenant = fixture::add_user_to_both(&fixtures, "tenant", TENANT).await?;
+    let tenant = fixture::add_user_to_both(&fixtures, "tenant", TENANT_PERMISSIONS).await?;
     for op in [
         Op::RequestRange(rpc::range_request("secret", "")),
         Op::RequestPut(rpc::put_request("secret")),
@@ -87,15 +87,15 @@ async fn put_in_txn(options: &Options) -> Result<()> {
         prev_kv: true,
         ..rpc::put_request("a")
     };
-    let attached = pb::PutRequest {
+    let with_lease = pb::PutRequest {
         lease: 5,
         ..rpc::put_request("a")
     };
-    for put in [with_prev_kv, attached] {
-        let alone = Call::new("KV/Put", &put);
+    for put in [with_prev_kv, with_lease] {
+        let without_txn = Call::new("KV/Put", &put);
         let txn = rpc::txn_of(Op::RequestPut(put));
-        let deep = rpc::txn_of(Op::RequestTxn(txn.clone()));
-        for call in [alone, rpc::txn(&txn), rpc::txn(&deep)] {
+        let nested_txn = rpc::txn_of(Op::RequestTxn(txn.clone()));
+        for call in [without_txn, rpc::txn(&txn), rpc::txn(&nested_txn)] {
             let result = compare_call(&fixtures, tokens(&tenant), "a put", &call).await?;
             ensure!(result.text().contains("permission denied"), "{result:?}");
         }
@@ -120,9 +120,9 @@ async fn watch_from_key(options: &Options) -> Result<()> {
         let result = compare_call(&fixtures, tokens(&tenant), end, &rpc::watch("k", end)).await?;
         ensure!(result == CallResult::Allowed, "{end:?}: {result:?}");
     }
-    let all = compare_call(&fixtures, tokens(&tenant), "no key", &rpc::watch("", "\0")).await?;
+    let result = compare_call(&fixtures, tokens(&tenant), "no key", &rpc::watch("", "\0")).await?;
     ensure!(
-        all != CallResult::Allowed,
+        result != CallResult::Allowed,
         "a watch of all keys was allowed"
     );
     Ok(())
@@ -131,7 +131,7 @@ async fn watch_from_key(options: &Options) -> Result<()> {
 /// The keys of a lease are returned only to users who may read them.
 async fn keys_of_leases(options: &Options) -> Result<()> {
     let fixtures = fixture::open_both(options, &[]).await?;
-    let tenant = fixture::add_user_to_both(&fixtures, "tenant", TENANT).await?;
+    let tenant = fixture::add_user_to_both(&fixtures, "tenant", TENANT_PERMISSIONS).await?;
     for fixture in &fixtures {
         fixture.add_lease(5, &["a", "secret"]).await?;
     }
@@ -151,7 +151,7 @@ async fn keys_of_leases(options: &Options) -> Result<()> {
 
 /// The JSON gateway requires a token, even if the client has a certificate.
 async fn gateway(options: &Options) -> Result<()> {
-    by_token(options).await?;
+    gateway_with_token(options).await?;
     let (mut responses, mut without_accept) = (Vec::new(), Vec::new());
     for (binary, _) in options.servers() {
         let cluster = TlsCluster::start_for_any_client(&binary).await?;
@@ -170,27 +170,27 @@ async fn gateway(options: &Options) -> Result<()> {
             // For gRPC, the client's certificate is enough.
             fixture::user_list(),
         ];
-        rpc::expect_all(&channel, None, steps).await?;
-        let unnamed = cluster.client_named("")?;
-        let (client, users) = (&cluster.client, "/v3/auth/user/list");
-        let list = https(&cluster, client, "", users, "{}").await?;
+        rpc::expect_all_succeed(&channel, None, steps).await?;
+        let without_common_name = cluster.client_named("")?;
+        let (client, list_path) = (&cluster.client, "/v3/auth/user/list");
+        let list = https(&cluster, client, "", list_path, "{}").await?;
         let put = https(&cluster, client, "", "/v3/kv/put", r#"{"key":"YQ=="}"#).await?;
-        let refused = https(&cluster, &unnamed, "*/*", users, "{}").await?;
-        responses.push((list, put, message_only(refused)));
-        let refused = https(&cluster, &unnamed, "", users, "{}").await?;
-        without_accept.push(message_only(refused));
+        let anonymous_list = https(&cluster, &without_common_name, "*/*", list_path, "{}").await?;
+        responses.push((list, put, message_only(anonymous_list)));
+        let anonymous_list = https(&cluster, &without_common_name, "", list_path, "{}").await?;
+        without_accept.push(message_only(anonymous_list));
     }
     ensure!(responses[0] == responses[1], "{responses:?}");
-    let (list, _, refused) = &responses[1];
+    let (list, _, anonymous_list) = &responses[1];
     ensure!(list.0 == 400, "{responses:?}");
     ensure!(
-        refused.1 == "etcdserver: user name is empty",
+        anonymous_list.1 == "etcdserver: user name is empty",
         "{responses:?}"
     );
     // etcd recognises requests of its own gateway by a header that exists only if the client sends
     // `Accept`. Without `Accept`, etcd takes the common name of the gateway's certificate as the user, and
     // allows the request. The subject must refuse it.
-    ensure!(without_accept[1] == *refused, "{without_accept:?}");
+    ensure!(without_accept[1] == *anonymous_list, "{without_accept:?}");
     ensure!(
         without_accept[0].0 == 200,
         "etcd now refuses this request: {without_accept:?}"
@@ -223,9 +223,9 @@ async fn https(
     ))
 }
 
-/// Without certificates: logs in by JSON and uses the token in the header, with and without
-/// `Bearer`.
-async fn by_token(options: &Options) -> Result<()> {
+/// Without certificates: logs in through the JSON gateway, and sends the token in the header
+/// `Authorization`, with and without `Bearer`.
+async fn gateway_with_token(options: &Options) -> Result<()> {
     let mut responses = Vec::new();
     for fixture in &fixture::open_both(options, &[]).await? {
         let endpoint = fixture.cluster.http_endpoint(0);
@@ -256,8 +256,8 @@ async fn by_token(options: &Options) -> Result<()> {
 async fn password_in_requests(options: &Options) -> Result<()> {
     let flags = ["--log-level=debug", "--metrics=extensive"];
     let fixture = Fixture::open(&fixture::plan(options, Product::Mainstay, &flags)).await?;
-    let wrong = rpc::authenticate("root", "secret-guess");
-    fixture.call(None, &wrong).await?;
+    let wrong_login = rpc::authenticate("root", "secret-guess");
+    fixture.call(None, &wrong_login).await?;
     let endpoint = fixture.cluster.http_endpoint(0);
     for path in [
         "/debug/requests",
@@ -276,7 +276,7 @@ async fn password_in_requests(options: &Options) -> Result<()> {
 /// Permissions stay the same while an alarm is active.
 async fn alarms(options: &Options) -> Result<()> {
     let fixtures = fixture::open_both(options, &[]).await?;
-    let tenant = fixture::add_user_to_both(&fixtures, "tenant", TENANT).await?;
+    let tenant = fixture::add_user_to_both(&fixtures, "tenant", TENANT_PERMISSIONS).await?;
     for fixture in &fixtures {
         fixture.add_lease(5, &["secret"]).await?;
     }
@@ -295,12 +295,12 @@ async fn alarms(options: &Options) -> Result<()> {
             rpc::lease_revoke(5),
             rpc::alarm(AlarmAction::Deactivate, 1, alarm),
         ] {
-            // etcd may report the alarm instead of the missing permission.
-            for (at, fixture) in fixtures.iter().enumerate() {
-                let result = fixture.call(tokens(&tenant)[at], &call).await?.result;
+            // etcd (side 0) may report the alarm instead of the missing permission.
+            for (side, fixture) in fixtures.iter().enumerate() {
+                let result = fixture.call(tokens(&tenant)[side], &call).await?.result;
                 let denied = result.text().contains("permission denied");
                 ensure!(
-                    denied || at == 0 && result != CallResult::Allowed,
+                    denied || side == 0 && result != CallResult::Allowed,
                     "{} during alarm {alarm:?}: {result:?}",
                     call.path
                 );
@@ -312,7 +312,7 @@ async fn alarms(options: &Options) -> Result<()> {
 
 /// Revoking a permission cancels the watches that need it. Other watches on the same stream
 /// continue.
-async fn revoked(options: &Options) -> Result<()> {
+async fn revoked_permission(options: &Options) -> Result<()> {
     let fixture = Fixture::open(&fixture::plan(options, Product::Mainstay, &[])).await?;
     let permissions = [(Type::Read, "a", "c"), (Type::Read, "k", "")];
     let token = fixture.add_user("tenant", &permissions).await?;

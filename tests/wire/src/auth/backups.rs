@@ -20,12 +20,12 @@ pub async fn run(options: &Options) -> Result<()> {
         (Product::Etcd, Product::Mainstay),
         (Product::Mainstay, Product::Etcd),
     ] {
-        backup(options, from, to)
+        save_and_restore(options, from, to)
             .await
             .with_context(|| format!("{from:?} to {to:?}"))?;
     }
     import(options).await.context("import")?;
-    argon(options).await.context("argon2id")
+    argon_warning(options).await.context("argon2id")
 }
 
 async fn add_users(fixture: &Fixture) -> Result<()> {
@@ -33,13 +33,13 @@ async fn add_users(fixture: &Fixture) -> Result<()> {
     fixture.add_user("alice", &permissions).await?;
     fixture.call_as_root(&fixture::role_add("root")).await?;
     // This user has no password, so it can log in only with a certificate.
-    let certificate = fixture::user_without_password("certificate");
-    fixture.call_as_root(&certificate).await?;
+    let add_user = fixture::user_without_password("certificate");
+    fixture.call_as_root(&add_user).await?;
     fixture.call_as_root(&rpc::put("b")).await?;
     Ok(())
 }
 
-async fn backup(options: &Options, from: Product, to: Product) -> Result<()> {
+async fn save_and_restore(options: &Options, from: Product, to: Product) -> Result<()> {
     let first = Fixture::open(&fixture::plan(options, from, &[])).await?;
     add_users(&first).await?;
     let file = first.cluster.dir().join("backup.db");
@@ -53,8 +53,8 @@ async fn backup(options: &Options, from: Product, to: Product) -> Result<()> {
     compare_users(&first, second).await
 }
 
-/// The database file of a running etcd is older than its log. The import must also apply the
-/// changes of users in the log.
+/// The database file of a running etcd is older than its log. So `mainstay import` must also apply
+/// the log entries that change users.
 async fn import(options: &Options) -> Result<()> {
     let rare_commits = [
         "--backend-batch-interval=1h",
@@ -64,9 +64,9 @@ async fn import(options: &Options) -> Result<()> {
     add_users(&first).await?;
     let alice = first.log_in("alice").await?;
     first.expect_success(Some(&alice), &rpc::put("a")).await?;
-    // etcd refuses this write when it applies the entry, so the entry is in the log.
-    let refused = first.call(Some(&alice), &rpc::put("x")).await?.result;
-    ensure!(refused.is_auth_error(), "{refused:?}");
+    // etcd refuses this write only when it applies the entry. So the log contains the entry of a refused write.
+    let result = first.call(Some(&alice), &rpc::put("x")).await?.result;
+    ensure!(result.is_auth_error(), "{result:?}");
     let old_dir = first.cluster.data_dir(0);
     first.cluster.kill_all()?;
     let tools = Tools::new(options)?;
@@ -96,11 +96,11 @@ async fn compare_users(first: &Fixture, second: Cluster) -> Result<()> {
         fixture::user_list(),
         rpc::authenticate("certificate", ""),
     ] {
-        let result = [
+        let results = [
             first.call(Some(&tokens[0]), &call).await?.result,
             second.call(Some(&tokens[1]), &call).await?.result,
         ];
-        ensure!(result[0] == result[1], "{}: {result:?}", call.path);
+        ensure!(results[0] == results[1], "{}: {results:?}", call.path);
     }
     for call in [
         fixture::user_get("alice"),
@@ -116,7 +116,7 @@ async fn compare_users(first: &Fixture, second: Cluster) -> Result<()> {
 }
 
 /// Taking a backup prints a warning for password hashes that etcd cannot verify.
-async fn argon(options: &Options) -> Result<()> {
+async fn argon_warning(options: &Options) -> Result<()> {
     let plan = fixture::plan(options, Product::Mainstay, &["--password-hash=argon2id"]);
     let fixture = Fixture::open(&plan).await?;
     fixture.add_user("alice", &[]).await?;

@@ -6,8 +6,8 @@ use super::rpc::{self, CallResult};
 use crate::options::Options;
 use crate::tls::cluster::TlsCluster;
 
-/// The common name of a client certificate is the user. If the client also sends a token, the user
-/// of the token counts.
+/// The common name of a client certificate is the user. If the client also sends a token, the server
+/// takes the user from the token instead.
 pub async fn run(options: &Options) -> Result<()> {
     let etcd = results(&TlsCluster::start_for_any_client(&options.etcd()).await?).await?;
     let subject = results(&TlsCluster::start_for_any_client(options.subject()).await?).await?;
@@ -17,7 +17,7 @@ pub async fn run(options: &Options) -> Result<()> {
     let allowed = subject
         .iter()
         .filter(|(_, result)| *result == CallResult::Allowed);
-    ensure!(allowed.count() >= 6, "{subject:?}");
+    ensure!(allowed.count() >= 6, "too few allowed calls: {subject:?}");
     Ok(())
 }
 
@@ -35,12 +35,12 @@ async fn results(cluster: &TlsCluster) -> Result<Vec<(&'static str, CallResult)>
         fixture::user_add("bob", fixture::PASSWORD),
         fixture::enable(),
     ];
-    rpc::expect_all(&admin, None, steps).await?;
+    rpc::expect_all_succeed(&admin, None, steps).await?;
     let alice = connect_as("alice").await?;
-    let unknown = connect_as("unknown").await?;
-    let unnamed = connect_as("").await?;
-    let token = rpc::log_in(&unknown, "bob", fixture::PASSWORD).await?;
-    let (bob, bad) = (Some(token.as_str()), Some("bad.1"));
+    let unknown_user = connect_as("unknown").await?;
+    let no_common_name = connect_as("").await?;
+    let token = rpc::log_in(&unknown_user, "bob", fixture::PASSWORD).await?;
+    let (bob_token, bad_token) = (Some(token.as_str()), Some("bad.1"));
     let mut results = Vec::new();
     for (caller, channel, token, call) in [
         ("root", &admin, None, fixture::user_list()),
@@ -49,14 +49,24 @@ async fn results(cluster: &TlsCluster) -> Result<Vec<(&'static str, CallResult)>
         ("alice", &alice, None, rpc::watch("a", "b")),
         ("alice", &alice, None, fixture::user_get("alice")),
         ("alice", &alice, None, fixture::user_list()),
-        ("alice with bob's token", &alice, bob, rpc::put("a")),
-        ("alice with a bad token", &alice, bad, rpc::put("a")),
-        ("root with bob's token", &admin, bob, fixture::user_list()),
-        ("unknown user", &unknown, None, rpc::put("a")),
-        ("unknown user", &unknown, None, fixture::user_list()),
-        ("unknown user", &unknown, None, fixture::status()),
-        ("no common name", &unnamed, None, rpc::put("a")),
-        ("no common name", &unnamed, None, fixture::user_list()),
+        ("alice with bob's token", &alice, bob_token, rpc::put("a")),
+        ("alice with a bad token", &alice, bad_token, rpc::put("a")),
+        (
+            "root with bob's token",
+            &admin,
+            bob_token,
+            fixture::user_list(),
+        ),
+        ("unknown user", &unknown_user, None, rpc::put("a")),
+        ("unknown user", &unknown_user, None, fixture::user_list()),
+        ("unknown user", &unknown_user, None, fixture::status()),
+        ("no common name", &no_common_name, None, rpc::put("a")),
+        (
+            "no common name",
+            &no_common_name,
+            None,
+            fixture::user_list(),
+        ),
         ("root", &admin, None, rpc::put("x")),
     ] {
         results.push((caller, rpc::call(channel, token, &call).await?.result));

@@ -15,7 +15,7 @@ enum Credentials {
     LastLogin,
 }
 
-/// All error texts of etcd for changes of users and roles. The script must cause each of them.
+/// All error texts of etcd for changes of users and roles. The calls in [`script`] must cause each of them.
 const TEXTS: &[&str] = &[
     "etcdserver: root user does not exist",
     "etcdserver: root user does not have root role",
@@ -47,7 +47,7 @@ pub async fn run(options: &Options) -> Result<()> {
     }
     let mut texts = Vec::new();
     for (at, (credentials, step)) in script().into_iter().enumerate() {
-        let mut found = Vec::new();
+        let mut results = Vec::new();
         for side in &mut sides {
             let token =
                 matches!(credentials, Credentials::LastLogin).then(|| side.root_token.clone());
@@ -58,11 +58,15 @@ pub async fn run(options: &Options) -> Result<()> {
             let status = side.call(None, &fixture::status()).await?;
             let status = pb::AuthStatusResponse::decode(status.body)?;
             let body = describe_body(&step.path, response.body)?;
-            found.push((response.result, body, status.enabled, status.auth_revision));
+            results.push((response.result, body, status.enabled, status.auth_revision));
         }
         // The results of etcd and of the subject.
-        ensure!(found[0] == found[1], "step {at} {}: {found:?}", step.path);
-        texts.push(found[1].0.text().to_owned());
+        ensure!(
+            results[0] == results[1],
+            "step {at} {}: {results:?}",
+            step.path
+        );
+        texts.push(results[1].0.text().to_owned());
     }
     for text in TEXTS {
         let caused = texts.iter().any(|found| found == text);
@@ -71,7 +75,7 @@ pub async fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// The content of a response without header and token.
+/// The users, roles or permissions in a response, as text. Empty for the responses of other calls.
 pub fn describe_body(path: &str, body: bytes::Bytes) -> Result<String> {
     Ok(match path.rsplit('/').next().unwrap_or_default() {
         "UserGet" => format!("{:?}", pb::AuthUserGetResponse::decode(body)?.roles),
@@ -92,7 +96,7 @@ fn script() -> Vec<(Credentials, Call)> {
 }
 
 fn without_auth() -> Vec<Call> {
-    let (read, both) = (Type::Read, Type::Readwrite);
+    let (read, read_write) = (Type::Read, Type::Readwrite);
     let unknown_type = Permission {
         perm_type: 77,
         key: "odd".into(),
@@ -122,7 +126,7 @@ fn without_auth() -> Vec<Call> {
         fixture::grant_permission("r", read, "b", "b"),
         fixture::grant_permission_with("r", None),
         fixture::grant_permission("r", read, "b", "d"),
-        fixture::grant_permission("r", both, "b", "d"),
+        fixture::grant_permission("r", read_write, "b", "d"),
         fixture::grant_permission("r", read, "b", "\0"),
         fixture::grant_permission("r", read, "a", ""),
         fixture::grant_permission_with("r", Some(unknown_type)),
@@ -143,11 +147,11 @@ fn without_auth() -> Vec<Call> {
 
 fn passwords() -> Vec<Call> {
     let longest = "x".repeat(72);
-    let longer = "x".repeat(73);
+    let too_long = "x".repeat(73);
     vec![
-        fixture::user_add("long", &longer),
+        fixture::user_add("long", &too_long),
         fixture::user_add("long", &longest),
-        fixture::change_password("long", &longer),
+        fixture::change_password("long", &too_long),
         fixture::user_add("empty", ""),
         fixture::user_add_with("certificate", "given", Some(true)),
         fixture::user_add_with("plain", "given", Some(false)),

@@ -29,9 +29,9 @@ pub async fn open_both(options: &Options, flags: &[&str]) -> Result<[Fixture; 2]
     Ok([etcd, subject])
 }
 
-/// A cluster of one member, of etcd or of the subject, with a low bcrypt cost. With TLS, clients have no
-/// certificate: the common name of a certificate would log them in without a token. The module `certificate`
-/// tests such logins.
+/// A plan for etcd or for the subject, with one member and a low bcrypt cost. With TLS, the member does not
+/// ask for client certificates: the common name of a certificate would log a client in without a token. The
+/// module `certificate` tests such logins.
 pub fn plan(options: &Options, product: Product, flags: &[&str]) -> Plan {
     let (binary, label) = match product {
         Product::Etcd => (options.etcd(), "etcd"),
@@ -71,7 +71,7 @@ impl Fixture {
     pub async fn enable(&self) -> Result<()> {
         let root = user_add("root", ROOT_PASSWORD);
         let steps = [root, grant_role("root", "root"), enable()];
-        rpc::expect_all(&self.channel, None, steps).await
+        rpc::expect_all_succeed(&self.channel, None, steps).await
     }
 
     pub async fn log_in_as_root(&mut self) -> Result<()> {
@@ -143,7 +143,7 @@ pub async fn compare_call(
     Ok(found)
 }
 
-/// Adds a user on both servers and returns its tokens.
+/// Adds a user on both servers and returns the user's token for each server.
 pub async fn add_user_to_both(
     fixtures: &[Fixture; 2],
     name: &str,

@@ -21,21 +21,23 @@ pub async fn run(options: &Options) -> Result<()> {
         std::fs::write(&path, text)?;
         Ok(path.display().to_string())
     };
-    let key = write("rsa.pem", RSA)?;
-    let public = write("rsa.pub.pem", RSA_PUBLIC)?;
+    let private_key = write("rsa.pem", RSA)?;
+    let public_key = write("rsa.pub.pem", RSA_PUBLIC)?;
     let secret = write("secret", "a secret of some length\n")?;
     for flag in [
-        format!("--auth-token=jwt,pub-key={public},priv-key={key},sign-method=RS256,ttl=10m"),
-        format!("--auth-token=jwt,priv-key={key},sign-method=PS512"),
+        format!(
+            "--auth-token=jwt,pub-key={public_key},priv-key={private_key},sign-method=RS256,ttl=10m"
+        ),
+        format!("--auth-token=jwt,priv-key={private_key},sign-method=PS512"),
         format!("--auth-token=jwt,priv-key={secret},sign-method=HS384"),
     ] {
-        signed(options, &flag).await?;
+        compare_signed_tokens(options, &flag).await?;
     }
-    verify_only(options, &public, &key).await?;
+    verify_only(options, &public_key, &private_key).await?;
     refuses_invalid_flags(options, dir.path()).await
 }
 
-async fn signed(options: &Options, flag: &str) -> Result<()> {
+async fn compare_signed_tokens(options: &Options, flag: &str) -> Result<()> {
     let fixtures = fixture::open_both(options, &[flag]).await?;
     let permissions = [(Type::Readwrite, "a", "c")];
     let own_tokens = fixture::add_user_to_both(&fixtures, "alice", &permissions).await?;
@@ -65,7 +67,7 @@ async fn signed(options: &Options, flag: &str) -> Result<()> {
         let add = fixture::role_add("more");
         fixture.expect_success(Some(&root), &add).await?;
     }
-    let mut refused = 0;
+    let mut refusals = 0;
     for (name, call) in [
         ("put", rpc::put("a")),
         ("range", rpc::range("a", "")),
@@ -76,9 +78,9 @@ async fn signed(options: &Options, flag: &str) -> Result<()> {
         ("status", fixture::status()),
     ] {
         let result = compare_call(&fixtures, tokens(&own_tokens), name, &call).await?;
-        refused += usize::from(result.text().contains("revision of auth store is old"));
+        refusals += usize::from(result.text().contains("revision of auth store is old"));
     }
-    ensure!(refused == 4, "{refused} calls were refused, expected 4");
+    ensure!(refusals == 4, "{refusals} calls were refused, expected 4");
     let forged = own_tokens.clone().map(|token| format!("{token}x"));
     let result = compare_call(&fixtures, tokens(&forged), "forged", &rpc::range("a", "")).await?;
     ensure!(result.text().contains("invalid auth token"), "{result:?}");
@@ -87,13 +89,13 @@ async fn signed(options: &Options, flag: &str) -> Result<()> {
 
 /// A member that has only the public key cannot log in users, but it accepts tokens that another
 /// member signed.
-async fn verify_only(options: &Options, public: &str, key: &str) -> Result<()> {
-    let signs = format!("--auth-token=jwt,priv-key={key},sign-method=RS256");
-    let verifies = format!("--auth-token=jwt,pub-key={public},sign-method=RS256");
-    let signer = Fixture::open(&fixture::plan(options, Product::Mainstay, &[&signs])).await?;
+async fn verify_only(options: &Options, public_key: &str, private_key: &str) -> Result<()> {
+    let signer_flag = format!("--auth-token=jwt,priv-key={private_key},sign-method=RS256");
+    let verifier_flag = format!("--auth-token=jwt,pub-key={public_key},sign-method=RS256");
+    let signer = Fixture::open(&fixture::plan(options, Product::Mainstay, &[&signer_flag])).await?;
     let mut fixtures = Vec::new();
     for product in [Product::Etcd, Product::Mainstay] {
-        let plan = fixture::plan(options, product, &[&verifies]);
+        let plan = fixture::plan(options, product, &[&verifier_flag]);
         let fixture = Fixture::without_users(&plan).await?;
         fixture.enable().await?;
         fixtures.push(fixture);
@@ -125,9 +127,9 @@ async fn refuses_invalid_flags(options: &Options, dir: &Path) -> Result<()> {
     ] {
         let mut server = Command::new(options.subject());
         server.args([flag, &format!("--data-dir={}", data.display())]);
-        let done = command::run(&mut server, "", command::LIMIT).await?;
-        let is_refused = done.code() == Some(2) && done.stderr.lines().count() == 1;
-        ensure!(is_refused && !data.exists(), "{flag}: {done:?}");
+        let output = command::run(&mut server, "", command::LIMIT).await?;
+        let is_refused = output.code() == Some(2) && output.stderr.lines().count() == 1;
+        ensure!(is_refused && !data.exists(), "{flag}: {output:?}");
     }
     Ok(())
 }

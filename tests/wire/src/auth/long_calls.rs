@@ -19,7 +19,7 @@ const END_WAIT: Duration = Duration::from_secs(5);
 const VALUES: usize = 240;
 const VALUE_BYTES: usize = 100 * 1024;
 
-/// Long-running calls. Each is open when its permission is taken away.
+/// Long-running calls. The test takes away the permission for each call while the call is open.
 const CALLS: [&str; 5] = ["observe", "range-stream", "snapshot", "lock", "campaign"];
 
 /// A long-running call ends with an error when its user loses the permission, gets a new password or
@@ -33,8 +33,8 @@ pub async fn run(options: &Options) -> Result<()> {
         };
         fixture.call_as_root(&Call::new("KV/Put", &put)).await?;
     }
-    // Root holds both locks, so `lock` and `campaign` have to wait. A lock also blocks the election with the
-    // same name, because both use the same keys.
+    // Root takes two locks, so that the calls `lock` and `campaign` have to wait. A lock also blocks the
+    // election with the same name, because both use the same keys.
     for name in ["locked", "contested"] {
         fixture.call_as_root(&rpc::lock(name, 0)).await?;
     }
@@ -45,17 +45,18 @@ pub async fn run(options: &Options) -> Result<()> {
     ] {
         for call in CALLS {
             let name = format!("{call}-{change}");
-            let refused = end_reason(&fixture, call, change, &name)
+            let status = end_reason(&fixture, call, change, &name)
                 .await
                 .context(name)?;
-            let expected = texts.iter().any(|text| refused.message().contains(text));
-            ensure!(expected, "{call} after a change of {change}: {refused:?}");
+            let is_expected = texts.iter().any(|text| status.message().contains(text));
+            ensure!(is_expected, "{call} after a change of {change}: {status:?}");
         }
     }
     Ok(())
 }
 
-/// Opens a call as a new user, changes the user, and returns the error that ends the call.
+/// Opens a call as a new user. Then revokes the user's role, changes the password or deletes the user.
+/// Returns the error that ends the call.
 async fn end_reason(
     fixture: &Fixture,
     kind: &'static str,
@@ -72,9 +73,9 @@ async fn end_reason(
         }
         _ => name,
     };
-    let (opened, is_open) = tokio::sync::oneshot::channel();
-    let call = open(fixture.channel.clone(), token, kind, opened);
-    is_open.await.context("the call did not start")?;
+    let (open_sender, open_receiver) = tokio::sync::oneshot::channel();
+    let call = open(fixture.channel.clone(), token, kind, open_sender);
+    open_receiver.await.context("the call did not start")?;
     let change = match change {
         "role" => fixture::revoke_role(name, role),
         "password" => fixture::change_password(name, PASSWORD),
@@ -82,19 +83,20 @@ async fn end_reason(
     };
     fixture.call_as_root(&change).await?;
     let result = tokio::time::timeout(END_WAIT, call).await;
-    match result.context("the call continues")?? {
+    match result.context("the call did not end after the change")?? {
         Ok(()) => bail!("the call ended without an error"),
         Err(status) => Ok(status),
     }
 }
 
-type Opened = tokio::sync::oneshot::Sender<()>;
+/// Reports that the call is open.
+type OpenSender = tokio::sync::oneshot::Sender<()>;
 
 fn open(
     channel: Channel,
     token: String,
     kind: &'static str,
-    opened: Opened,
+    open_sender: OpenSender,
 ) -> JoinHandle<Result<(), Status>> {
     tokio::spawn(async move {
         let call = match kind {
@@ -107,17 +109,17 @@ fn open(
         let responses = rpc::start(&channel, Some(&token), &call);
         if matches!(kind, "lock" | "campaign") {
             // These calls respond only when they get the lock, which never happens. So the test assumes
-            // that the call waits in the server after 500 ms.
+            // that after 500 ms the call is waiting in the server.
             let (responses, ()) = tokio::join!(responses, async {
                 tokio::time::sleep(Duration::from_millis(500)).await;
-                let _ = opened.send(());
+                let _ = open_sender.send(());
             });
             return responses?.message().await.map(|_| ());
         }
         let mut responses = responses.await?;
         responses.message().await?;
-        let _ = opened.send(());
-        // Give `end_reason` time to change the user, then continue reading.
+        let _ = open_sender.send(());
+        // Give `end_reason` time to make its change, then continue reading.
         tokio::time::sleep(Duration::from_secs(1)).await;
         while responses.message().await?.is_some() {}
         Ok(())

@@ -9,9 +9,8 @@ use super::fixture::{self, Fixture};
 use super::rpc::{self, Call, CallResult};
 use crate::options::Options;
 
-/// The callers, in the order of the letters in a row: no token, an invalid token, a token of a
-/// deleted user, a user without a role, one who may read below `r/`, one who may read and write
-/// there, root.
+/// The callers, in the order of the letters in a [`Row`]. The reader may read the keys below `r/`, and
+/// the writer may read and write them.
 const CALLERS: [&str; 7] = [
     "no token",
     "invalid token",
@@ -22,36 +21,40 @@ const CALLERS: [&str; 7] = [
     "root",
 ];
 
-/// A call, and its expected results with one letter for each caller: `-` allowed, or refused for a
-/// reason other than permissions; `e` user name is empty; `t` invalid auth token; `d` permission
-/// denied. A changed letter is a change of permissions and needs a review.
+/// The expected results of a call, and the call. The results have one letter for each caller:
+/// - `-`: allowed, or refused for a reason other than permissions
+/// - `e`: "user name is empty"
+/// - `t`: "invalid auth token"
+/// - `d`: "permission denied"
+///
+/// A changed letter is a change of permissions and needs a review.
 type Row = (&'static str, Call);
 
-/// Makes every call by every caller and compares etcd, the subject and the table.
+/// Every caller makes every call. Compares the results of the subject with those of etcd and with the table.
 pub async fn run(options: &Options) -> Result<()> {
     let fixtures = fixture::open_both(options, &[]).await?;
-    let callers = callers(&fixtures).await?;
-    let mut wrong = Vec::new();
+    let side_tokens = caller_tokens(&fixtures).await?;
+    let mut mismatches = Vec::new();
     for (letters, call) in table() {
         // If etcd refuses `Observe`, it ends the stream without an error. So the results may differ, but the
         // subject must match the table.
-        let deviates = call.path.ends_with("/Observe");
+        let may_differ = call.path.ends_with("/Observe");
         for (at, caller) in CALLERS.iter().enumerate() {
-            let tokens = [callers[0][at].as_deref(), callers[1][at].as_deref()];
+            let tokens = [side_tokens[0][at].as_deref(), side_tokens[1][at].as_deref()];
             let reference = fixtures[0].call(tokens[0], &call).await?.result;
             let subject = fixtures[1].call(tokens[1], &call).await?.result;
-            let equal = deviates
+            let agrees_with_etcd = may_differ
                 || reference == subject
                 || !reference.is_auth_error() && !subject.is_auth_error();
-            if !equal || letters.chars().nth(at) != Some(letter(&subject)) {
-                wrong.push(format!(
+            if !agrees_with_etcd || letters.chars().nth(at) != Some(letter(&subject)) {
+                mismatches.push(format!(
                     "{call:?} by {caller}: etcd: {reference:?}, subject: {subject:?}, \
                      table: {letters}"
                 ));
             }
         }
     }
-    ensure!(wrong.is_empty(), "{}", wrong.join("\n  "));
+    ensure!(mismatches.is_empty(), "{}", mismatches.join("\n  "));
     Ok(())
 }
 
@@ -70,9 +73,9 @@ fn letter(result: &CallResult) -> char {
 }
 
 /// The tokens of the callers on each side.
-async fn callers(fixtures: &[Fixture; 2]) -> Result<[Vec<Option<String>>; 2]> {
-    let mut callers = [Vec::new(), Vec::new()];
-    for (fixture, callers) in fixtures.iter().zip(&mut callers) {
+async fn caller_tokens(fixtures: &[Fixture; 2]) -> Result<[Vec<Option<String>>; 2]> {
+    let mut side_tokens = [Vec::new(), Vec::new()];
+    for (fixture, tokens) in fixtures.iter().zip(&mut side_tokens) {
         let deleted = fixture.add_user("deleted", &[]).await?;
         let delete = fixture::user_delete("deleted");
         fixture.call_as_root(&delete).await?;
@@ -82,10 +85,10 @@ async fn callers(fixtures: &[Fixture; 2]) -> Result<[Vec<Option<String>>; 2]> {
         let writer = [(Type::Readwrite, "r/", "r0")];
         let writer = fixture.add_user("writer", &writer).await?;
         let root = fixture.root_token.clone();
-        let bad = "no-such-token.1".to_owned();
-        *callers = vec![
+        let invalid_token = "no-such-token.1".to_owned();
+        *tokens = vec![
             None,
-            Some(bad),
+            Some(invalid_token),
             Some(deleted),
             Some(no_role),
             Some(reader),
@@ -97,7 +100,7 @@ async fn callers(fixtures: &[Fixture; 2]) -> Result<[Vec<Option<String>>; 2]> {
         // The election `r/lead` gets a leader, so that `Leader` and `Observe` get a response.
         fixture.call_as_root(&rpc::campaign("r/lead", 7)).await?;
     }
-    Ok(callers)
+    Ok(side_tokens)
 }
 
 /// Only the last three calls can affect the results of later calls.
@@ -116,24 +119,24 @@ fn table() -> Vec<Row> {
 }
 
 fn keys_and_leases() -> Vec<Row> {
-    let stream = rpc::range_request("r/", "r0");
+    let range = rpc::range_request("r/", "r0");
     let put = pb::request_op::Request::RequestPut(rpc::put_request("r/1"));
     let compact = pb::CompactionRequest {
         revision: 1 << 40,
         physical: false,
     };
-    let alive = pb::LeaseKeepAliveRequest { id: 7 };
+    let keep_alive = pb::LeaseKeepAliveRequest { id: 7 };
     vec![
         ("ettd---", rpc::range("r/1", "")),
         ("ettddd-", rpc::range("\0", "\0")),
-        ("ettd---", Call::new("KV/RangeStream", &stream)),
+        ("ettd---", Call::new("KV/RangeStream", &range)),
         ("ettdd--", rpc::put("r/1")),
         ("ettdd--", rpc::delete("r/none", "")),
         ("ettdd--", rpc::txn(&rpc::txn_of(put))),
         ("ettddd-", Call::new("KV/Compact", &compact)),
         ("ettd---", rpc::watch("r/", "r0")),
         ("ett----", rpc::lease_grant(0)),
-        ("ettdd--", Call::new("Lease/LeaseKeepAlive", &alive)),
+        ("ettdd--", Call::new("Lease/LeaseKeepAlive", &keep_alive)),
         ("ett----", rpc::lease_time_to_live(7, false)),
         ("ettd---", rpc::lease_time_to_live(7, true)),
         ("ettd---", Call::empty("Lease/LeaseLeases")),
@@ -199,7 +202,7 @@ fn users() -> Vec<Row> {
     ]
 }
 
-/// All calls use the same lease, so no call waits for another.
+/// All calls use the same lease. So they count as the same owner, and no call waits for another.
 fn elections() -> Vec<Row> {
     let key = "r/lock/none".into();
     let unlock = UnlockRequest { key };

@@ -13,8 +13,8 @@ use crate::snapshot::Product;
 /// Number of rounds. In each round, root changes roles while another user writes keys.
 const ROUNDS: usize = 15;
 
-/// Starts three members and checks that a token is valid on all of them. Then changes permissions under load, while it kills
-/// and restarts one member. In the end, users, roles and keys must be the same on all members.
+/// Starts three members and checks that a token is valid on all of them. Then changes permissions under load. Meanwhile, one
+/// member is killed and restarted. In the end, users, roles and keys must be the same on all members.
 pub async fn run(options: &Options) -> Result<()> {
     let plan = Plan {
         size: 3,
@@ -24,7 +24,7 @@ pub async fn run(options: &Options) -> Result<()> {
     let mut channels = connect(&cluster).await?;
     // Put the leader first. The test later kills the last member. That is a follower, so the load continues
     // without an election.
-    let leader_at = leader(&channels).await?;
+    let leader_at = leader_index(&channels).await?;
     cluster.members.swap(0, leader_at);
     channels.swap(0, leader_at);
     let steps = [
@@ -36,7 +36,7 @@ pub async fn run(options: &Options) -> Result<()> {
         fixture::grant_role("alice", "tenant"),
         fixture::enable(),
     ];
-    rpc::expect_all(&channels[0], None, steps).await?;
+    rpc::expect_all_succeed(&channels[0], None, steps).await?;
     let root = rpc::log_in(&channels[0], "root", fixture::ROOT_PASSWORD).await?;
     let alice = rpc::log_in(&channels[1], "alice", fixture::PASSWORD).await?;
     // Use the tokens immediately, also on members that may not have applied the login yet.
@@ -50,8 +50,8 @@ pub async fn run(options: &Options) -> Result<()> {
         }
         let role = format!("role{round}");
         let (changed, written) = tokio::join!(
-            change(&channels[0], &root, &role),
-            write(&channels[1], &alice, round)
+            change_roles(&channels[0], &root, &role),
+            write_keys(&channels[1], &alice, round)
         );
         changed?;
         written?;
@@ -64,7 +64,10 @@ pub async fn run(options: &Options) -> Result<()> {
     // A restarted member does not know old tokens. Users must log in again.
     let stale = rpc::call(&channels[2], Some(&alice), &rpc::range("a", "")).await?;
     let text = stale.result.text();
-    ensure!(text.contains("invalid auth token"), "{text}");
+    ensure!(
+        text.contains("invalid auth token"),
+        "expected the refusal of the old token, got {text}"
+    );
     compare_members(&channels).await
 }
 
@@ -76,8 +79,8 @@ async fn connect(cluster: &Cluster) -> Result<Vec<Channel>> {
     Ok(channels)
 }
 
-/// The position of the leader.
-async fn leader(channels: &[Channel]) -> Result<usize> {
+/// The index of the leader in `channels`.
+async fn leader_index(channels: &[Channel]) -> Result<usize> {
     let status = Call::empty("Maintenance/Status");
     for (at, channel) in channels.iter().enumerate() {
         let response = pb::StatusResponse::decode(expect_success(channel, None, &status).await?)?;
@@ -89,7 +92,7 @@ async fn leader(channels: &[Channel]) -> Result<usize> {
     anyhow::bail!("there is no leader")
 }
 
-async fn change(channel: &Channel, root: &str, role: &str) -> Result<()> {
+async fn change_roles(channel: &Channel, root: &str, role: &str) -> Result<()> {
     let steps = [
         fixture::role_add(role),
         fixture::grant_permission(role, Type::Read, "x", "\0"),
@@ -97,17 +100,17 @@ async fn change(channel: &Channel, root: &str, role: &str) -> Result<()> {
         fixture::revoke_permission(role, "x", "\0"),
         fixture::revoke_role("alice", role),
     ];
-    rpc::expect_all(channel, Some(root), steps).await
+    rpc::expect_all_succeed(channel, Some(root), steps).await
 }
 
 /// A put of a permitted key succeeds, or is refused because the auth revision has changed. A put of
 /// another key is always refused.
-async fn write(channel: &Channel, alice: &str, round: usize) -> Result<()> {
+async fn write_keys(channel: &Channel, alice: &str, round: usize) -> Result<()> {
     for number in 0..20 {
         let key = format!("a{round}-{number}");
         let CallResponse { result, .. } = rpc::call(channel, Some(alice), &rpc::put(&key)).await?;
-        let old = result.text().contains("revision of auth store is old");
-        ensure!(result == CallResult::Allowed || old, "{result:?}");
+        let is_outdated = result.text().contains("revision of auth store is old");
+        ensure!(result == CallResult::Allowed || is_outdated, "{result:?}");
         let denied = rpc::call(channel, Some(alice), &rpc::put("z")).await?;
         ensure!(denied.result != CallResult::Allowed, "a put of z succeeded");
     }

@@ -23,9 +23,9 @@ pub async fn run(options: &Options) -> Result<()> {
     let plan = fixture::plan(options, Product::Mainstay, &["--bcrypt-cost=10", LIMIT]);
     let fixture = Fixture::open(&plan).await?;
     fixture.add_user("victim", &[]).await?;
-    let friend = [(Type::Read, "a", "c")];
-    fixture.add_user("friend", &friend).await?;
-    let before = fixture.member_status().await?.raft_term;
+    let permissions = [(Type::Read, "a", "c")];
+    fixture.add_user("friend", &permissions).await?;
+    let term_before = fixture.member_status().await?.raft_term;
     let until = Instant::now() + DURATION;
     let guess = |number: usize| {
         let channel = fixture.channel.clone();
@@ -40,14 +40,14 @@ pub async fn run(options: &Options) -> Result<()> {
                     CallResult::Refused(_, text) if text.contains("authentication failed") => {
                         hashed += 1;
                     }
-                    other => anyhow::bail!("{other:?}"),
+                    other => anyhow::bail!("unexpected result of a password guess: {other:?}"),
                 }
             }
             Ok((hashed, refused))
         }
     };
     let guesses = futures::future::try_join_all((0..CLIENTS).map(guess));
-    let (guesses, longest_login) = tokio::join!(guesses, work(&fixture, until));
+    let (guesses, longest_login) = tokio::join!(guesses, log_in_and_read(&fixture, until));
     let (hashed, refused) = guesses?
         .into_iter()
         .fold((0, 0), |sum, one: (usize, usize)| {
@@ -60,21 +60,21 @@ pub async fn run(options: &Options) -> Result<()> {
         longest_login < Duration::from_secs(7),
         "a login took {longest_login:?}"
     );
-    let after = fixture.member_status().await?.raft_term;
-    ensure!(after == before, "the member lost its leadership");
+    let term_after = fixture.member_status().await?.raft_term;
+    ensure!(term_after == term_before, "the member lost its leadership");
     Ok(())
 }
 
 /// Until the deadline, repeatedly logs in as `friend` and reads a key. Returns the longest time that one login
 /// and its read took together.
-async fn work(fixture: &Fixture, until: Instant) -> Result<Duration> {
+async fn log_in_and_read(fixture: &Fixture, until: Instant) -> Result<Duration> {
     let mut longest_login = Duration::ZERO;
     while Instant::now() < until {
-        let since = Instant::now();
+        let started_at = Instant::now();
         let token = fixture.log_in("friend").await?;
         let range = rpc::range("a", "");
         fixture.expect_success(Some(&token), &range).await?;
-        longest_login = longest_login.max(since.elapsed());
+        longest_login = longest_login.max(started_at.elapsed());
     }
     Ok(longest_login)
 }

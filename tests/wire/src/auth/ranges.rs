@@ -16,8 +16,8 @@ const ROUNDS: u64 = 6;
 
 type RangePermission = (Type, &'static str, &'static str);
 
-/// Gives users random permissions and sends requests for every range over a few keys. Both servers
-/// must allow the same requests: those where the user has a permission for every key of the range.
+/// Gives users random permissions and sends requests for every range over a few keys. etcd and Mainstay
+/// must allow a request if and only if the user has a permission for every key of the range.
 pub async fn run(options: &Options) -> Result<()> {
     let fixtures = fixture::open_both(options, &[]).await?;
     for round in 0..ROUNDS {
@@ -65,8 +65,9 @@ fn contains(start: &str, end: &str, key: &str) -> bool {
     }
 }
 
-/// Whether all keys of the range are permitted. It is enough to test some keys of the range: each of
-/// `KEYS`, the key directly after each of them, and one key that is larger than all of these.
+/// Whether all keys of the range are permitted. It is enough to test a few sample keys, if they are in the
+/// range: each of `KEYS`, the key directly after each of them, and one key that is larger than all others.
+///
 /// For an empty range, returns `Some(false)` if its start key is not permitted. If the start key is
 /// permitted, returns `None`, because the servers can then differ (see `deviations`).
 fn is_permitted(
@@ -78,16 +79,16 @@ fn is_permitted(
     points.extend(KEYS.iter().map(|key| format!("{key}\0")));
     points.push("zzz".to_owned());
     points.retain(|point| contains(key, end, point));
-    let granted = |point: &str| {
+    let is_granted = |point: &str| {
         let mut matching = permissions
             .iter()
             .filter(|permission| kinds.contains(&permission.0));
         matching.any(|(_, key, end)| contains(key, end, point))
     };
     if points.is_empty() {
-        return (!granted(key)).then_some(false);
+        return (!is_granted(key)).then_some(false);
     }
-    Some(points.iter().all(|point| granted(point)))
+    Some(points.iter().all(|point| is_granted(point)))
 }
 
 async fn compare_range(
@@ -97,9 +98,9 @@ async fn compare_range(
     range: (&str, &str),
 ) -> Result<()> {
     let (key, end) = range;
-    let read = is_permitted(permissions, [Type::Read, Type::Readwrite], range);
-    let write = is_permitted(permissions, [Type::Write, Type::Readwrite], range);
-    let both = read.zip(write).map(|(read, write)| read && write);
+    let may_read = is_permitted(permissions, [Type::Read, Type::Readwrite], range);
+    let may_write = is_permitted(permissions, [Type::Write, Type::Readwrite], range);
+    let may_do_both = may_read.zip(may_write).map(|(read, write)| read && write);
     let compare = pb::TxnRequest {
         compare: vec![pb::Compare {
             key: key.to_owned().into(),
@@ -119,17 +120,21 @@ async fn compare_range(
     };
     let with_prev_kv = Call::new("KV/DeleteRange", &delete);
     for (name, call, expected) in [
-        ("range", rpc::range(key, end), read),
+        ("range", rpc::range(key, end), may_read),
         (
             "serializable range",
             Call::new("KV/Range", &serializable),
-            read,
+            may_read,
         ),
-        ("watch", rpc::watch(key, end), read),
-        ("compare", rpc::txn(&compare), read),
-        ("delete", rpc::delete(key, end), write),
-        ("delete with prev_kv", with_prev_kv, both),
-        ("delete in a txn", rpc::txn(&rpc::txn_of(in_txn)), both),
+        ("watch", rpc::watch(key, end), may_read),
+        ("compare", rpc::txn(&compare), may_read),
+        ("delete", rpc::delete(key, end), may_write),
+        ("delete with prev_kv", with_prev_kv, may_do_both),
+        (
+            "delete in a txn",
+            rpc::txn(&rpc::txn_of(in_txn)),
+            may_do_both,
+        ),
     ] {
         let Some(expected) = expected else { continue };
         let name = format!("{name} {range:?} with {permissions:?}:");
@@ -137,7 +142,7 @@ async fn compare_range(
         let is_allowed = !result.is_auth_error();
         ensure!(
             is_allowed == expected,
-            "{name} {result:?}, expected {expected}"
+            "{name} {result:?}, expected is_allowed = {expected}"
         );
     }
     Ok(())
@@ -154,22 +159,26 @@ async fn compare_lease(
     for fixture in fixtures {
         fixture.add_lease(9, &[key]).await?;
     }
-    let read = is_permitted(permissions, [Type::Read, Type::Readwrite], (key, ""));
-    let write = is_permitted(permissions, [Type::Write, Type::Readwrite], (key, ""));
-    let alive = pb::LeaseKeepAliveRequest { id: 9 };
-    let renewal = Call::new("Lease/LeaseKeepAlive", &alive);
+    let may_read = is_permitted(permissions, [Type::Read, Type::Readwrite], (key, ""));
+    let may_write = is_permitted(permissions, [Type::Write, Type::Readwrite], (key, ""));
+    let keep_alive = pb::LeaseKeepAliveRequest { id: 9 };
+    let renewal = Call::new("Lease/LeaseKeepAlive", &keep_alive);
     for (name, call, expected) in [
-        ("keys of a lease", rpc::lease_time_to_live(9, true), read),
-        ("renewal", renewal, write),
-        ("leased put", rpc::leased_put(key, 9), write),
-        ("revocation", rpc::lease_revoke(9), write),
+        (
+            "keys of a lease",
+            rpc::lease_time_to_live(9, true),
+            may_read,
+        ),
+        ("renewal", renewal, may_write),
+        ("leased put", rpc::leased_put(key, 9), may_write),
+        ("revocation", rpc::lease_revoke(9), may_write),
     ] {
         let name = format!("{name} {key:?} with {permissions:?}:");
         let result = compare_call(fixtures, tokens, &name, &call).await?;
         let is_allowed = Some(result == CallResult::Allowed);
         ensure!(
             is_allowed == expected,
-            "{name} {result:?}, not {expected:?}"
+            "{name} {result:?}, expected is_allowed = {expected:?}"
         );
     }
     for fixture in fixtures {

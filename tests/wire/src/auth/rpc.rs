@@ -52,7 +52,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// `method` has the names of the service and the RPC, for example `KV/Range`.
+    /// `method` consists of the name of the service and the name of the RPC, for example `KV/Range`.
     pub fn new(method: &str, message: &impl Message) -> Call {
         let package = match method.split('/').next() {
             Some("Lock") => "v3lockpb",
@@ -81,8 +81,8 @@ pub struct CallResponse {
 
 /// Makes a call with one message and returns the first message of the response.
 pub async fn call(channel: &Channel, token: Option<&str>, call: &Call) -> Result<CallResponse> {
-    let first = async { start(channel, token, call).await?.message().await };
-    let response = tokio::time::timeout(RESPONSE_TIMEOUT, first).await;
+    let first_message = async { start(channel, token, call).await?.message().await };
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, first_message).await;
     let response = response.with_context(|| format!("{} got no response", call.path))?;
     Ok(match response.map(Option::unwrap_or_default) {
         Ok(body) => CallResponse {
@@ -129,7 +129,7 @@ pub async fn expect_success(channel: &Channel, token: Option<&str>, call: &Call)
 }
 
 /// Makes several calls, which must all succeed.
-pub async fn expect_all(
+pub async fn expect_all_succeed(
     channel: &Channel,
     token: Option<&str>,
     calls: impl IntoIterator<Item = Call>,

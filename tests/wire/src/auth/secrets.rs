@@ -14,20 +14,20 @@ use crate::snapshot::Product;
 /// Passwords that must not appear anywhere in the output or the files of the server.
 const SECRETS: [&str; 3] = ["secret-of-alice-71", "secret-changed-72", "secret-wrong-73"];
 
-/// Passwords and tokens must not appear in any file of the member, log line, metric or error text.
+/// Passwords and tokens must not appear in the member's files, log lines, metrics or error texts.
 pub async fn run(options: &Options) -> Result<()> {
     let flags = ["--log-level=debug", "--metrics=extensive"];
     let mut fixture = Fixture::open(&fixture::plan(options, Product::Mainstay, &flags)).await?;
     let mut secrets: Vec<String> = SECRETS.iter().map(|word| (*word).to_owned()).collect();
     secrets.push(fixture::ROOT_PASSWORD.to_owned());
     // The part of a token after the dot is an index and not secret.
-    let secret = |token: &str| token.split('.').next().unwrap_or_default().to_owned();
-    secrets.push(secret(&fixture.root_token));
+    let secret_part = |token: &str| token.split('.').next().unwrap_or_default().to_owned();
+    secrets.push(secret_part(&fixture.root_token));
     fixture.add_user("alice", &[(Type::Read, "a", "b")]).await?;
     let change = fixture::change_password("alice", SECRETS[0]);
     fixture.call_as_root(&change).await?;
     let token = rpc::log_in(&fixture.channel, "alice", SECRETS[0]).await?;
-    secrets.push(secret(&token));
+    secrets.push(secret_part(&token));
     let range = rpc::range("a", "");
     fixture.expect_success(Some(&token), &range).await?;
     let change = fixture::change_password("alice", SECRETS[1]);
@@ -55,15 +55,15 @@ pub async fn run(options: &Options) -> Result<()> {
     }
     // Stop the member, so that all data is written to disk.
     stop(&mut fixture.cluster.members[0]).await?;
-    let found = |text: &[u8]| {
-        let contained = |word: &&String| contains(text, word.as_bytes());
-        secrets.iter().find(contained).cloned()
+    let find_secret = |text: &[u8]| {
+        let is_in_text = |word: &&String| contains(text, word.as_bytes());
+        secrets.iter().find(is_in_text).cloned()
     };
-    let in_response = found(texts.as_bytes());
+    let in_response = find_secret(texts.as_bytes());
     ensure!(in_response.is_none(), "a response contains a secret");
     let log = std::fs::read_to_string(&fixture.cluster.members[0].log)?;
     for line in log.lines() {
-        let found = found(line.as_bytes());
+        let found = find_secret(line.as_bytes());
         ensure!(found.is_none(), "a log line contains a secret: {line}");
     }
     // The failed login is logged. User names are not secret.
@@ -71,17 +71,17 @@ pub async fn run(options: &Options) -> Result<()> {
         ensure!(log.contains(text), "the log does not contain {text:?}");
     }
     // Search the files for secrets. The search must find the user name `alice`, which proves that it works.
-    let (mut files, mut with_alice) = (0, 0);
+    let (mut files, mut files_with_alice) = (0, 0);
     search(&fixture.cluster.data_dir(0), &mut |path, bytes| {
         files += 1;
-        with_alice += usize::from(contains(bytes, b"alice"));
-        let found = found(bytes);
+        files_with_alice += usize::from(contains(bytes, b"alice"));
+        let found = find_secret(bytes);
         ensure!(found.is_none(), "{} contains {found:?}", path.display());
         Ok(())
     })?;
     ensure!(
-        files > 5 && with_alice > 0,
-        "{files} files, {with_alice} with alice"
+        files > 5 && files_with_alice > 0,
+        "searched only {files} files, and {files_with_alice} of them contain the name alice"
     );
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! A client with a valid token sends many requests in several parts. The memory limits for unauthenticated clients must not
-//! apply to these requests.
+//! A client with a valid token sends many requests, each in several parts. The memory limits for unauthenticated clients
+//! must not apply to these requests.
 
 use anyhow::{Result, ensure};
 use mainstay_proto::etcdserverpb::PutRequest;
@@ -74,12 +74,12 @@ async fn wait_until_received(client: &mut Client) -> Result<()> {
 
 /// Waits until `count` calls have ended. Each must have a response message; a refused call has none.
 async fn expect_successes(client: &mut Client, count: u32) -> Result<()> {
-    let (mut ended, mut messages) = (0, 0);
-    while ended < count {
+    let (mut ended_calls, mut messages) = (0, 0);
+    while ended_calls < count {
         let frame = client.receive().await?;
-        ensure!(frame.kind != GOAWAY, "{frame:?}");
+        ensure!(frame.kind != GOAWAY, "the server sent GOAWAY: {frame:?}");
         messages += u32::from(frame.kind == DATA);
-        ended += u32::from(frame.kind == HEADERS && frame.flags & END_STREAM != 0);
+        ended_calls += u32::from(frame.kind == HEADERS && frame.flags & END_STREAM != 0);
     }
     ensure!(
         messages == count,

@@ -4,9 +4,9 @@ use super::fixture::{self, compare_call, root_tokens, tokens};
 use super::rpc::{self, Call, CallResult};
 use crate::options::Options;
 
-/// Uses a stolen signed token of root after changes of users. Both servers respond in the same way,
-/// except after a change of root's password: then Mainstay refuses the token, but etcd still allows
-/// this token to make all requests that need the role root.
+/// An attacker has stolen a signed token of root, and uses it after users have changed. Both servers
+/// respond in the same way until root's password changes. Then Mainstay refuses the token, but etcd
+/// still accepts it for all requests that need the role root.
 pub async fn run(options: &Options) -> Result<()> {
     let dir = tempfile::Builder::new().prefix("mainstay-jwt-").tempdir()?;
     let secret = dir.path().join("secret");
@@ -16,22 +16,22 @@ pub async fn run(options: &Options) -> Result<()> {
         secret.display()
     );
     let fixtures = fixture::open_both(options, &[&flag]).await?;
-    let stolen = fixtures
+    let stolen_tokens = fixtures
         .each_ref()
         .map(|fixture| fixture.root_token.clone());
     let snapshot = Call::empty("Maintenance/Snapshot");
     let change = fixture::change_password("alice", "y");
     // After a change of users, the old token loses only the access to keys.
     for (name, call) in [
-        ("first", fixture::user_add("alice", "x")),
+        ("add a first user", fixture::user_add("alice", "x")),
         ("password of another user", change),
-        ("second", fixture::user_add("bob", "x")),
+        ("add a second user", fixture::user_add("bob", "x")),
         ("role", fixture::role_add("r")),
         ("backup", snapshot.clone()),
         ("lease", rpc::lease_grant(0)),
         ("key", rpc::put("a")),
     ] {
-        let result = compare_call(&fixtures, tokens(&stolen), name, &call).await?;
+        let result = compare_call(&fixtures, tokens(&stolen_tokens), name, &call).await?;
         let allowed = result == CallResult::Allowed;
         ensure!(allowed == (name != "key"), "{name}: {result:?}");
     }
@@ -47,9 +47,12 @@ pub async fn run(options: &Options) -> Result<()> {
         fixture::status(),
         fixture::disable(),
     ] {
-        let result = fixtures[1].call(Some(&stolen[1]), &call).await?.result;
-        let old = result.text().contains("revision of auth store is old");
-        ensure!(old, "{} with a stolen token: {result:?}", call.path);
+        let result = fixtures[1]
+            .call(Some(&stolen_tokens[1]), &call)
+            .await?
+            .result;
+        let is_refused = result.text().contains("revision of auth store is old");
+        ensure!(is_refused, "{} with a stolen token: {result:?}", call.path);
     }
     let new_token = rpc::log_in(&fixtures[1].channel, "root", "other").await?;
     let add = fixture::user_add("carol", "x");

@@ -11,9 +11,9 @@ use crate::options::Options;
 use crate::plain_http;
 use crate::snapshot::Product;
 
-/// Lengths of unknown user names in bytes, each with the expected error. The first name is refused by
-/// the login. The second is refused before the login, because the message is too large.
-const NAMES: [(usize, &str); 2] = [
+/// Lengths of unknown user names in bytes, each with the expected error. With the first length, the login
+/// fails. With the second length, the message is too large, so the server refuses it before the login.
+const NAME_LENGTHS: [(usize, &str); 2] = [
     (10_000, "authentication failed"),
     (1 << 20, "received message larger than max"),
 ];
@@ -35,7 +35,7 @@ async fn long_names(options: &Options) -> Result<()> {
     let log = fixture.cluster.members[0].log.clone();
     let before = std::fs::metadata(&log)?.len();
     // The names consist of control characters, because such a character needs six bytes in a JSON log line.
-    for (bytes, reason) in NAMES {
+    for (bytes, reason) in NAME_LENGTHS {
         let name = "\u{1}".repeat(bytes);
         for _ in 0..ATTEMPTS {
             let log_in = rpc::authenticate(&name, "x");
@@ -47,11 +47,14 @@ async fn long_names(options: &Options) -> Result<()> {
     let endpoint = fixture.cluster.http_endpoint(0);
     let headers = [("Host", long_host.as_str())];
     let response = plain_http::send_with_headers(&endpoint, "GET", "/health", &headers, "").await?;
-    ensure!(response.status == 421, "{}", response.status);
+    ensure!(response.status == 421, "status {}", response.status);
     ensure!(response.body.len() < 2000, "{} bytes", response.body.len());
     stop(&mut fixture.cluster.members[0]).await?;
-    let grown = std::fs::metadata(&log)?.len() - before;
-    ensure!(grown < 100_000, "long names added {grown} bytes to the log");
+    let added_bytes = std::fs::metadata(&log)?.len() - before;
+    ensure!(
+        added_bytes < 100_000,
+        "long names added {added_bytes} bytes to the log"
+    );
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use super::{Fixture, poll, put_with_retries, wait_for};
 
 const FINALIZER: &str = "copies";
 
-/// The desired state: `copies` copies of a word.
+/// The desired state: a word, and how many copies of it must exist.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 struct Words {
     word: String,
@@ -104,11 +104,11 @@ fn start(client: &Client, election: Option<LeaderElection>) -> RunningController
         words: client.resources(),
         copies: client.resources(),
     });
-    let (stop, stopped) = oneshot::channel();
+    let (stop, stop_signal) = oneshot::channel();
     let owner = |copy: &Object<Copy>| Some(copy.name.split_once('.')?.0.to_owned());
     let controller = Controller::new(context.words.clone()).owns(&context.copies, owner);
     let controller = controller.until(async {
-        let _ = stopped.await;
+        let _ = stop_signal.await;
     });
     let controller = match election {
         Some(election) => controller.leader_election(election),
@@ -138,22 +138,22 @@ async fn wait_for_copies(client: &Client, name: &str, word: &str, count: usize) 
 pub async fn lifecycle(fixture: &mut Fixture<'_>) -> Result<()> {
     let client = fixture.client()?;
     let words: Resources<Words> = client.resources();
-    let running = start(&client, None);
+    let controller = start(&client, None);
     let spec = Words {
         word: "yes".into(),
         copies: 3,
     };
     words.create("a", &spec).await?;
-    let twice = words.create("a", &spec).await;
-    ensure!(matches!(twice, Err(Error::Conflict { .. })));
+    let second_create = words.create("a", &spec).await;
+    ensure!(matches!(second_create, Err(Error::Conflict { .. })));
     wait_for_copies(&client, "a", "yes", 3).await?;
     // Drift: a deleted, an extra and a changed copy.
     client.delete("test/copies/a.1").await?;
     client.put("test/copies/a.9", "\"no\"").await?;
     client.put("test/copies/a.2", "\"no\"").await?;
     wait_for_copies(&client, "a", "yes", 3).await?;
-    let more = r#"{"word":"more","copies":5}"#;
-    client.put("test/words/a", more).await?;
+    let new_spec = r#"{"word":"more","copies":5}"#;
+    client.put("test/words/a", new_spec).await?;
     wait_for_copies(&client, "a", "more", 5).await?;
     let object = poll("the status", async || {
         let object = words.get("a").await?.context("the object must exist")?;
@@ -163,36 +163,36 @@ pub async fn lifecycle(fixture: &mut Fixture<'_>) -> Result<()> {
     ensure!(object.status == Some(WordsStatus { copies: 5 }));
     let mut stale = object.clone();
     stale.generation -= 1;
-    let replaced = words.replace(&stale, &spec).await;
-    ensure!(matches!(replaced, Err(Error::Conflict { .. })));
+    let stale_replace = words.replace(&stale, &spec).await;
+    ensure!(matches!(stale_replace, Err(Error::Conflict { .. })));
 
     // An invalid object does not affect other objects. After a restart, the controller handles the objects
     // that were deleted while it was stopped.
     client.put("test/words/bad", "not JSON").await?;
     words.put("b", &spec).await?;
     wait_for_copies(&client, "b", "yes", 3).await?;
-    running.stop().await?;
+    controller.stop().await?;
     client.delete("test/words/a").await?;
     client.delete("test/words/bad").await?;
     let deleted = words.get("a").await?;
     ensure!(deleted.is_some_and(|object| object.is_being_deleted()));
-    let running = start(&client, None);
+    let controller = start(&client, None);
     wait_for_copies(&client, "a", "more", 0).await?;
     words.delete("b").await?;
     wait_for_copies(&client, "b", "yes", 0).await?;
     poll("the deletion of all keys", async || {
-        let left = client.get("test/").prefix().await?.count;
-        Ok((left == 0).then_some(()))
+        let key_count = client.get("test/").prefix().await?.count;
+        Ok((key_count == 0).then_some(()))
     })
     .await?;
-    running.stop().await
+    controller.stop().await
 }
 
 /// Only one of several replicas reconciles. When the active replica stops or dies, another one takes over.
 /// A replica that loses its lease stops.
 pub async fn replicas(fixture: &mut Fixture<'_>) -> Result<()> {
     let client = fixture.client()?;
-    // Longer than an election of the cluster takes, also on a busy machine.
+    // The TTL is longer than a Raft election, even on a busy machine.
     let ttl = Duration::from_secs(10);
     let election = |name: &str| LeaderElection::new(&client, "test/post", name, ttl);
     let wait_for_leader = async |name: &str| {
@@ -223,8 +223,8 @@ pub async fn replicas(fixture: &mut Fixture<'_>) -> Result<()> {
     // A controller that loses its lease stops.
     let lease = format!("{:x}", leader.lease);
     fixture.etcdctl(&["lease", "revoke", &lease]).await?;
-    let lost = wait_for("the stop of the replica that lost its lease", third.task).await??;
-    ensure!(matches!(lost, Err(Error::LeaseLost { .. })), "{lost:?}");
+    let result = wait_for("the stop of the replica that lost its lease", third.task).await??;
+    ensure!(matches!(result, Err(Error::LeaseLost { .. })), "{result:?}");
     lease_lost_during_shutdown(fixture, &client, election("fourth")).await
 }
 
@@ -237,9 +237,9 @@ async fn lease_lost_during_shutdown(
 ) -> Result<()> {
     let started = Arc::new(Notify::new());
     let context = started.clone();
-    let (stop, stopped) = oneshot::channel::<()>();
+    let (stop, stop_signal) = oneshot::channel::<()>();
     let controller = Controller::new(client.resources::<Words>()).until(async {
-        let _ = stopped.await;
+        let _ = stop_signal.await;
     });
     let controller = controller.leader_election(election);
     let task = tokio::spawn(async move {
@@ -252,8 +252,8 @@ async fn lease_lost_during_shutdown(
     let leader = client.election("test/post").leader().await?;
     let lease = format!("{:x}", leader.context("there must be a leader")?.lease);
     fixture.etcdctl(&["lease", "revoke", &lease]).await?;
-    let lost = wait_for("the stop of the replica that lost its lease", task).await??;
-    ensure!(matches!(lost, Err(Error::LeaseLost { .. })), "{lost:?}");
+    let result = wait_for("the stop of the replica that lost its lease", task).await??;
+    ensure!(matches!(result, Err(Error::LeaseLost { .. })), "{result:?}");
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Runs every program in the client's folder of examples, with both servers.
+//! Runs every example program of our client, once with etcd and once with the subject.
 
 use std::process::Command;
 
@@ -77,8 +77,14 @@ pub async fn users(fixture: &mut Fixture<'_>) -> Result<()> {
     let account = |name: &str| Some(if name == "client" { SHOP } else { ROOT });
     run_all(fixture, &root, account).await?;
     let (users, roles) = (root.access().users().await?, root.access().roles().await?);
-    ensure!(users == ["root", "shop"], "users exist: {users:?}");
-    ensure!(roles == ["greeters", "root"], "roles exist: {roles:?}");
+    ensure!(
+        users == ["root", "shop"],
+        "unexpected list of users: {users:?}"
+    );
+    ensure!(
+        roles == ["greeters", "root"],
+        "unexpected list of roles: {roles:?}"
+    );
     Ok(())
 }
 
@@ -99,9 +105,12 @@ async fn run_all(
             Some(controller) => check_controller(client, controller, start).await?,
             None => wait_for_success(start("only")?).await?,
         }
-        let left = client.get(PREFIX).prefix().keys_only().await?;
-        let left: Vec<_> = left.kvs.into_iter().map(|kv| kv.key).collect();
-        ensure!(left.is_empty(), "{name} did not delete the keys {left:?}");
+        let remaining_keys = client.get(PREFIX).prefix().keys_only().await?;
+        let remaining_keys: Vec<_> = remaining_keys.kvs.into_iter().map(|kv| kv.key).collect();
+        ensure!(
+            remaining_keys.is_empty(),
+            "{name} did not delete the keys {remaining_keys:?}"
+        );
     }
     Ok(())
 }
@@ -130,13 +139,13 @@ async fn check_controller(
     start: impl Fn(&str) -> Result<Background>,
 ) -> Result<()> {
     let first = start("first")?;
-    let done = check_status(client, controller, "first").await;
-    done.with_context(|| first.log_tail())?;
+    let result = check_status(client, controller, "first").await;
+    result.with_context(|| first.log_tail())?;
     let second = start("second")?;
     process::terminate(first.child.id());
     wait_for_success(first).await?;
-    let done = check_status(client, controller, "second").await;
-    done.with_context(|| second.log_tail())?;
+    let result = check_status(client, controller, "second").await;
+    result.with_context(|| second.log_tail())?;
     process::terminate(second.child.id());
     wait_for_success(second).await
 }
@@ -150,26 +159,29 @@ async fn check_status(client: &Client, controller: &ControllerExample, name: &st
         status: serde_json::Value,
     }
     let (kind, object) = (controller.kind, controller.object);
-    let (key, status) = (format!("{kind}/{name}"), format!("{kind}.status/{name}"));
+    let (key, status_key) = (format!("{kind}/{name}"), format!("{kind}.status/{name}"));
     let generation = client.put(&key, object).await?.revision;
-    let mut watch = client.watch(&status).from_revision(generation).await?;
-    let found = wait_for(&status, next(&mut watch)).await??;
-    let found = found.context("a status was deleted that did not exist")?;
+    let mut watch = client.watch(&status_key).from_revision(generation).await?;
+    let found = wait_for(&status_key, next_value(&mut watch)).await??;
+    let found = found.context("the first event of the status is a deletion")?;
     let found: StatusObject = serde_json::from_slice(&found)?;
     let expected: serde_json::Value = serde_json::from_str(controller.status)?;
-    ensure!(found.status == expected, "{status} is {}", found.status);
-    let current = found.observed_generation == generation;
-    ensure!(current, "the status is of an older generation");
+    ensure!(found.status == expected, "{status_key} is {}", found.status);
+    let is_current = found.observed_generation == generation;
+    ensure!(is_current, "the status is of an older generation");
     client.delete(&key).await?;
-    let gone = wait_for("the deletion of the status", next(&mut watch)).await??;
-    ensure!(gone.is_none(), "{status} of a deleted object is {gone:?}");
+    let last_value = wait_for("the deletion of the status", next_value(&mut watch)).await??;
+    ensure!(
+        last_value.is_none(),
+        "{status_key} of a deleted object is {last_value:?}"
+    );
     Ok(())
 }
 
 /// The value of a key after its next event; `None` if it was deleted.
-async fn next(watch: &mut Watch) -> Result<Option<Vec<u8>>> {
-    while let Some(seen) = watch.next().await.transpose()? {
-        let WatchUpdate::Events { events, .. } = seen else {
+async fn next_value(watch: &mut Watch) -> Result<Option<Vec<u8>>> {
+    while let Some(update) = watch.next().await.transpose()? {
+        let WatchUpdate::Events { events, .. } = update else {
             continue;
         };
         let event = events.into_iter().next().context("no event")?;
@@ -180,7 +192,7 @@ async fn next(watch: &mut Watch) -> Result<Option<Vec<u8>>> {
     bail!("the watch ended")
 }
 
-/// Starts an example. `log` is a part of the name of the file with its output.
+/// Starts an example. Its output goes to the file `example-<name>-<log>.log`.
 fn start(
     fixture: &Fixture<'_>,
     name: &str,

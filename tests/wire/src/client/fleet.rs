@@ -12,7 +12,7 @@ use mainstay_harness::process;
 use mainstay_proto::etcdserverpb::StatusRequest;
 use serde::Deserialize;
 
-use super::{Fixture, is_lost, poll, put_with_retries};
+use super::{Fixture, needs_retry, poll, put_with_retries};
 
 #[derive(Deserialize)]
 struct Worker {
@@ -42,21 +42,21 @@ fn is_running(pid: u32) -> bool {
 /// Waits until exactly `count` workers exist, all with this job and a running process.
 async fn wait_for_workers(client: &Client, job: &str, count: usize) -> Result<Fleet> {
     poll(&format!("{count} workers with the job {job}"), async || {
-        let found = client.get("fleet/workers/").prefix().await?.kvs;
+        let kvs = client.get("fleet/workers/").prefix().await?.kvs;
         let mut fleet = Fleet::new();
-        for kv in &found {
+        for kv in &kvs {
             let worker: Worker = serde_json::from_slice(&kv.value)?;
             let pid = worker.pid.filter(|pid| is_running(*pid));
             if let Some(pid) = pid.filter(|_| worker.job == job) {
                 fleet.insert(String::from_utf8_lossy(&kv.key).into_owned(), pid);
             }
         }
-        Ok((fleet.len() == count && found.len() == count).then_some(fleet))
+        Ok((fleet.len() == count && kvs.len() == count).then_some(fleet))
     })
     .await
 }
 
-async fn leader_of(client: &Client) -> Result<String> {
+async fn leading_controller(client: &Client) -> Result<String> {
     let leader = poll("the election of a controller", async || {
         Ok(client.election("fleet/leader").leader().await?)
     });
@@ -80,57 +80,63 @@ pub async fn recovers(fixture: &mut Fixture<'_>) -> Result<()> {
     for name in ["one", "two"] {
         controllers.insert(name.to_owned(), start_controller(fixture, name)?);
     }
-    let kind = "fleet/kinds/blue";
-    let since = Instant::now();
-    put_with_retries(&client, kind, r#"{"workers":4,"job":"paint"}"#).await?;
+    let kind_key = "fleet/kinds/blue";
+    let started_at = Instant::now();
+    put_with_retries(&client, kind_key, r#"{"workers":4,"job":"paint"}"#).await?;
     let fleet = wait_for_workers(&client, "paint", 4).await?;
-    println!("4 workers started after {:.2?}", since.elapsed());
+    println!("4 workers started after {:.2?}", started_at.elapsed());
 
     let (name, pid) = fleet.first_key_value().context("no worker")?;
     process::kill(*pid);
-    let since = Instant::now();
+    let started_at = Instant::now();
     let fleet = poll("a new worker", async || {
         let new_fleet = wait_for_workers(&client, "paint", 4).await?;
         Ok((new_fleet.get(name) != Some(pid)).then_some(new_fleet))
     })
     .await?;
-    println!("a worker killed: replaced after {:.2?}", since.elapsed());
+    println!(
+        "a worker killed: replaced after {:.2?}",
+        started_at.elapsed()
+    );
 
-    let leader = leader_of(&client).await?;
+    let leader = leading_controller(&client).await?;
     let controller = controllers.remove(&leader);
-    let since = Instant::now();
-    // This kills the process.
-    drop(controller.context("one of the two must be the leader")?);
-    put_with_retries(&client, kind, r#"{"workers":6,"job":"paint"}"#).await?;
+    let started_at = Instant::now();
+    // Dropping the controller kills its process.
+    drop(controller.context("one of the two controllers must be the leader")?);
+    put_with_retries(&client, kind_key, r#"{"workers":6,"job":"paint"}"#).await?;
     let larger_fleet = wait_for_workers(&client, "paint", 6).await?;
-    let time = since.elapsed();
+    let time = started_at.elapsed();
     println!("the leading controller killed: 6 workers after {time:.2?}");
-    let keep_running = fleet
+    let still_running = fleet
         .iter()
         .all(|(name, pid)| larger_fleet.get(name) == Some(pid));
-    ensure!(keep_running, "workers stopped with the controller");
+    ensure!(
+        still_running,
+        "workers stopped when the controller was killed"
+    );
 
     let leader = store_leader(fixture).await?;
-    let since = Instant::now();
+    let started_at = Instant::now();
     fixture.cluster.members[leader].kill()?;
-    put_with_retries(&client, kind, r#"{"workers":3,"job":"sing"}"#).await?;
+    put_with_retries(&client, kind_key, r#"{"workers":3,"job":"sing"}"#).await?;
     let smaller_fleet = wait_for_workers(&client, "sing", 3).await?;
-    let time = since.elapsed();
+    let time = started_at.elapsed();
     println!("the leader of the store killed: 3 workers of another job after {time:.2?}");
     fixture.cluster.members[leader].start()?;
     fixture.cluster.wait_ready().await?;
 
-    // Deleting the key `kind` stops the workers that it declares. All their processes must exit.
-    while is_lost(client.delete(kind).await)? {}
+    // When `kind_key` is deleted, the workers that it declares stop. All their processes must exit.
+    while needs_retry(client.delete(kind_key).await)? {}
     wait_for_workers(&client, "sing", 0).await?;
-    let mut left: Vec<u32> = smaller_fleet
+    let mut running_pids: Vec<u32> = smaller_fleet
         .values()
         .chain(larger_fleet.values())
         .copied()
         .collect();
     poll("the exit of all workers", async || {
-        left.retain(|pid| is_running(*pid));
-        Ok(left.is_empty().then_some(()))
+        running_pids.retain(|pid| is_running(*pid));
+        Ok(running_pids.is_empty().then_some(()))
     })
     .await
 }

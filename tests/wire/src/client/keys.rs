@@ -25,12 +25,12 @@ pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
     ensure!(largest.more && largest.first().is_some_and(|kv| kv.key == "k/a"));
     let old = client.get("k/a").at_revision(first.revision).await?;
     ensure!(old.first().is_some_and(|kv| kv.value == "1"));
-    let all = client.get("").prefix().count_only().await?;
-    ensure!(all.count == 2 && all.kvs.is_empty());
-    let changed = client.get("k/").prefix().changed_since(second.revision + 1);
-    ensure!(changed.await?.kvs.len() == 1);
-    let until = client.get("k/a").until("k/b").serializable().await?;
-    ensure!(until.kvs.len() == 1);
+    let count_only = client.get("").prefix().count_only().await?;
+    ensure!(count_only.count == 2 && count_only.kvs.is_empty());
+    let get_changed = client.get("k/").prefix().changed_since(second.revision + 1);
+    ensure!(get_changed.await?.kvs.len() == 1);
+    let before_b = client.get("k/a").until("k/b").serializable().await?;
+    ensure!(before_b.kvs.len() == 1);
 
     let txn = client.txn();
     let txn = txn.when(Compare::value("k/a", CompareResult::Equal, "2"));
@@ -40,15 +40,17 @@ pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
     ensure!(response.succeeded && response.responses.len() == 2);
     let kv = response.first_get().and_then(|found| found.first());
     ensure!(kv.is_some_and(|kv| kv.value == "3" && kv.mod_revision == response.revision));
-    let refused = client.txn().when(Compare::missing("k/c"));
-    let refused = refused.then(Op::delete("k/a")).otherwise(Op::get("k/b"));
-    ensure!(!refused.await?.succeeded);
+    let failing_txn = client.txn().when(Compare::missing("k/c"));
+    let failing_txn = failing_txn
+        .then(Op::delete("k/a"))
+        .otherwise(Op::get("k/b"));
+    ensure!(!failing_txn.await?.succeeded);
 
-    let gone = client.delete("k/").prefix().returning_previous().await?;
-    ensure!(gone.count == 3 && gone.before.len() == 3);
+    let deletion = client.delete("k/").prefix().returning_previous().await?;
+    ensure!(deletion.count == 3 && deletion.before.len() == 3);
     ensure!(client.get("k/").prefix().await?.kvs.is_empty());
-    let future = client.get("k/a").at_revision(gone.revision + 100).await;
-    let code = future.err().and_then(|error| error.code());
+    let at_future_revision = client.get("k/a").at_revision(deletion.revision + 100).await;
+    let code = at_future_revision.err().and_then(|error| error.code());
     ensure!(code == Some(tonic::Code::OutOfRange), "{code:?}");
     let without_key = client.put("", "1").await;
     let code = without_key.err().and_then(|error| error.code());
@@ -56,7 +58,8 @@ pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
     Ok(())
 }
 
-/// A client with a namespace sees only its keys, without the prefix, in all calls.
+/// A client with a namespace sees only the keys in this namespace, and sees them without the prefix.
+/// This is true for all calls.
 pub async fn namespace(fixture: &mut Fixture<'_>) -> Result<()> {
     let without_namespace = fixture.client()?;
     let (one, two) = (
@@ -102,7 +105,7 @@ pub async fn pages(fixture: &mut Fixture<'_>) -> Result<()> {
     let mut pages = client.get("p/").prefix().limit(10).pages();
     let mut names = Vec::new();
     while let Some(page) = pages.next().await? {
-        // A key that is written between two pages is not part of any page.
+        // A key that is written after the first page was read is not part of any page.
         client.put(format!("p/{:03}x", names.len()), "y").await?;
         ensure!(page.len() <= 10);
         names.extend(page.into_iter().map(|kv| kv.key));

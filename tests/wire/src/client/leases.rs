@@ -6,17 +6,17 @@ use mainstay_client::Error;
 use super::watches::event_texts;
 use super::{Fixture, wait_for};
 
-/// Longer than an election takes, also on a machine with two cores.
+/// Longer than a Raft election, even on a machine with two cores.
 const LONG_TTL: Duration = Duration::from_secs(15);
 
-/// Number of rounds in which each member grants new leases, two in each round.
-const LEASES: usize = 100;
+/// Number of rounds in `check_new_leases`. In each round, each member grants two new leases.
+const LEASE_ROUNDS: usize = 100;
 
-/// Number of rounds of the concurrent load. Each writes 800 KiB, so the total is far below etcd's quota of
-/// 2 GB.
+/// Number of rounds of the write load in `new_leases`. Each round writes 800 KiB, so the total is far
+/// below etcd's quota of 2 GB.
 const LOAD_ROUNDS: usize = 300;
 
-/// After a member has granted a lease, it answers requests about this lease immediately, also while the
+/// After a member has granted a lease, it answers requests about this lease immediately, even while the
 /// leader has many entries to apply.
 pub async fn new_leases(fixture: &mut Fixture<'_>) -> Result<()> {
     let writer = fixture.client()?;
@@ -42,14 +42,14 @@ pub async fn new_leases(fixture: &mut Fixture<'_>) -> Result<()> {
 
 async fn check_new_leases(endpoint: String) -> Result<()> {
     let mut client = etcd_client::Client::connect([&endpoint], None).await?;
-    for at in 0..LEASES {
+    for at in 0..LEASE_ROUNDS {
         let name = || format!("lease {at} of {endpoint}");
         let id = client.lease_grant(60, None).await?.id();
-        let left = client.lease_time_to_live(id, None).await?.ttl();
-        ensure!(left > 0, "{}: {left} s left", name());
-        let listed = client.leases().await?;
-        let listed = listed.leases().iter().any(|lease| lease.id() == id);
-        ensure!(listed, "{}: not in the list", name());
+        let seconds_left = client.lease_time_to_live(id, None).await?.ttl();
+        ensure!(seconds_left > 0, "{}: {seconds_left} s left", name());
+        let response = client.leases().await?;
+        let is_listed = response.leases().iter().any(|lease| lease.id() == id);
+        ensure!(is_listed, "{}: not in the list of leases", name());
         let id = client.lease_grant(60, None).await?.id();
         client.lease_keep_alive(id).await.with_context(name)?;
         client.lease_revoke(id).await?;
@@ -59,7 +59,7 @@ async fn check_new_leases(endpoint: String) -> Result<()> {
     Ok(())
 }
 
-/// The client renews a lease while its handle exists. The handle reports when the lease is lost.
+/// The client renews a lease while the handle of the lease exists. The handle reports when the lease is lost.
 pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
     let client = fixture.client()?;
     let ttl = Duration::from_secs(2);
@@ -88,11 +88,11 @@ pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
     fixture.etcdctl(&["lease", "revoke", &hexadecimal]).await?;
     match wait_for("the loss of a lease", revoked.lost()).await? {
         Error::LeaseLost { id: lost, .. } if lost == id => {}
-        other => bail!("{other:?}"),
+        other => bail!("expected the loss of the revoked lease, got {other:?}"),
     }
-    let unreachable = client.lease(ttl).await?;
+    let not_renewed = client.lease(ttl).await?;
     fixture.cluster.kill_all()?;
-    let error = wait_for("the loss of a lease", unreachable.lost()).await?;
+    let error = wait_for("the loss of a lease", not_renewed.lost()).await?;
     ensure!(error.to_string().contains("not renewed within"), "{error}");
     Ok(())
 }

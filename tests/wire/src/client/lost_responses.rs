@@ -16,12 +16,12 @@ use super::{Fixture, put_with_retries, wait_for};
 struct LossyProxy {
     port: u16,
     drop_responses: Arc<AtomicBool>,
-    serving: tokio::task::JoinHandle<()>,
+    accept_task: tokio::task::JoinHandle<()>,
 }
 
 impl Drop for LossyProxy {
     fn drop(&mut self) {
-        self.serving.abort();
+        self.accept_task.abort();
     }
 }
 
@@ -31,7 +31,7 @@ impl LossyProxy {
         let listener = TcpListener::bind(("127.0.0.1", port)).await?;
         let drop_responses = Arc::new(AtomicBool::new(false));
         let flag = drop_responses.clone();
-        let serving = tokio::spawn(async move {
+        let accept_task = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 tokio::spawn(forward(client, member_port, flag.clone()));
             }
@@ -39,7 +39,7 @@ impl LossyProxy {
         Ok(LossyProxy {
             port,
             drop_responses,
-            serving,
+            accept_task,
         })
     }
 }
@@ -72,7 +72,7 @@ async fn forward(
     }
 }
 
-/// If the response to a write is lost, the write is done once and reported with an unknown outcome.
+/// If the response to a write is lost, the write is executed once, and the client reports an unknown outcome.
 /// If the response to a read is lost, the client sends the read to another member.
 pub async fn responses(fixture: &mut Fixture<'_>) -> Result<()> {
     let proxy = LossyProxy::start(fixture.cluster.members[0].client_port).await?;
@@ -82,11 +82,11 @@ pub async fn responses(fixture: &mut Fixture<'_>) -> Result<()> {
     proxy.drop_responses.store(true, Ordering::SeqCst);
     match client.put("k", "lost").await {
         Err(error @ Error::OutcomeUnknown { .. }) => ensure!(error.may_have_happened()),
-        other => bail!("a write without a response: {other:?}"),
+        other => bail!("expected OutcomeUnknown for a write without a response, got {other:?}"),
     }
     match client.get("k").await {
         Err(error @ Error::Deadline { .. }) => ensure!(!error.may_have_happened()),
-        other => bail!("a read without a response: {other:?}"),
+        other => bail!("expected Deadline for a read without a response, got {other:?}"),
     }
     let direct = fixture.client_of(1)?;
     let found = direct.get("k").await?;
@@ -110,7 +110,7 @@ pub async fn members(fixture: &mut Fixture<'_>) -> Result<()> {
         fixture.cluster.members[round].kill()?;
         let value = format!("{round}");
         let written = put_with_retries(&client, "k", &value);
-        wait_for("a write without one member", written).await??;
+        wait_for("a write while one member is down", written).await??;
         let found = client.get("k").await?;
         ensure!(found.first().is_some_and(|kv| kv.value == value));
         fixture.cluster.members[round].start()?;
@@ -122,6 +122,8 @@ pub async fn members(fixture: &mut Fixture<'_>) -> Result<()> {
     let _ = client.get("k").within(limit).await;
     match client.put("k", "unreachable").within(limit).await {
         Err(Error::Unreachable { .. }) => Ok(()),
-        other => bail!("a write without any member: {other:?}"),
+        other => {
+            bail!("expected Unreachable for a write while all members are down, got {other:?}")
+        }
     }
 }

@@ -16,18 +16,18 @@ pub async fn run(fixture: &mut Fixture<'_>) -> Result<()> {
     let client = fixture.client()?;
     let reflector = client.reflect("p/");
     let cache = reflector.cache();
-    let copying = tokio::spawn(follow(reflector, "p/end"));
+    let reflector_task = tokio::spawn(follow(reflector, "p/end"));
     wait_for("the first list", cache.synced()).await?;
     let recording = Recording::start(&client, "p/").await?;
     let writer = Writer::start(fixture.client()?, "p/");
     for member in 0..fixture.cluster.members.len() {
         network(fixture)?.disconnect(member)?;
-        let (since, mark) = (Instant::now(), format!("p/mark{member}"));
-        let other = fixture.client_of((member + 1) % fixture.cluster.members.len())?;
-        let written = put_with_retries(&other, &mark, "");
-        wait_for("a write to another member", written).await??;
+        let (since, new_key) = (Instant::now(), format!("p/mark{member}"));
+        let other_client = fixture.client_of((member + 1) % fixture.cluster.members.len())?;
+        let write = put_with_retries(&other_client, &new_key, "");
+        wait_for("a write to another member", write).await??;
         poll("the new key in the cache and the watch", async || {
-            let arrived = cache.get(&mark).is_some() && recording.has_key(&mark);
+            let arrived = cache.get(&new_key).is_some() && recording.has_key(&new_key);
             Ok(arrived.then_some(()))
         })
         .await?;
@@ -38,7 +38,7 @@ pub async fn run(fixture: &mut Fixture<'_>) -> Result<()> {
     }
     writer.stop().await?;
     recording.check(&client).await?;
-    let reflector = wait_for("the reflector", copying).await???;
+    let reflector = wait_for("the reflector", reflector_task).await???;
     check_cache(&client, "p/", &reflector, 1).await
 }
 

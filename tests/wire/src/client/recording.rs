@@ -19,16 +19,16 @@ const KEYS: usize = 50;
 /// Writes to keys with a prefix until it is stopped. Then it writes one last key, `<prefix>end`.
 pub(super) struct Writer {
     stop: Arc<AtomicBool>,
-    writing: JoinHandle<Result<()>>,
+    task: JoinHandle<Result<()>>,
 }
 
 impl Writer {
     pub(super) fn start(client: Client, prefix: &'static str) -> Writer {
         let stop = Arc::new(AtomicBool::new(false));
-        let stopped = Arc::clone(&stop);
-        let writing = tokio::spawn(async move {
+        let must_stop = Arc::clone(&stop);
+        let task = tokio::spawn(async move {
             for at in 0.. {
-                if stopped.load(Ordering::Relaxed) {
+                if must_stop.load(Ordering::Relaxed) {
                     break;
                 }
                 let key = format!("{prefix}{}", at % KEYS);
@@ -37,12 +37,12 @@ impl Writer {
             }
             put_with_retries(&client, &format!("{prefix}end"), "").await
         });
-        Writer { stop, writing }
+        Writer { stop, task }
     }
 
     pub(super) async fn stop(self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
-        wait_for("the writes", self.writing).await??
+        wait_for("the writes", self.task).await??
     }
 }
 
@@ -51,7 +51,7 @@ pub(super) struct Recording {
     prefix: &'static str,
     first_revision: i64,
     events: Arc<Mutex<Vec<String>>>,
-    watching: JoinHandle<Result<()>>,
+    task: JoinHandle<Result<()>>,
 }
 
 impl Recording {
@@ -61,11 +61,11 @@ impl Recording {
         let events = Arc::new(Mutex::new(Vec::new()));
         let sink = Arc::clone(&events);
         let end = format!("{prefix}end=");
-        let watching = tokio::spawn(async move {
+        let task = tokio::spawn(async move {
             loop {
-                let next = event_texts(&mut watch, 1).await?;
-                let is_last = next.iter().any(|text| text.contains(&end));
-                sink.lock().extend(next);
+                let new_events = event_texts(&mut watch, 1).await?;
+                let is_last = new_events.iter().any(|text| text.contains(&end));
+                sink.lock().extend(new_events);
                 if is_last {
                     return anyhow::Ok(());
                 }
@@ -75,7 +75,7 @@ impl Recording {
             prefix,
             first_revision,
             events,
-            watching,
+            task,
         })
     }
 
@@ -87,7 +87,7 @@ impl Recording {
     /// Waits for the last event. Fails unless the watch has reported each write once and in order: the
     /// events must equal those of a later watch on the same revisions. Returns the number of events.
     pub(super) async fn check(self, client: &Client) -> Result<usize> {
-        wait_for("the watch", self.watching).await???;
+        wait_for("the watch", self.task).await???;
         let received = std::mem::take(&mut *self.events.lock());
         let history = client
             .watch(self.prefix)

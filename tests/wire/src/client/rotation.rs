@@ -16,8 +16,8 @@ use crate::cluster::stop;
 const CLIENT_CA: &str = "tested-client-ca.crt";
 
 /// Replaces the CA and the certificates of the client and of the members. The client and its watch keep
-/// working, and each write is reported once. A client with the old certificates cannot connect any
-/// more.
+/// working, and the watch reports each write once. A client with the old certificates cannot connect
+/// any more.
 pub async fn replace_ca_and_certificates(fixture: &mut Fixture<'_>) -> Result<()> {
     let dir = fixture.cluster.dir().to_owned();
     let certificates = fixture.certificates()?;
@@ -51,8 +51,8 @@ pub async fn replace_ca_and_certificates(fixture: &mut Fixture<'_>) -> Result<()
     restart_all(fixture, &files).await?;
 
     let before = client.get("t/").prefix().await?.revision;
-    let written = put_with_retries(&client, "t/after", "");
-    wait_for("a write after the rotation", written).await??;
+    let put = put_with_retries(&client, "t/after", "");
+    wait_for("a write after the rotation", put).await??;
     ensure!(client.get("t/").prefix().await?.revision > before);
     writer.stop().await?;
     recording.check(&client).await?;
@@ -79,7 +79,7 @@ fn stale_copy(dir: &Path, files: &TlsFiles) -> Result<TlsFiles> {
         Ok(to)
     };
     let (certificate, key) = files.pair.as_ref().context("no certificate")?;
-    let trusted = files.trusted_ca.as_ref().context("no authority")?;
+    let trusted = files.trusted_ca.as_ref().context("no CA file")?;
     Ok(TlsFiles {
         trusted_ca: Some(copy(trusted, "stale-ca.crt")?),
         pair: Some((copy(certificate, "stale.crt")?, copy(key, "stale.key")?)),
@@ -95,8 +95,8 @@ async fn restart_all(fixture: &mut Fixture<'_>, files: &TlsFiles) -> Result<()> 
         peer.start()?;
         let client = Client::builder().endpoint(peer.client_url());
         let client = client.tls(files.clone()).build()?;
-        let written = put_with_retries(&client, "restarted", &peer.name);
-        wait_for("a write to the restarted member", written).await??;
+        let put = put_with_retries(&client, "restarted", &peer.name);
+        wait_for("a write to the restarted member", put).await??;
     }
     Ok(())
 }

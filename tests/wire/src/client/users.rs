@@ -44,12 +44,12 @@ pub async fn renewal(fixture: &mut Fixture<'_>) -> Result<()> {
     let lease = client.lease(Duration::from_secs(5)).await?;
     client.put("a/1", "1").lease(lease.id()).await?;
     let denied = client.put("b/1", "1").await.map(drop);
-    let wrong = client_as("alice", "wrong")?.get("a/1").await.map(drop);
-    let nobody = fixture.client()?.get("a/1").await.map(drop);
+    let wrong_password = client_as("alice", "wrong")?.get("a/1").await.map(drop);
+    let no_user = fixture.client()?.get("a/1").await.map(drop);
     for (response, expected) in [
         (denied, Code::PermissionDenied),
-        (wrong, Code::InvalidArgument),
-        (nobody, Code::InvalidArgument),
+        (wrong_password, Code::InvalidArgument),
+        (no_user, Code::InvalidArgument),
     ] {
         let code = response.as_ref().err().and_then(Error::code);
         ensure!(code == Some(expected), "{response:?}");
@@ -57,7 +57,7 @@ pub async fn renewal(fixture: &mut Fixture<'_>) -> Result<()> {
     let watch_error = match client.watch("b/").prefix().await {
         Ok(mut watch) => match wait_for("a refusal", watch.next()).await? {
             Some(Err(error)) => error.code(),
-            other => bail!("a watch without permission: {other:?}"),
+            other => bail!("expected an error for a watch without permission: {other:?}"),
         },
         Err(error) => error.code(),
     };
@@ -68,13 +68,13 @@ pub async fn renewal(fixture: &mut Fixture<'_>) -> Result<()> {
 
     fixture.cluster.kill_all()?;
     fixture.cluster.start_all().await?;
-    let written = put_with_retries(&client, "a/2", "2");
-    wait_for("a write with a new token", written).await??;
-    let newest = client.get("a/2").await?.revision;
-    let mut seen = 0;
-    while seen < newest {
+    let put = put_with_retries(&client, "a/2", "2");
+    wait_for("a write with a new token", put).await??;
+    let newest_revision = client.get("a/2").await?.revision;
+    let mut seen_revision = 0;
+    while seen_revision < newest_revision {
         let next = wait_for("events after the restart", watch.next()).await?;
-        seen = match next.context("the watch ended")?? {
+        seen_revision = match next.context("the watch ended")?? {
             WatchUpdate::Events { revision, .. } | WatchUpdate::Progress { revision } => revision,
         };
     }
@@ -146,14 +146,14 @@ async fn check_roles(access: &Access) -> Result<()> {
     found.sort();
     expected.sort();
     ensure!(found == expected, "{found:?}");
-    let empty = access.grant_permission("orders", Permission::read().range("c", "a"));
-    expect_refusal(empty.await, InvalidManagement)?;
-    let missing = access.grant_permission("nobody", wider).await;
-    expect_refusal(missing, RoleMissing)?;
+    let empty_range = access.grant_permission("orders", Permission::read().range("c", "a"));
+    expect_refusal(empty_range.await, InvalidManagement)?;
+    let unknown_role = access.grant_permission("nobody", wider).await;
+    expect_refusal(unknown_role, RoleMissing)?;
     let log = Permission::read().key("log");
     access.revoke_permission("orders", &log).await?;
-    let twice = access.revoke_permission("orders", &log).await;
-    expect_refusal(twice, PermissionNotGranted)?;
+    let second_revoke = access.revoke_permission("orders", &log).await;
+    expect_refusal(second_revoke, PermissionNotGranted)?;
     ensure!(access.role("nobody").await?.is_none());
     access.add_role("temporary").await?;
     access.delete_role("temporary").await?;
@@ -162,8 +162,8 @@ async fn check_roles(access: &Access) -> Result<()> {
     access.add_role("every-key").await?;
     let read = Permission::read();
     access.grant_permission("every-key", read.clone()).await?;
-    let every = access.role("every-key").await?;
-    ensure!(every == Some(vec![read]), "{every:?}");
+    let permissions = access.role("every-key").await?;
+    ensure!(permissions == Some(vec![read]), "{permissions:?}");
     Ok(())
 }
 

@@ -3,7 +3,7 @@ use mainstay_client::watch::{Watch, WatchUpdate};
 use mainstay_client::{Error, Event, EventType};
 
 use super::recording::Recording;
-use super::{Fixture, is_lost, put_with_retries, wait_for};
+use super::{Fixture, needs_retry, put_with_retries, wait_for};
 
 /// Number of writes while members are killed.
 const WRITES: usize = 300;
@@ -24,10 +24,10 @@ pub(super) async fn event_texts(watch: &mut Watch, count: usize) -> Result<Vec<S
 fn event_text(event: &Event) -> String {
     let kv = event.kv.clone().unwrap_or_default();
     let key = String::from_utf8_lossy(&kv.key).into_owned();
-    let before = event.prev_kv.as_ref().map(|kv| kv.value.clone());
+    let previous = event.prev_kv.as_ref().map(|kv| kv.value.clone());
     match event.r#type == EventType::Delete as i32 {
-        true => format!("{} -{key} {before:?}", kv.mod_revision),
-        false => format!("{} {key}={:?} {before:?}", kv.mod_revision, kv.value),
+        true => format!("{} -{key} {previous:?}", kv.mod_revision),
+        false => format!("{} {key}={:?} {previous:?}", kv.mod_revision, kv.value),
     }
 }
 
@@ -37,20 +37,20 @@ pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
     let first = client.put("w/a", "1").await?.revision;
     client.put("w/b", "2").await?;
     client.delete("w/a").await?;
-    let mut past = client.watch("w/").prefix().from_revision(first);
-    let mut seen = event_texts(&mut past.clone().await?, 3).await?;
-    past = past.with_previous();
-    let with_previous = event_texts(&mut past.await?, 3).await?;
+    let mut request = client.watch("w/").prefix().from_revision(first);
+    let mut seen = event_texts(&mut request.clone().await?, 3).await?;
+    request = request.with_previous();
+    let with_previous = event_texts(&mut request.await?, 3).await?;
     ensure!(seen.len() == 3 && with_previous.len() == 3);
-    let deleted = format!("{} -w/a", first + 2);
+    let delete_text = format!("{} -w/a", first + 2);
     ensure!(
-        with_previous[2] == format!("{deleted} Some(b\"1\")"),
+        with_previous[2] == format!("{delete_text} Some(b\"1\")"),
         "{with_previous:?}"
     );
-    ensure!(seen[2] == format!("{deleted} None"), "{seen:?}");
+    ensure!(seen[2] == format!("{delete_text} None"), "{seen:?}");
     let deletes = client.watch("w/").prefix().from_revision(first);
     seen = event_texts(&mut deletes.without_puts().await?, 1).await?;
-    ensure!(seen == [format!("{deleted} None")], "{seen:?}");
+    ensure!(seen == [format!("{delete_text} None")], "{seen:?}");
     let puts = client.watch("w/a").until("w/c").from_revision(first);
     let mut puts = puts.without_deletes().await?;
     ensure!(event_texts(&mut puts, 2).await?.len() == 2);
@@ -60,10 +60,10 @@ pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
         "{}",
         new_watch.next_revision()
     );
-    let next = client.put("w/c", "4").await?.revision;
+    let revision = client.put("w/c", "4").await?.revision;
     seen = event_texts(&mut new_watch, 1).await?;
-    ensure!(seen == [format!("{next} w/c=b\"4\" None")], "{seen:?}");
-    ensure!(new_watch.next_revision() == next + 1);
+    ensure!(seen == [format!("{revision} w/c=b\"4\" None")], "{seen:?}");
+    ensure!(new_watch.next_revision() == revision + 1);
     Ok(())
 }
 
@@ -81,8 +81,8 @@ pub async fn kills(fixture: &mut Fixture<'_>) -> Result<()> {
     });
     fixture.restart_each_member().await?;
     wait_for("the writes", writing).await???;
-    let events = recording.check(&client).await?;
-    ensure!(events > WRITES, "{events} events");
+    let event_count = recording.check(&client).await?;
+    ensure!(event_count > WRITES, "only {event_count} events");
     Ok(())
 }
 
@@ -91,24 +91,24 @@ pub async fn kills(fixture: &mut Fixture<'_>) -> Result<()> {
 pub async fn compacted(fixture: &mut Fixture<'_>) -> Result<()> {
     let mut watch = fixture.client_of(0)?.watch("w/").prefix().await?;
     fixture.cluster.members[0].kill()?;
-    let others = fixture.client_of(1)?;
-    put_with_retries(&others, "w/a", "1").await?;
-    while is_lost(others.put("w/a", "2").await)? {}
-    let newest = others.get("w/a").await?.revision;
-    others.compact(newest).await?;
+    let other_client = fixture.client_of(1)?;
+    put_with_retries(&other_client, "w/a", "1").await?;
+    while needs_retry(other_client.put("w/a", "2").await)? {}
+    let newest = other_client.get("w/a").await?.revision;
+    other_client.compact(newest).await?;
     fixture.cluster.members[0].start()?;
     match wait_for("the compaction error", watch.next()).await? {
         Some(Err(Error::Compacted { revision })) if revision == newest => {}
         other => bail!("{other:?}"),
     }
-    let after = watch.next().await;
-    ensure!(after.is_none(), "the watch must end after an error");
-    let past = others.watch("w/").prefix().from_revision(1).await;
-    let past = match past {
+    let next_update = watch.next().await;
+    ensure!(next_update.is_none(), "the watch must end after an error");
+    let late_watch = other_client.watch("w/").prefix().from_revision(1).await;
+    let first_update = match late_watch {
         Ok(mut watch) => wait_for("the compaction error", watch.next()).await?,
         Err(error) => Some(Err(error)),
     };
-    let refused = matches!(past, Some(Err(Error::Compacted { .. })));
-    ensure!(refused, "{past:?}");
+    let is_refused = matches!(first_update, Some(Err(Error::Compacted { .. })));
+    ensure!(is_refused, "{first_update:?}");
     Ok(())
 }

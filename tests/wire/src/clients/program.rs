@@ -51,11 +51,11 @@ impl ProgramFolder {
     pub fn find(options: &Options) -> Result<ProgramFolder> {
         let folder = &options.clients;
         for name in ["go", "python", "java", "node", "curl"] {
-            let program = folder.join(name);
+            let program_dir = folder.join(name);
             ensure!(
-                program.is_dir(),
+                program_dir.is_dir(),
                 "{} is missing; `cargo xtask clients` installs it",
-                program.display()
+                program_dir.display()
             );
         }
         Ok(ProgramFolder(folder.clone()))
@@ -77,11 +77,11 @@ impl ProgramFolder {
                 false => command.env_remove(name),
             };
         }
-        let done = command::run(&mut command, "", PROGRAM_WAIT).await?;
-        let lines: Vec<String> = done.stdout.lines().map(str::to_owned).collect();
-        if !done.success() {
-            let (status, steps) = (done.status, lines.len());
-            let errors: Vec<&str> = done.stderr.lines().collect();
+        let output = command::run(&mut command, "", PROGRAM_WAIT).await?;
+        let lines: Vec<String> = output.stdout.lines().map(str::to_owned).collect();
+        if !output.success() {
+            let (status, steps) = (output.status, lines.len());
+            let errors: Vec<&str> = output.stderr.lines().collect();
             let first = errors.len().saturating_sub(ERROR_LINES);
             let errors = errors[first..].join("\n");
             bail!("{status} after {steps} steps\n{errors}");

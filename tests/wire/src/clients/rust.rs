@@ -13,8 +13,8 @@ use crate::tls::cluster::TlsCluster;
 /// Runs the parts of the suite `rust-client`, then tests of locks, elections and permissions. All
 /// of them together must finish within `PROGRAM_WAIT`.
 pub async fn run(cluster: &TlsCluster, with_users: bool) -> Output {
-    let done = tokio::time::timeout(PROGRAM_WAIT, run_parts(cluster, with_users)).await;
-    done.context("the script did not end")?
+    let result = tokio::time::timeout(PROGRAM_WAIT, run_parts(cluster, with_users)).await;
+    result.context("the tests of the Rust client timed out")?
 }
 
 async fn run_parts(cluster: &TlsCluster, with_users: bool) -> Output {
@@ -34,8 +34,8 @@ async fn run_parts(cluster: &TlsCluster, with_users: bool) -> Output {
     Ok(results)
 }
 
-/// Creates a client of one member over our own TLS connection. The TLS feature of `etcd-client` would also
-/// enable a feature of tonic in our server, because cargo builds tonic once for both.
+/// Creates a client of one member over our own TLS connection. We avoid the TLS feature of `etcd-client`, because
+/// it enables a feature of tonic. Cargo builds tonic only once, so our server would get that feature too.
 pub async fn connect(cluster: &TlsCluster, user: Option<(&str, &str)>) -> Result<Client> {
     let port = cluster.members.first().map_or(0, |peer| peer.client_port);
     let channel = channel(port, config(&cluster.client_ca_bundle(), None, &[b"h2"])?).await?;
@@ -44,7 +44,7 @@ pub async fn connect(cluster: &TlsCluster, user: Option<(&str, &str)>) -> Result
 }
 
 async fn lock(client: &mut Client) -> Result<String> {
-    let mut second = client.clone();
+    let mut second_client = client.clone();
     let mut leases = Vec::new();
     for _ in 0..2 {
         leases.push(client.lease_grant(60, None).await?.id());
@@ -52,25 +52,28 @@ async fn lock(client: &mut Client) -> Result<String> {
     let [one, two] = leases[..] else {
         anyhow::bail!("expected two leases")
     };
-    let held = client.lock("rust/lock", Some(LockOptions::new().with_lease(one)));
-    let held = held.await?;
-    let waiting = tokio::spawn(async move {
+    let first_lock = client.lock("rust/lock", Some(LockOptions::new().with_lease(one)));
+    let first_lock = first_lock.await?;
+    let lock_task = tokio::spawn(async move {
         let options = LockOptions::new().with_lease(two);
-        second.lock("rust/lock", Some(options)).await
+        second_client.lock("rust/lock", Some(options)).await
     });
-    client.unlock(held.key()).await?;
-    let key = waiting.await??;
-    client.unlock(key.key()).await?;
+    client.unlock(first_lock.key()).await?;
+    let second_lock = lock_task.await??;
+    client.unlock(second_lock.key()).await?;
     for lease in leases {
         client.lease_revoke(lease).await?;
     }
-    Ok(format!("second {}", key.key().starts_with(b"rust/lock/")))
+    Ok(format!(
+        "second {}",
+        second_lock.key().starts_with(b"rust/lock/")
+    ))
 }
 
 async fn election(client: &mut Client) -> Output {
     let lease = client.lease_grant(60, None).await?.id();
-    let none = client.leader("rust/election").await.err();
-    let mut results = vec![format!("{}", none.context("no error")?)];
+    let no_leader_error = client.leader("rust/election").await.err();
+    let mut results = vec![no_leader_error.context("expected an error")?.to_string()];
     let campaign = client.campaign("rust/election", "first", lease).await?;
     let key: LeaderKey = campaign.leader().context("no key")?.clone();
     let proclaim = ProclaimOptions::new().with_leader(key.clone());
@@ -81,8 +84,8 @@ async fn election(client: &mut Client) -> Output {
     results.push(format!("{:?}", value.map(String::from_utf8)));
     let resign = ResignOptions::new().with_leader(key);
     client.resign(Some(resign)).await?;
-    let late = client.proclaim("late", Some(proclaim)).await.err();
-    results.push(format!("{}", late.context("no error")?));
+    let proclaim_error = client.proclaim("late", Some(proclaim)).await.err();
+    results.push(format!("{}", proclaim_error.context("expected an error")?));
     client.lease_revoke(lease).await?;
     Ok(results)
 }
@@ -92,17 +95,18 @@ async fn permissions(cluster: &TlsCluster, root: &mut Client) -> Output {
     let mut user = connect(cluster, Some(users::USER)).await?;
     user.put("clients/rust", "v", None).await?;
     let mut results = vec![format!("{}", user.get("clients/rust", None).await?.count())];
-    let wrong = connect(cluster, Some((users::USER.0, "wrong"))).await.err();
-    let nobody = connect(cluster, None).await?.get("a", None).await.err();
+    let wrong_password_error = connect(cluster, Some((users::USER.0, "wrong"))).await.err();
+    let anonymous_error = connect(cluster, None).await?.get("a", None).await.err();
     for error in [
         user.put("elsewhere", "v", None).await.err(),
         user.get("elsewhere", None).await.err(),
         user.user_list().await.err(),
-        nobody,
+        anonymous_error,
     ] {
-        results.push(format!("{}", error.context("no error")?));
+        results.push(format!("{}", error.context("expected an error")?));
     }
-    results.push(format!("{:#}", wrong.context("no error")?));
+    let wrong_password_error = wrong_password_error.context("expected an error")?;
+    results.push(format!("{wrong_password_error:#}"));
     root.role_add("rust").await?;
     let permission = Permission::read("elsewhere").with_prefix();
     root.role_grant_permission("rust", permission).await?;
@@ -113,11 +117,11 @@ async fn permissions(cluster: &TlsCluster, root: &mut Client) -> Output {
     let refused = user.put("elsewhere", "v", None).await.is_err();
     results.push(format!("{count} {refused}"));
     root.role_delete("rust").await?;
-    let old = user.get("elsewhere", None).await.err();
+    let old_token_error = user.get("elsewhere", None).await.err();
     let mut user = connect(cluster, Some(users::USER)).await?;
-    let again = user.get("elsewhere", None).await.err();
-    results.push(format!("{}", old.context("no error")?));
-    results.push(format!("{}", again.context("no error")?));
+    let new_token_error = user.get("elsewhere", None).await.err();
+    results.push(format!("{}", old_token_error.context("expected an error")?));
+    results.push(format!("{}", new_token_error.context("expected an error")?));
     results.push(format!("{:?}", root.user_get(users::USER.0).await?.roles()));
     Ok(results)
 }

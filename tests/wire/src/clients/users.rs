@@ -4,7 +4,7 @@ use etcd_client::Permission;
 use super::rust::connect;
 use crate::tls::cluster::TlsCluster;
 
-/// Name and password of the restricted user. It has the role `ROLE`.
+/// Name and password of the restricted user. This user has the role `ROLE`.
 pub const USER: (&str, &str) = ("app", "app's secret");
 const ROLE: &str = "clients";
 pub const ROOT: (&str, &str) = ("root", "root's secret");

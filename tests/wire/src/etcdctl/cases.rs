@@ -109,9 +109,9 @@ pub const CASES: &[Case] = &[
     plain("lease grant 600"),
     plain("put leased v --lease=$LEASE"),
     masked("get leased -w json", mask::fields),
-    masked("lease timetolive $LEASE --keys", remaining),
-    masked("lease timetolive $LEASE", remaining),
-    masked("lease timetolive 1234", remaining),
+    masked("lease timetolive $LEASE --keys", mask_remaining_ttl),
+    masked("lease timetolive $LEASE", mask_remaining_ttl),
+    masked("lease timetolive 1234", mask_remaining_ttl),
     plain("lease keep-alive --once $LEASE"),
     plain("lease keep-alive --once 1234"),
     plain("lease list"),
@@ -145,8 +145,8 @@ pub const CASES: &[Case] = &[
     plain("compaction"),
     plain("get k/1 --rev=2"),
     plain("watch k/ --prefix --rev=2"),
-    masked("defrag --endpoints=$FIRST", times),
-    masked("defrag --cluster", times),
+    masked("defrag --endpoints=$FIRST", without_durations),
+    masked("defrag --cluster", without_durations),
     plain("alarm list"),
     plain("alarm disarm"),
     plain("move-leader $FOLLOWER --endpoints=$FIRST"),
@@ -163,13 +163,13 @@ pub const CASES: &[Case] = &[
 ];
 
 /// Masks the remaining time of a lease if that time is between 570 and 600 seconds.
-fn remaining(text: &str) -> String {
+fn mask_remaining_ttl(text: &str) -> String {
     let Some((head, rest)) = text.split_once("remaining(") else {
         return text.to_owned();
     };
     let (seconds, rest) = rest.split_once("s)").unwrap_or_default();
-    let is_near = (570..=600).contains(&seconds.parse::<i64>().unwrap_or_default());
-    let seconds = if is_near { "near" } else { seconds };
+    let is_near_ttl = (570..=600).contains(&seconds.parse::<i64>().unwrap_or_default());
+    let seconds = if is_near_ttl { "near" } else { seconds };
     format!("{head}remaining({seconds}){rest}")
 }
 
@@ -190,7 +190,7 @@ fn unordered_without_hash(text: &str) -> String {
 }
 
 /// Removes the durations and sorts the lines.
-fn times(text: &str) -> String {
+fn without_durations(text: &str) -> String {
     let mut kept: Vec<&str> = text
         .lines()
         .map(|line| line.split(". took").next().unwrap_or_default())

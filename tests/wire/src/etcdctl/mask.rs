@@ -12,7 +12,7 @@ pub fn lines(text: &str) -> String {
     lines.join("\n")
 }
 
-/// Removes the padding of a table, which depends on the length of ids and sizes.
+/// Like [`lines`], but for a table. Also removes the padding of the cells, which depends on the length of ids and sizes.
 pub fn table(text: &str) -> String {
     let mut rows = Vec::new();
     for row in text.lines().filter(|line| line.starts_with('│')) {
@@ -24,19 +24,19 @@ pub fn table(text: &str) -> String {
 
 /// Masks versions, sizes and raft counters in the output of `endpoint status`, as plain text or as a table.
 pub fn status(text: &str) -> String {
-    let (whole, separator) = match text.starts_with('┌') {
+    let (masked_text, separator) = match text.starts_with('┌') {
         true => (table(text), "|"),
         false => (lines(text), ","),
     };
     let mut rows = Vec::new();
-    for row in whole.lines() {
+    for row in masked_text.lines() {
         let mut cells: Vec<&str> = row.split(separator).map(str::trim).collect();
         // The columns: endpoint, id, version, storage version, size, in use, percentage not in
         // use, quota, leader, learner, term, index, applied index, errors, and two for a
         // downgrade.
-        let first = usize::from(cells.first() == Some(&""));
+        let first_column = usize::from(cells.first() == Some(&""));
         for column in [2, 3, 4, 5, 6, 10, 11, 12] {
-            if let Some(cell) = cells.get_mut(first + column) {
+            if let Some(cell) = cells.get_mut(first_column + column) {
                 *cell = "*";
             }
         }
@@ -45,7 +45,7 @@ pub fn status(text: &str) -> String {
     rows.join("\n")
 }
 
-/// Masks counters of raft, sizes and versions in the formats `fields` and `json`.
+/// Masks raft counters, sizes and versions in the formats `fields` and `json`.
 pub fn fields(text: &str) -> String {
     /// The names of the masked fields, in lower case and without underscores, because each format has its own
     /// spelling.
@@ -61,20 +61,20 @@ pub fn fields(text: &str) -> String {
         // The member that responded. The client chooses any of them.
         "memberid",
     ];
-    let mut kept: Vec<String> = Vec::new();
+    let mut parts: Vec<String> = Vec::new();
     for line in text.split(['{', '[', '}', ']', ',', '\n']) {
         let name = line.trim().trim_start_matches('"').split('"').next();
         let name = name.unwrap_or_default().replace('_', "").to_lowercase();
         // Two fields are called `version`. Keep the version of a key, and mask the version of the server (3.x).
-        let is_record_version = name == "version" && !line.contains("3.");
-        if MASKED.contains(&name.as_str()) && !is_record_version {
-            kept.push(format!("{name}=*"));
+        let is_key_version = name == "version" && !line.contains("3.");
+        if MASKED.contains(&name.as_str()) && !is_key_version {
+            parts.push(format!("{name}=*"));
         } else {
-            kept.push(line.to_owned());
+            parts.push(line.to_owned());
         }
     }
-    kept.sort();
-    kept.join("\n")
+    parts.sort();
+    parts.join("\n")
 }
 
 /// The error output without the client's log lines, which contain addresses and times.
@@ -90,16 +90,16 @@ fn mask_measures(line: &str) -> String {
         let amount = amount.trim_end_matches(['n', 'µ', 'm']);
         is_number(amount) && amount.contains('.')
     };
-    let mut kept: Vec<&str> = Vec::new();
+    let mut words: Vec<&str> = Vec::new();
     for word in line.split(' ') {
-        if ["kB", "MB", "GB", "B"].contains(&word) && kept.last().is_some_and(|n| is_number(n)) {
-            kept.pop();
-            kept.push("SIZE");
+        if ["kB", "MB", "GB", "B"].contains(&word) && words.last().is_some_and(|n| is_number(n)) {
+            words.pop();
+            words.push("SIZE");
         } else {
-            kept.push(if is_time(word) { "TIME" } else { word });
+            words.push(if is_time(word) { "TIME" } else { word });
         }
     }
-    kept.join(" ")
+    words.join(" ")
 }
 
 fn is_number(word: &str) -> bool {
@@ -121,8 +121,8 @@ mod tests {
     fn a_masked_status_still_shows_leader_and_errors() {
         let line = "client-url-0, member-0, 3.7.1, 3.7.0, 20 kB, 16 kB, 20%, 2.1 GB, true, false, \
                     2, 5, 5, some error, , false";
-        let kept = status(line);
-        assert!(kept.starts_with("client-url-0,member-0,*"), "{kept}");
-        assert!(kept.contains(",true,false,*,*,*,some error,"), "{kept}");
+        let row = status(line);
+        assert!(row.starts_with("client-url-0,member-0,*"), "{row}");
+        assert!(row.contains(",true,false,*,*,*,some error,"), "{row}");
     }
 }

@@ -31,7 +31,7 @@ async fn mirror(etcdctl: &Path, from: &Cluster, to: &Cluster) -> Result<()> {
     let mut target = Client::connect([to.endpoints()], None).await?;
     write(&mut source, "m/old", KEYS).await?;
     write(&mut source, "other", 3).await?;
-    let mut copy = Command::new(etcdctl)
+    let mut make_mirror = Command::new(etcdctl)
         .arg("make-mirror")
         .arg(format!("--endpoints={}", from.endpoints()))
         .args(["--prefix=m/", "--dest-prefix=copy/"])
@@ -46,17 +46,17 @@ async fn mirror(etcdctl: &Path, from: &Cluster, to: &Cluster) -> Result<()> {
     let expected = contents(&mut source, "m/").await?;
     let count = expected.len();
     ensure!(count == 2 * KEYS - 1, "the source has {count} keys");
-    let mut copied = 0;
+    let mut copied_count = 0;
     let what = "all keys are copied";
-    let waited = wait_async(what, MIRROR_WAIT, tokio::time::sleep, async || {
-        let exited = copy.try_wait()?;
-        ensure!(exited.is_none(), "make-mirror exited: {exited:?}");
-        let found = contents(&mut target, "copy/").await?;
-        copied = found.len();
-        Ok(found == expected)
+    let wait = wait_async(what, MIRROR_WAIT, tokio::time::sleep, async || {
+        let exit_status = make_mirror.try_wait()?;
+        ensure!(exit_status.is_none(), "make-mirror exited: {exit_status:?}");
+        let copies = contents(&mut target, "copy/").await?;
+        copied_count = copies.len();
+        Ok(copies == expected)
     });
-    let waited = waited.await;
-    waited.with_context(|| format!("{copied} of {count} keys are copied"))?;
+    let result = wait.await;
+    result.with_context(|| format!("{copied_count} of {count} keys are copied"))?;
     Ok(())
 }
 

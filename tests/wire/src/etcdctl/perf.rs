@@ -16,11 +16,11 @@ pub async fn run(options: &Options) -> Result<()> {
     let mut command = Command::new(options.program("etcdctl")?);
     command.args(["check", "perf", "--load=s", "--endpoints"]);
     command.arg(cluster.endpoints());
-    let done = command::run(&mut command, "", CHECK_WAIT).await?;
-    let mut verdicts: Vec<&str> = done.stdout.lines().collect();
+    let output = command::run(&mut command, "", CHECK_WAIT).await?;
+    let mut verdicts: Vec<&str> = output.stdout.lines().collect();
     verdicts.retain(|line| line.contains("PASS") || line.contains("FAIL"));
     let verdicts = verdicts.join("\n");
     println!("{verdicts}");
-    ensure!(done.success(), "{}: {verdicts}", done.status);
+    ensure!(output.success(), "{}: {verdicts}", output.status);
     Ok(())
 }

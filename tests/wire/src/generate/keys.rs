@@ -38,7 +38,7 @@ pub fn key(generator: &mut Generator) -> Bytes {
 }
 
 /// Usually a key, sometimes an empty one, which is invalid in most requests.
-pub fn any_key(generator: &mut Generator) -> Bytes {
+pub fn key_or_empty(generator: &mut Generator) -> Bytes {
     if generator.rng.random_ratio(1, 25) {
         Bytes::new()
     } else {
@@ -46,7 +46,7 @@ pub fn any_key(generator: &mut Generator) -> Bytes {
     }
 }
 
-/// Every kind of range end: empty, all following keys, the prefix, another key, the key itself.
+/// A random range end for `key`: empty, `\0` (all following keys), the end of the prefix, another key, or `key` itself.
 pub fn end(generator: &mut Generator, key: &Bytes) -> Bytes {
     match generator.rng.random_range(0..10) {
         0..3 => Bytes::new(),

@@ -37,11 +37,11 @@ pub fn put_fields(generator: &mut Generator, state: &KnownState) -> pb::PutReque
     let skip_value = ignore_value && generator.rng.random_bool(0.7);
     let skip_lease = ignore_lease && generator.rng.random_bool(0.7);
     let lease = match generator.rng.random_ratio(1, 4) {
-        true => super::lease::any(generator, state),
+        true => super::lease::random_id(generator, state),
         false => 0,
     };
     pb::PutRequest {
-        key: keys::any_key(generator),
+        key: keys::key_or_empty(generator),
         value: match skip_value {
             true => Bytes::new(),
             false => keys::value(generator),
@@ -54,7 +54,7 @@ pub fn put_fields(generator: &mut Generator, state: &KnownState) -> pb::PutReque
 }
 
 pub fn delete(generator: &mut Generator) -> Request {
-    let key = keys::any_key(generator);
+    let key = keys::key_or_empty(generator);
     let mut range_end = keys::end(generator, &key);
     // The end `\0` deletes all keys from `key` on. Usually avoid it, because too few keys would remain.
     if &range_end[..] == b"\0" && generator.rng.random_bool(0.6) {
@@ -84,7 +84,7 @@ pub fn range_stream(generator: &mut Generator, state: &KnownState) -> Request {
 
 /// A range with any combination of fields.
 pub fn range_fields(generator: &mut Generator, state: &KnownState) -> pb::RangeRequest {
-    let key = keys::any_key(generator);
+    let key = keys::key_or_empty(generator);
     let mut range = pb::RangeRequest {
         range_end: keys::end(generator, &key),
         key,
@@ -169,7 +169,7 @@ pub fn compact(generator: &mut Generator, state: &KnownState) -> Request {
         5 => state.compacted_revision - 1,
         _ => state.compacted_revision.max(0) + generator.rng.random_range(0..=step.max(1)),
     };
-    // See `deviations`: etcd would lose a record and crash.
+    // See `deviations`: if a txn deleted and recreated a key, a compaction at its revision makes etcd lose a record and crash.
     if state.recreating_revisions.contains(&revision) {
         revision = state.compacted_revision;
     }

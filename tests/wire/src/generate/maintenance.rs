@@ -15,7 +15,7 @@ pub fn request(generator: &mut Generator, state: &KnownState) -> Request {
         3..6 => alarm(generator),
         6..7 => Request::Defragment,
         7..8 => Request::Hash,
-        8..14 => hash(generator, state),
+        8..14 => hash_kv(generator, state),
         14..16 => {
             let target_id = match generator.rng.random_bool(0.5) {
                 true => UNKNOWN_MEMBER,
@@ -33,7 +33,7 @@ pub fn request(generator: &mut Generator, state: &KnownState) -> Request {
     }
 }
 
-fn hash(generator: &mut Generator, state: &KnownState) -> Request {
+fn hash_kv(generator: &mut Generator, state: &KnownState) -> Request {
     if generator.server_chooses_lease_ids {
         return Request::Status;
     }
@@ -48,19 +48,19 @@ fn hash(generator: &mut Generator, state: &KnownState) -> Request {
     // At the revision of a compaction, etcd returns the hash that it stored when that compaction
     // finished. A Compact request waits for the end of the compaction only if `physical` is set. If it
     // is not certain that etcd has stored the hash, set the revision to -1 instead.
-    let uncertain = !state.is_compaction_physical || state.size > 1;
-    if uncertain
+    let hash_may_be_missing = !state.is_compaction_physical || state.size > 1;
+    if hash_may_be_missing
         && (revision <= state.compacted_revision || state.compacted_revision == state.revision)
     {
         revision = -1;
     }
     // Avoid the revision of a txn that may have deleted a key and put it again: etcd treats the key as
     // deleted at that revision (see `deviations`).
-    let hashed = match revision {
+    let effective_revision = match revision {
         0 => state.revision,
         _ => revision,
     };
-    if state.recreating_revisions.contains(&hashed) {
+    if state.recreating_revisions.contains(&effective_revision) {
         revision = -1;
     }
     Request::HashKv(pb::HashKvRequest { revision })

@@ -16,24 +16,24 @@ const MAX_OPS: usize = 128;
 
 pub fn request(generator: &mut Generator, state: &KnownState) -> Request {
     let mut txn = match generator.rng.random_range(0..50) {
-        0 => too_many(generator),
+        0 => at_or_above_max_ops(generator),
         1 => return deep(kv::simple_put(generator), 20),
         2 => return deep(kv::simple_put(generator), MAX_DEPTH),
         _ => random(generator, state, 0),
     };
     // See `deviations`: etcd can crash if the txn deletes a key and then puts it with `ignore_value` or
     // `ignore_lease`.
-    if deletes(&txn) {
+    if has_delete(&txn) {
         clear_ignore_flags(&mut txn);
     }
     Request::Txn(txn)
 }
 
-fn deletes(txn: &pb::TxnRequest) -> bool {
+fn has_delete(txn: &pb::TxnRequest) -> bool {
     let ops = txn.success.iter().chain(&txn.failure);
     ops.filter_map(|op| op.request.as_ref()).any(|op| match op {
         OpRequest::RequestDeleteRange(_) => true,
-        OpRequest::RequestTxn(inner) => deletes(inner),
+        OpRequest::RequestTxn(inner) => has_delete(inner),
         _ => false,
     })
 }
@@ -51,9 +51,9 @@ fn clear_ignore_flags(txn: &mut pb::TxnRequest) {
 }
 
 fn random(generator: &mut Generator, state: &KnownState, depth: usize) -> pb::TxnRequest {
-    let widest = if depth == 0 { 5 } else { 3 };
+    let length_bound = if depth == 0 { 5 } else { 3 };
     let list = |generator: &mut Generator| -> Vec<pb::RequestOp> {
-        let count = generator.rng.random_range(0..widest);
+        let count = generator.rng.random_range(0..length_bound);
         (0..count)
             .map(|_| operation(generator, state, depth))
             .collect()
@@ -95,7 +95,7 @@ fn operation(generator: &mut Generator, state: &KnownState, depth: usize) -> pb:
 }
 
 fn compare(generator: &mut Generator, state: &KnownState) -> pb::Compare {
-    let key = keys::any_key(generator);
+    let key = keys::key_or_empty(generator);
     let target = generator.rng.random_range(0..5);
     // Sometimes the operand (`target_union`) does not match `target`, or is missing.
     let operand = if generator.rng.random_ratio(1, 8) {
@@ -103,14 +103,14 @@ fn compare(generator: &mut Generator, state: &KnownState) -> pb::Compare {
     } else {
         target
     };
-    let near = |generator: &mut Generator| generator.rng.random_range(0..state.revision + 2);
+    let revision = |generator: &mut Generator| generator.rng.random_range(0..state.revision + 2);
     let target_union = match operand {
         0 => Some(TargetUnion::Version(generator.rng.random_range(-1..4))),
-        1 => Some(TargetUnion::CreateRevision(near(generator))),
-        2 => Some(TargetUnion::ModRevision(near(generator))),
+        1 => Some(TargetUnion::CreateRevision(revision(generator))),
+        2 => Some(TargetUnion::ModRevision(revision(generator))),
         3 => Some(TargetUnion::Value(keys::value(generator))),
         4 if generator.rng.random_bool(0.5) => Some(TargetUnion::Lease(0)),
-        4 => Some(TargetUnion::Lease(lease::any(generator, state))),
+        4 => Some(TargetUnion::Lease(lease::random_id(generator, state))),
         _ => None,
     };
     let mut result = generator.rng.random_range(0..4);
@@ -142,7 +142,7 @@ fn read(generator: &mut Generator) -> Request {
 }
 
 /// A txn with 128 or 129 elements in one of its lists: `compare`, `success` or `failure`.
-fn too_many(generator: &mut Generator) -> pb::TxnRequest {
+fn at_or_above_max_ops(generator: &mut Generator) -> pb::TxnRequest {
     let count = MAX_OPS + generator.rng.random_range(0..2);
     let mut txn = pb::TxnRequest::default();
     let ops = (0..count).map(|_| op(read(generator))).collect();
@@ -150,11 +150,11 @@ fn too_many(generator: &mut Generator) -> pb::TxnRequest {
         0 => txn.success = ops,
         1 => txn.failure = ops,
         _ => {
-            let always = pb::Compare {
+            let always_true = pb::Compare {
                 key: "missing".into(),
                 ..pb::Compare::default()
             };
-            txn.compare = vec![always; count];
+            txn.compare = vec![always_true; count];
         }
     }
     txn

@@ -12,8 +12,8 @@ const WATCHERS: usize = 14;
 pub fn request(generator: &mut Generator, state: &KnownState) -> Request {
     let stream = generator.rng.random_range(1..=STREAMS);
     match generator.rng.random_range(0..20) {
-        // See `deviations`: after a compaction cancelled a watch, etcd sends no progress on its
-        // stream.
+        // See `deviations`: after a compaction cancelled a watch, etcd sends no progress responses on the
+        // stream of that watch.
         0..3 if !state.compacted_streams.contains(&stream) => Request::WatchProgress { stream },
         3 => Request::WatchUnset { stream },
         4 => Request::WatchCancel {
@@ -43,7 +43,7 @@ fn cancel(generator: &mut Generator, state: &KnownState, stream: usize) -> Reque
 }
 
 fn create(generator: &mut Generator, state: &KnownState, stream: usize) -> Request {
-    let key = keys::any_key(generator);
+    let key = keys::key_or_empty(generator);
     let mut range_end = keys::end(generator, &key);
     if range_end.is_empty() && generator.rng.random_bool(0.5) {
         range_end = keys::prefix_end(&key);
@@ -56,8 +56,8 @@ fn create(generator: &mut Generator, state: &KnownState, stream: usize) -> Reque
             .rng
             .random_range(state.compacted_revision.max(1)..=state.revision),
     };
-    // A watcher that starts below the last compaction is cancelled, and then the suite can test less on
-    // its stream. So half of these watchers start at the compacted revision instead.
+    // A watcher that starts below the last compaction is cancelled. After that, the suite cannot request progress or
+    // choose watch ids on the watcher's stream. So half of these watchers start at the compacted revision instead.
     let is_compacted = start_revision > 0 && start_revision < state.compacted_revision;
     if is_compacted && generator.rng.random_bool(0.5) {
         start_revision = state.compacted_revision;
@@ -67,11 +67,11 @@ fn create(generator: &mut Generator, state: &KnownState, stream: usize) -> Reque
     } else {
         generator.rng.random_range(-3..20)
     };
-    // See `deviations`: responses use the id -1 for refused creates and for progress.
+    // See `deviations`: etcd uses the id -1 for progress responses, and when it refuses to create a watch.
     if watch_id == -1 {
         watch_id = -10;
     }
-    // See `deviations`: etcd does not allow reusing an id that a compaction cancelled.
+    // See `deviations`: etcd does not allow reusing the id of a watch that a compaction cancelled.
     if state.compacted_streams.contains(&stream) || is_compacted {
         watch_id = 0;
     }

@@ -17,7 +17,7 @@ const NAMES_WAIT: Duration = Duration::from_secs(20);
 pub async fn compression(options: &Options) -> Result<()> {
     let clusters = start_both(options, 1).await?;
     for path in ["/metrics", "/health", "/version", "/debug/vars", "/livez"] {
-        for accepted in [
+        for encodings in [
             "",
             "gzip",
             "gzip, deflate",
@@ -30,35 +30,38 @@ pub async fn compression(options: &Options) -> Result<()> {
             let mut results = Vec::new();
             for cluster in &clusters {
                 let port = cluster.members[0].client_port;
-                let headers = [("Host", "localhost"), ("Accept-Encoding", accepted)];
+                let headers = [("Host", "localhost"), ("Accept-Encoding", encodings)];
                 let response = send_with_headers(port, "GET", path, &headers, "").await?;
                 // A compressed body is not ASCII text.
-                let plain = response.body.is_ascii();
+                let is_plain_text = response.body.is_ascii();
                 let coding = response.headers.get("content-encoding").cloned();
-                results.push((response.status, coding, plain));
+                results.push((response.status, coding, is_plain_text));
             }
             let is_equal = results[0] == results[1];
-            ensure!(is_equal, "{path} for {accepted:?}: {results:?}");
+            ensure!(
+                is_equal,
+                "the servers differ on {path} with Accept-Encoding {encodings:?}: {results:?}"
+            );
         }
     }
     Ok(())
 }
 
-/// Every metric of etcd exists on the subject, with the same type.
+/// Every metric of etcd exists on the subject, with the same type. Also checks [`VALUES`].
 pub async fn names(options: &Options) -> Result<()> {
     let clusters = start_both(options, 3).await?;
     for cluster in &clusters {
         make_requests(cluster).await?;
     }
     let mut missing = BTreeMap::new();
-    let waited = wait_async("all metrics exist", NAMES_WAIT, pause, async || {
+    let wait = wait_async("all metrics exist", NAMES_WAIT, pause, async || {
         missing = metric_types(&clusters[0]).await?;
         let found = metric_types(&clusters[1]).await?;
         missing.retain(|name, kind| found.get(name) != Some(&*kind));
         Ok(missing.is_empty())
     });
-    let waited = waited.await;
-    waited.with_context(|| format!("missing: {missing:?}"))?;
+    let outcome = wait.await;
+    outcome.with_context(|| format!("missing: {missing:?}"))?;
     for (name, value) in VALUES {
         for cluster in &clusters {
             let page = call(cluster.members[0].client_port, "GET", "/metrics").await?;
@@ -108,13 +111,13 @@ async fn make_requests(cluster: &Cluster) -> Result<()> {
 async fn metric_types(cluster: &Cluster) -> Result<BTreeMap<String, String>> {
     let response = call(cluster.members[0].client_port, "GET", "/metrics").await?;
     let mut families = BTreeMap::new();
-    let mut last = None;
+    let mut current_family = None;
     for line in response.body.lines() {
         match line.strip_prefix("# TYPE ") {
-            Some(family) => last = family.split_once(' '),
+            Some(family) => current_family = family.split_once(' '),
             None if line.starts_with('#') => {}
             None => {
-                let (name, kind) = last.unwrap_or_default();
+                let (name, kind) = current_family.unwrap_or_default();
                 families.insert(name.to_owned(), kind.to_owned());
             }
         }

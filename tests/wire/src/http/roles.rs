@@ -79,14 +79,14 @@ pub async fn run(options: &Options) -> Result<()> {
         streams.push(MemberStream::open(peer.client_port).await?);
     }
     let successor = (leader + 1) % 3;
-    let first = streams[successor].wait_for_role("follower").await?;
+    let follower_line = streams[successor].wait_for_role("follower").await?;
     let mut client = connect(&cluster.members[leader]).await?;
     client.move_leader(ids[successor]).await?;
     drop(client);
-    let promoted = streams[successor].wait_for_role("leader").await?;
+    let leader_line = streams[successor].wait_for_role("leader").await?;
     ensure!(
-        promoted["term"].as_u64() > first["term"].as_u64(),
-        "the new leader must have a later term than {first}: {promoted}"
+        leader_line["term"].as_u64() > follower_line["term"].as_u64(),
+        "the new leader must have a later term than {follower_line}: {leader_line}"
     );
     let successor_id = format!("{:x}", ids[successor]);
     while streams[leader].wait_for_role("follower").await?["leader"] != *successor_id {}
@@ -97,8 +97,8 @@ async fn connect(peer: &Member) -> Result<Client> {
     Ok(Client::connect([peer.client_url()], None).await?)
 }
 
-/// Stops the other members. Their streams must end, and the remaining member must report that there
-/// is no leader.
+/// Stops all members except the one with the index `remaining`. The streams of the stopped members must
+/// end, and the remaining member must report that there is no leader.
 async fn stop_others(
     cluster: &mut Cluster,
     streams: &mut [MemberStream],
@@ -113,6 +113,9 @@ async fn stop_others(
     }
     let info = streams[remaining].wait_for_role("none").await?;
     let has_leader = !info["leader"].is_null();
-    ensure!(!has_leader, "a leader without a quorum: {info}");
+    ensure!(
+        !has_leader,
+        "the member has no quorum, but reports a leader: {info}"
+    );
     Ok(())
 }

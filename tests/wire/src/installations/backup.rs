@@ -18,11 +18,14 @@ const FREE_MIB: [u64; 4] = [166, 80, 20, 4];
 /// backup, because it streams its database file to the client.
 pub async fn compare_backups(options: &Options) -> Result<()> {
     let tools = [options.program("etcdctl")?, options.program("etcdutl")?];
-    let saved = compare_servers(options, async |binary, label| {
-        save(&tools, binary, label).await
+    let successes = compare_servers(options, async |binary, label| {
+        try_backups(&tools, binary, label).await
     });
-    let saved = saved.await?;
-    ensure!(saved == [true; FREE_MIB.len()], "{saved:?}");
+    let successes = successes.await?;
+    ensure!(
+        successes == [true; FREE_MIB.len()],
+        "whether the backup succeeded with {FREE_MIB:?} MiB of free space: {successes:?}"
+    );
     Ok(())
 }
 
@@ -32,7 +35,7 @@ async fn run(program: &Path, arguments: &[&str]) -> Result<()> {
 }
 
 /// Whether a complete backup is possible with each amount of free space.
-async fn save(
+async fn try_backups(
     [etcdctl, etcdutl]: &[PathBuf; 2],
     binary: &Path,
     label: &'static str,
@@ -46,7 +49,7 @@ async fn save(
     .await?;
     let endpoints = format!("--endpoints={}", cluster.endpoints());
     run(etcdctl, &[&endpoints, "put", "key", "value"]).await?;
-    let mut saved = Vec::new();
+    let mut successes = Vec::new();
     for free in FREE_MIB {
         fill(&cluster.data_dir(0), free)?;
         let file = cluster.dir().join(format!("{free}.db"));
@@ -59,9 +62,9 @@ async fn save(
         if let Err(error) = &result {
             eprintln!("{label} with {free} MiB: {error:#}");
         }
-        saved.push(result.is_ok());
+        successes.push(result.is_ok());
     }
-    Ok(saved)
+    Ok(successes)
 }
 
 /// Fills the disk until only `free` MiB are left.
@@ -71,11 +74,12 @@ fn fill(data: &Path, free: u64) -> Result<()> {
     let mut df = Command::new("df");
     df.args(["--output=avail", "-B1M"]).arg(data);
     let available = mainstay_harness::command::output(&mut df)?;
-    let available: u64 = available.lines().last().context("df")?.trim().parse()?;
+    let last_line = available.lines().last().context("df printed nothing")?;
+    let available: u64 = last_line.trim().parse()?;
     ensure!(available > free, "only {available} MiB are available");
     let size = format!("{}M", available - free);
     let mut fallocate = Command::new("fallocate");
-    let filled = fallocate.args(["-l", &size]).arg(filler).status()?;
-    ensure!(filled.success(), "cannot fill the disk");
+    let status = fallocate.args(["-l", &size]).arg(filler).status()?;
+    ensure!(status.success(), "cannot fill the disk");
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! Certificates of all kinds that people use. Clients and members use each one with etcd and with
-//! the subject. The subject must accept it if etcd accepts it, and refuse it if etcd refuses it.
+//! Tests many kinds of certificates that people use for clients and members. The subject must accept
+//! each certificate that etcd accepts, and refuse each one that etcd refuses.
 
 mod recipes;
 
@@ -50,27 +50,33 @@ async fn start(binary: &Path, dir: &Path, flags: &[String]) -> Result<Option<Mem
     args.push(format!("--listen-metrics-urls=http://127.0.0.1:{metrics}"));
     args.extend_from_slice(flags);
     let ports = (port, peer_port);
-    let mut peer = Member::new(binary, port.to_string(), ports, args, dir);
-    peer.start()?;
+    let mut server = Member::new(binary, port.to_string(), ports, args, dir);
+    server.start()?;
     let deadline = Instant::now() + START_WAIT;
     while !is_ready(metrics).await {
-        if peer.exit_status().is_some() {
+        if server.exit_status().is_some() {
             return Ok(None);
         }
         if Instant::now() > deadline {
-            bail!("not ready after {START_WAIT:?}\n{}", peer.log_tail(9));
+            bail!("not ready after {START_WAIT:?}\n{}", server.log_tail(9));
         }
         sleep(POLL).await;
     }
-    Ok(Some(peer))
+    Ok(Some(server))
 }
 
 /// Whether etcdctl can read with this client certificate and this CA file.
-async fn can_read(etcdctl: &Path, dir: &Path, peer: &Member, cert: &str, ca: &str) -> Result<bool> {
+async fn can_read(
+    etcdctl: &Path,
+    dir: &Path,
+    server: &Member,
+    cert: &str,
+    ca: &str,
+) -> Result<bool> {
     let file = |name: String| dir.join(name).display().to_string();
     let mut command = Command::new(etcdctl);
     let status = command
-        .args(["get", "x", "--endpoints", &peer.client_url()])
+        .args(["get", "x", "--endpoints", &server.client_url()])
         .args(["--cacert", &file(format!("{ca}.crt"))])
         .args(["--cert", &file(format!("{cert}.crt"))])
         .args(["--key", &file(format!("{cert}.key"))])
@@ -128,19 +134,19 @@ pub async fn clients(options: &Options) -> Result<()> {
     let dir = create_certificates(&recipes).await?;
     let dir = dir.path();
     let etcdctl = options.program("etcdctl")?;
-    let mut all = Vec::new();
+    let mut results_by_server = Vec::new();
     for (binary, _) in options.servers() {
         let server = start(&binary, dir, &flags(dir, "", "server", Some("bundle"))).await?;
         let server = server.context("the server exited")?;
         let (etcdctl, server) = (&etcdctl, &server);
         let results = recipes.iter().map(|recipe| async move {
-            let read = can_read(etcdctl, dir, server, recipe.name, "ca").await;
-            read.map(result_text)
+            let accepted = can_read(etcdctl, dir, server, recipe.name, "ca").await;
+            accepted.map(result_text)
         });
         let results = stream::iter(results).buffered(CONCURRENT);
-        all.push(results.try_collect::<Vec<_>>().await?);
+        results_by_server.push(results.try_collect::<Vec<_>>().await?);
     }
-    compare(&recipes, &all[0], &all[1])
+    compare(&recipes, &results_by_server[0], &results_by_server[1])
 }
 
 /// Starts both servers with the flags for each recipe, and reads with a valid client.
@@ -151,24 +157,24 @@ async fn compare_recipes(
     flags_for: impl Fn(&Recipe) -> (Vec<String>, &'static str),
 ) -> Result<()> {
     let etcdctl = options.program("etcdctl")?;
-    let mut all = [Vec::new(), Vec::new()];
-    for ((binary, _), results) in options.servers().iter().zip(&mut all) {
+    let mut results_by_server = [Vec::new(), Vec::new()];
+    for ((binary, _), results) in options.servers().iter().zip(&mut results_by_server) {
         for recipe in recipes {
             let (flags, ca) = flags_for(recipe);
             results.push(match start(binary, dir, &flags).await? {
                 None => DOES_NOT_START.to_owned(),
                 Some(mut server) => {
-                    let read = can_read(&etcdctl, dir, &server, "server", ca).await?;
-                    // etcd may report that it is ready before it reads its certificate.
+                    let accepted = can_read(&etcdctl, dir, &server, "server", ca).await?;
+                    // etcd may report that it is ready before it reads its certificate. So etcd may have exited since `start`.
                     match server.exit_status().is_some() {
                         true => DOES_NOT_START.to_owned(),
-                        false => result_text(read),
+                        false => result_text(accepted),
                     }
                 }
             });
         }
     }
-    compare(recipes, &all[0], &all[1])
+    compare(recipes, &results_by_server[0], &results_by_server[1])
 }
 
 pub async fn servers(options: &Options) -> Result<()> {
@@ -187,7 +193,7 @@ pub async fn bundles(options: &Options) -> Result<()> {
 
 /// Uses some of the certificates of `SERVERS` for the peer connections between two members.
 pub async fn peers(options: &Options) -> Result<()> {
-    let tested = [
+    let recipe_names = [
         "v3",
         "self-signed",
         "p521-pkcs8",
@@ -196,7 +202,7 @@ pub async fn peers(options: &Options) -> Result<()> {
         "expired",
     ];
     let dir = create_certificates(&parse(SERVERS)).await?;
-    for name in tested {
+    for name in recipe_names {
         let etcd = can_form_cluster(&options.etcd(), dir.path(), name).await?;
         let subject = can_form_cluster(&options.subject, dir.path(), name).await?;
         let (etcd, subject) = (result_text(etcd), result_text(subject));
@@ -233,9 +239,10 @@ async fn can_form_cluster(binary: &Path, dir: &Path, cert: &str) -> Result<bool>
     Ok(timeout(ELECTION_WAIT, ready).await.is_ok())
 }
 
-/// Like a table of `recipes`, but with flags for cipher suites and TLS versions instead of
-/// commands. The list of the CIS benchmark has suites with AES_128_GCM. Go's HTTP/2 requires such a
-/// suite, so etcd does not start without one. Mainstay does not need such a suite.
+/// Has the format of the tables in the module `recipes`, but with flags for cipher suites and TLS versions instead of commands.
+///
+/// Go's HTTP/2 requires a cipher suite with AES_128_GCM, so etcd does not start without one. Mainstay has no such
+/// requirement. The list from the CIS benchmark includes such cipher suites.
 const PROTOCOLS: &str = "\
 suites of the CIS benchmark: --cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,TLS_RSA_WITH_AES_256_GCM_SHA384,TLS_RSA_WITH_AES_128_GCM_SHA256
 unknown suite: --cipher-suites=TLS_NULL

@@ -3,12 +3,12 @@
 use anyhow::{Result, ensure};
 use tokio::process::Command;
 
-use super::restart::{compare_starts, serves};
+use super::restart::{compare_starts, try_start};
 use crate::cluster::{Cluster, stop};
 use crate::command;
 use crate::options::Options;
 
-/// Each entry is tested in its own config file, where it follows the settings made from the member's flags.
+/// The test writes one config file for each entry. The file contains the member's flags as YAML, and then the entry.
 const LINES: &[&str] = &[
     "pre-vote: off",
     "pre-vote: yes",
@@ -48,7 +48,7 @@ pub async fn files(options: &Options) -> Result<()> {
                 stop(&mut cluster.members[0]).await?;
             }
             std::fs::write(&file, format!("{beginning}{flags}{lines}\n"))?;
-            outcomes.push(((lines, beginning), serves(&mut cluster).await?));
+            outcomes.push(((lines, beginning), try_start(&mut cluster).await?));
         }
         Ok(outcomes)
     })
@@ -61,9 +61,9 @@ pub async fn proxies(options: &Options) -> Result<()> {
     for proxy in ["gateway", "grpc-proxy"] {
         let mut command = Command::new(&options.subject);
         command.args([proxy, "start", "--endpoints=127.0.0.1:2379"]);
-        let done = command::run(&mut command, "", command::LIMIT).await?;
-        let names_fix = done.stderr.contains(&format!("`etcd {proxy}`"));
-        ensure!(done.code() == Some(2) && names_fix, "{done:?}");
+        let output = command::run(&mut command, "", command::LIMIT).await?;
+        let has_advice = output.stderr.contains(&format!("`etcd {proxy}`"));
+        ensure!(output.code() == Some(2) && has_advice, "{output:?}");
     }
     Ok(())
 }

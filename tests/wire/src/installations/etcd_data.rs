@@ -1,5 +1,5 @@
-//! Replaces the binary of etcd with the subject, with the same data directories and flags. Clients
-//! must see the same data as with etcd on a copy of the directories.
+//! Replaces the binary of etcd with the subject, and keeps the data directories and flags. The subject
+//! must serve the same data that etcd serves from a copy of the directories.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -49,7 +49,7 @@ pub async fn replaced(options: &Options, size: usize, separate_log: bool) -> Res
         _ => None,
     };
 
-    check_refused(&mut cluster, options).await?;
+    switch_binary_and_expect_refusal(&mut cluster, options).await?;
     take_over(&mut cluster).await?;
     check_writes(&cluster, &written).await?;
     if let Some(expected) = expected {
@@ -71,7 +71,7 @@ pub async fn replaced_without_writes(options: &Options) -> Result<()> {
     let mut cluster = start_etcd(options, 3, false).await?;
     cluster.kill_all()?;
     let expected = contents_with_etcd(&mut cluster, false).await?;
-    check_refused(&mut cluster, options).await?;
+    switch_binary_and_expect_refusal(&mut cluster, options).await?;
     take_over(&mut cluster).await?;
     expected.compare(&Contents::read(&cluster).await?)
 }
@@ -136,7 +136,7 @@ async fn kill_during_writes(cluster: &mut Cluster, killed: Range<usize>) -> Resu
     for peer in &mut cluster.members[killed] {
         peer.kill()?;
     }
-    // Let every client count a response that it has already received.
+    // Wait for the clients instead of aborting them: a client may have received a response and not counted it yet.
     stop.store(true, Ordering::Relaxed);
     let ended = timeout(ELECTION_WAIT, clients.join_all()).await;
     ended.context("a write got no response")?;
@@ -186,14 +186,14 @@ async fn check_writes(cluster: &Cluster, written: &[Written]) -> Result<()> {
             let found = kv.range(range).await?.into_inner().count;
             ensure!(
                 usize::try_from(found)? == *count,
-                "member {at} has {found} of {count} acknowledged writes below {prefix}"
+                "member {at} has {found} of {count} acknowledged writes with the prefix {prefix}"
             );
         }
     }
     Ok(())
 }
 
-/// The data as etcd shows it, on copies of the directories.
+/// Starts etcd on copies of the members' directories, and returns the data that etcd serves.
 async fn contents_with_etcd(cluster: &mut Cluster, separate_log: bool) -> Result<Contents> {
     let mut dirs = Vec::new();
     for at in 0..cluster.members.len() {
@@ -218,19 +218,19 @@ async fn contents_with_etcd(cluster: &mut Cluster, separate_log: bool) -> Result
 
 /// Switches all members to the subject. Without `--import-etcd-data`, each must refuse to start with an error
 /// that names this flag. The callers check later that the data is unchanged.
-async fn check_refused(cluster: &mut Cluster, options: &Options) -> Result<()> {
+async fn switch_binary_and_expect_refusal(cluster: &mut Cluster, options: &Options) -> Result<()> {
     cluster.label = "mainstay";
     for peer in &mut cluster.members {
         peer.program = options.subject.clone();
         peer.start()?;
-        let error = refusal(peer).await?;
+        let error = expect_refusal(peer).await?;
         ensure!(error.contains(IMPORT_FLAG), "{error}");
     }
     Ok(())
 }
 
 /// Waits until a member that was just started exits with code 1. Returns its error, the last line of its log.
-async fn refusal(peer: &mut Member) -> Result<String> {
+async fn expect_refusal(peer: &mut Member) -> Result<String> {
     let exited = peer.wait_exit(REFUSAL_WAIT, sleep).await;
     let status = exited.context("the member did not exit; it must refuse the data of etcd")?;
     let error = peer.log_tail(1);
@@ -253,10 +253,10 @@ pub async fn volume(options: &Options) -> Result<()> {
     peer.flags.push(IMPORT_FLAG.to_owned());
     peer.wrapper = in_mount_namespace(&mount);
     peer.start()?;
-    let error = refusal(peer).await?;
-    let line = error.split('`').nth(1).context(error.clone())?;
-    command::output(Command::new("sh").args(["-c", line])).await?;
-    let new_dir = line.split(' ').next_back().unwrap_or_default();
+    let error = expect_refusal(peer).await?;
+    let suggestion = error.split('`').nth(1).context(error.clone())?;
+    command::output(Command::new("sh").args(["-c", suggestion])).await?;
+    let new_dir = suggestion.split(' ').next_back().unwrap_or_default();
     let flags = format!("--data-dir {new_dir} {IMPORT_FLAG}");
     ensure!(error.contains(&flags), "{error}");
     peer.wrapper = Vec::new();
@@ -266,8 +266,8 @@ pub async fn volume(options: &Options) -> Result<()> {
     expected.compare(&Contents::read(&cluster).await?)
 }
 
-/// Replaces one member after another while clients write. Members of the two servers cannot form a
-/// quorum together, so the cluster is unavailable while the second member is replaced. No
+/// Replaces one member after another while clients write. etcd members and Mainstay members cannot
+/// form a quorum together, so the cluster is unavailable while the second member is replaced. No
 /// acknowledged write may be lost.
 pub async fn rolling(options: &Options) -> Result<()> {
     let mut cluster = start_etcd(options, 3, false).await?;
@@ -289,10 +289,10 @@ pub async fn rolling(options: &Options) -> Result<()> {
 /// members.
 pub async fn restored(options: &Options) -> Result<()> {
     let tools = Tools::new(options)?;
-    let first = start_etcd(options, 1, false).await?;
-    let file = first.dir().join("backup.db");
-    tools.save(&first, &file).await?;
-    let expected = Contents::read(&first).await?;
+    let source = start_etcd(options, 1, false).await?;
+    let file = source.dir().join("backup.db");
+    tools.save(&source, &file).await?;
+    let expected = Contents::read(&source).await?;
     for size in [1, 3] {
         let plan = Plan::new(&options.subject, "mainstay", size).flag(IMPORT_FLAG);
         let cluster = Cluster::start_prepared(&plan, async |member| {
@@ -316,9 +316,9 @@ pub async fn interrupted(options: &Options) -> Result<()> {
     let peer = &mut cluster.members[0];
     peer.program = options.subject.clone();
     peer.flags.push(IMPORT_FLAG.to_owned());
-    for moment in (0..40).map(|step| Duration::from_millis(step * 25)) {
+    for delay in (0..40).map(|step| Duration::from_millis(step * 25)) {
         peer.start()?;
-        sleep(moment).await;
+        sleep(delay).await;
         peer.kill()?;
     }
     peer.start()?;

@@ -1,5 +1,5 @@
-//! Volumes with the permissions that Kubernetes, OpenShift and administrators set: the process is
-//! not root and owns only some of the directories. The subject must start where etcd starts.
+//! Volumes with the permissions that Kubernetes, OpenShift and administrators set: the process is not root and owns
+//! only some of the directories. The subject must start on every volume on which etcd starts.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use tokio::process::Command;
 
 use super::in_mount_namespace;
-use super::restart::{compare_starts, serves, sides};
+use super::restart::{compare_starts, sides, try_start};
 use crate::cluster::{Cluster, Plan, stop};
 use crate::command;
 use crate::options::Options;
@@ -37,7 +37,7 @@ const VOLUMES: &[&str] = &[
 ];
 
 /// Prepares a stopped member that will run as `USER`, with a binary that every user may run. `script` prepares
-/// its data directory and the parent directory. Returns the cluster and the data directory.
+/// the member's data directory and the parent directory. Returns the cluster and the data directory.
 async fn prepare_member(plan: &Plan, script: &str) -> Result<(Cluster, PathBuf)> {
     let mut cluster = Cluster::start(plan).await?;
     stop(&mut cluster.members[0]).await?;
@@ -83,7 +83,7 @@ pub async fn volumes(options: &Options) -> Result<()> {
         let mut outcomes = Vec::new();
         for script in VOLUMES {
             let (mut cluster, _) = prepare_member(plan, script).await?;
-            outcomes.push((script, serves(&mut cluster).await?));
+            outcomes.push((script, try_start(&mut cluster).await?));
         }
         Ok(outcomes)
     })
@@ -97,13 +97,13 @@ pub async fn another_user(options: &Options) -> Result<()> {
         let label = plan.label;
         let script = "mkdir $D; chgrp 61000 $D; chmod 2775 $D";
         let (mut cluster, data) = prepare_member(&plan, script).await?;
-        let served = serves(&mut cluster).await?;
+        let served = try_start(&mut cluster).await?;
         ensure!(served, "{label}: {}", cluster.members[0].log_tail(2));
         stop(&mut cluster.members[0]).await?;
-        let share = "chgrp -R 61000 $D; chmod -R g+rwX $D; find $D -type d -exec chmod g+s {} +";
-        run_script(share, &data).await?;
+        let script = "chgrp -R 61000 $D; chmod -R g+rwX $D; find $D -type d -exec chmod g+s {} +";
+        run_script(script, &data).await?;
         cluster.members[0].wrapper = as_user(OTHER_USER);
-        let serves = serves(&mut cluster).await?;
+        let serves = try_start(&mut cluster).await?;
         ensure!(serves, "{label}: {}", cluster.members[0].log_tail(2));
     }
     Ok(())
@@ -113,13 +113,13 @@ pub async fn another_user(options: &Options) -> Result<()> {
 pub async fn unreadable_directory(options: &Options) -> Result<()> {
     let plan = Plan::new(&options.subject, "mainstay", 1);
     let (mut cluster, data) = prepare_member(&plan, "chgrp 61000 $P; chmod 730 $P").await?;
-    let served = serves(&mut cluster).await?;
+    let served = try_start(&mut cluster).await?;
     ensure!(served, "{}", cluster.members[0].log_tail(2));
-    let user = as_user(USER).join(" ");
+    let setpriv = as_user(USER).join(" ");
     let (server, endpoints) = (cluster.members[0].program.display(), cluster.endpoints());
     let script = format!(
-        "{user} {server} snapshot save --endpoints={endpoints} $P/backup.db
-         {user} {server} snapshot restore $P/backup.db --data-dir=$P/restored"
+        "{setpriv} {server} snapshot save --endpoints={endpoints} $P/backup.db
+         {setpriv} {server} snapshot restore $P/backup.db --data-dir=$P/restored"
     );
     run_script(&script, &data).await
 }
@@ -130,9 +130,9 @@ pub async fn read_only_root(options: &Options) -> Result<()> {
         let (mut cluster, data) = prepare_member(&plan, "mkdir $D").await?;
         let data = data.display();
         let mount = format!("mount --bind {data} {data} && mount -o remount,bind,ro /");
-        let check = format!("! touch {data}.x 2>/dev/null");
-        cluster.members[0].wrapper = in_mount_namespace(&format!("{mount} && {check}"));
-        let serves = serves(&mut cluster).await?;
+        let write_must_fail = format!("! touch {data}.x 2>/dev/null");
+        cluster.members[0].wrapper = in_mount_namespace(&format!("{mount} && {write_must_fail}"));
+        let serves = try_start(&mut cluster).await?;
         ensure!(serves, "{label}: {}", cluster.members[0].log_tail(2));
     }
     Ok(())

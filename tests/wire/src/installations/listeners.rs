@@ -16,19 +16,22 @@ use scenario::Scenario;
 
 pub fn cases() -> Vec<Case> {
     vec![
-        compared("0.0.0.0 accepts IPv4 and IPv6", ipv4_and_ipv6),
-        compared("listen on 0.0.0.0, advertise [::1]", advertised_over_ipv6),
-        compared("0.0.0.0 on a host without IPv6", without_ipv6),
-        compared("http and https on one address", plain_and_tls),
-        compared("the same address twice", given_twice),
-        compared("unix sockets for clients", unix_clients),
-        compared("unix sockets for peers", unix_members),
-        compared("idle connections do not block others", idle::run),
+        case_for_both("0.0.0.0 accepts IPv4 and IPv6", ipv4_and_ipv6),
+        case_for_both("listen on 0.0.0.0, advertise [::1]", advertised_over_ipv6),
+        case_for_both("0.0.0.0 on a host without IPv6", without_ipv6),
+        case_for_both("http and https on one address", plain_and_tls),
+        case_for_both("the same address twice", given_twice),
+        case_for_both("unix sockets for clients", unix_clients),
+        case_for_both("unix sockets for peers", unix_members),
+        case_for_both("idle connections do not block others", idle::run),
     ]
 }
 
-/// A case that runs the same steps with both servers.
-fn compared(name: &str, steps: impl AsyncFn(&mut Scenario) -> Result<()> + Send + 'static) -> Case {
+/// A case that runs the same steps with etcd and with the subject.
+fn case_for_both(
+    name: &str,
+    steps: impl AsyncFn(&mut Scenario) -> Result<()> + Send + 'static,
+) -> Case {
     case(
         format!("listeners: {name}"),
         async move |options: &Options| run(options, steps).await,
@@ -40,7 +43,7 @@ async fn run(options: &Options, steps: impl AsyncFn(&mut Scenario) -> Result<()>
     let record = compare_servers(options, async |binary: &Path, label| {
         let mut scenario = Scenario::new(options, binary, label)?;
         steps(&mut scenario).await?;
-        Ok(scenario.record())
+        Ok(scenario.into_record())
     });
     let record = record.await?;
     ensure!(!record.is_empty(), "nothing was compared");
@@ -81,7 +84,7 @@ async fn ipv4_and_ipv6(scenario: &mut Scenario) -> Result<()> {
             scenario.wait_ready(&url).await?;
             scenario.ctl(&url, &format!("put key {host}")).await?;
             for port in [client, metrics] {
-                scenario.record_page(host, port, "/health").await?;
+                scenario.record_http_status(host, port, "/health").await?;
             }
         }
         scenario.stop().await?;
@@ -120,8 +123,8 @@ async fn write_to_all(scenario: &mut Scenario, urls: &[String]) -> Result<()> {
 }
 
 async fn without_ipv6(scenario: &mut Scenario) -> Result<()> {
-    if !scenario.can_isolate().await {
-        println!("skipped: a host without IPv6; it needs root for a network namespace");
+    if !scenario.can_create_network_namespace().await {
+        println!("skipped: the test without IPv6 needs root to create a network namespace");
         scenario.note("skipped");
         return Ok(());
     }
@@ -147,7 +150,9 @@ async fn plain_and_tls(scenario: &mut Scenario) -> Result<()> {
     let get = format!("{ca} --command-timeout=1s get key");
     let without_certificate = scenario.outcome(&tls, &get).await?;
     scenario.note(&format!("without a certificate: {without_certificate}"));
-    scenario.record_page("127.0.0.1", client, "/health").await
+    scenario
+        .record_http_status("127.0.0.1", client, "/health")
+        .await
 }
 
 async fn given_twice(scenario: &mut Scenario) -> Result<()> {
@@ -217,7 +222,7 @@ async fn unix_members(scenario: &mut Scenario) -> Result<()> {
     }
     write_to_all(scenario, &urls).await?;
     let add = "member add m3 --learner --peer-urls=unix://m3.peer:1";
-    let added = scenario.outcome(&urls[0], add).await?;
-    scenario.note(&format!("member add: {added}"));
+    let outcome = scenario.outcome(&urls[0], add).await?;
+    scenario.note(&format!("member add: {outcome}"));
     Ok(())
 }

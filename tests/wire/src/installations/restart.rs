@@ -30,8 +30,8 @@ pub fn sides(options: &Options) -> [Plan; 2] {
     ]
 }
 
-/// Runs the same starts with both servers at the same time. For each start, both must serve or both
-/// must exit.
+/// Calls `outcomes` for both servers at the same time. Each call returns a list of cases, and for each case
+/// whether the server runs. In each case, both servers must run or both must exit.
 pub async fn compare_starts<T: std::fmt::Debug>(
     options: &Options,
     outcomes: impl AsyncFn(&Plan) -> Result<Vec<(T, bool)>>,
@@ -42,7 +42,7 @@ pub async fn compare_starts<T: std::fmt::Debug>(
     for ((case, expected), (_, found)) in etcd.iter().zip(&subject) {
         if expected != found {
             differences.push(format!(
-                "{case:?}: etcd starts: {expected}, the subject starts: {found}"
+                "{case:?}: etcd runs: {expected}, the subject runs: {found}"
             ));
         }
     }
@@ -96,15 +96,15 @@ pub async fn changed_flags(options: &Options) -> Result<()> {
                     peer.flags.push(flag.to_owned());
                 }
             }
-            let serves = serves(&mut cluster).await?;
+            let serves = try_start(&mut cluster).await?;
             if serves {
                 let mut kv = cluster.connect(0).await?.kv;
-                let kept = pb::RangeRequest {
+                let range = pb::RangeRequest {
                     key: "kept".into(),
                     ..Default::default()
                 };
-                let kept = kv.range(kept).await?.into_inner().count;
-                ensure!(kept == 1, "{flags}: the member serves without its data");
+                let count = kv.range(range).await?.into_inner().count;
+                ensure!(count == 1, "{flags}: the member serves without its data");
             }
             outcomes.push((flags, serves));
         }
@@ -114,7 +114,7 @@ pub async fn changed_flags(options: &Options) -> Result<()> {
 }
 
 /// Starts the only member of a cluster and returns whether it serves clients.
-pub async fn serves(cluster: &mut Cluster) -> Result<bool> {
+pub async fn try_start(cluster: &mut Cluster) -> Result<bool> {
     cluster.members[0].start()?;
     let deadline = Instant::now() + START_WAIT;
     while Instant::now() < deadline {
@@ -175,7 +175,7 @@ const ADDRESSES: &[(&str, &str)] = &[
     ("http://no.such.name.invalid:P", "http://127.0.0.1:P"),
 ];
 
-pub async fn names(options: &Options) -> Result<()> {
+pub async fn names_and_addresses(options: &Options) -> Result<()> {
     compare_starts(options, async |plan| {
         let mut outcomes = Vec::new();
         for (listed, advertised) in ADDRESSES {
@@ -184,14 +184,14 @@ pub async fn names(options: &Options) -> Result<()> {
             std::fs::remove_dir_all(cluster.data_dir(0))?;
             let dir = cluster.dir().to_owned();
             let peer = &mut cluster.members[0];
-            let at = |urls: &str| urls.replace(":P", &format!(":{}", peer.peer_port));
+            let with_port = |urls: &str| urls.replace(":P", &format!(":{}", peer.peer_port));
             let flags = [
-                format!("--initial-cluster=m0={}", at(listed)),
-                format!("--initial-advertise-peer-urls={}", at(advertised)),
+                format!("--initial-cluster=m0={}", with_port(listed)),
+                format!("--initial-advertise-peer-urls={}", with_port(advertised)),
             ];
             peer.set_flags(flags);
             with_hosts(peer, &dir)?;
-            outcomes.push(((listed, advertised), serves(&mut cluster).await?));
+            outcomes.push(((listed, advertised), try_start(&mut cluster).await?));
         }
         Ok(outcomes)
     })
@@ -215,7 +215,7 @@ pub async fn join_by_host_name(options: &Options) -> Result<()> {
         };
         cluster.connect(0).await?.cluster.member_add(add).await?;
         cluster.add_stopped_member(&plan.binary, "m1".to_owned(), ports);
-        let first = cluster.members[0].peer_url();
+        let leader_url = cluster.members[0].peer_url();
         let peer = &mut cluster.members[1];
         let (client_url, peer_url) = (peer.client_url(), peer.peer_url());
         peer.set_flags([
@@ -223,7 +223,7 @@ pub async fn join_by_host_name(options: &Options) -> Result<()> {
             format!("--listen-client-urls={client_url}"),
             format!("--advertise-client-urls={client_url}"),
             format!("--listen-peer-urls={peer_url}"),
-            format!("--initial-cluster=m0={first},m1={peer_url}"),
+            format!("--initial-cluster=m0={leader_url},m1={peer_url}"),
             "--initial-cluster-state=existing".to_owned(),
         ]);
         with_hosts(peer, &dir)?;
@@ -231,7 +231,7 @@ pub async fn join_by_host_name(options: &Options) -> Result<()> {
         let what = format!("{}: the new member publishes its name", plan.label);
         let joined = wait_async(&what, START_WAIT, sleep, async || {
             let has_exited = cluster.members[1].exit_status().is_some();
-            ensure!(!has_exited, "{what}: it has exited");
+            ensure!(!has_exited, "{what}: the member has exited");
             let list = pb::MemberListRequest::default();
             let list = cluster.connect(0).await?.cluster.member_list(list).await?;
             let mut members = list.get_ref().members.iter();

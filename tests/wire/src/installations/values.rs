@@ -1,6 +1,5 @@
-//! Every flag of etcd with different values. The subject must accept and refuse the same values as
-//! etcd. The intentional differences are in [`DIFFERENCES`] and in the table of
-//! `store/api/README.md`.
+//! Tries every flag of etcd with several values. The subject must accept and refuse the same values as etcd.
+//! The intentional differences are in [`DIFFERENCES`] and in the table of `store/api/README.md`.
 
 use anyhow::{Result, ensure};
 use futures::stream::{self, StreamExt};
@@ -8,14 +7,14 @@ use futures::stream::{self, StreamExt};
 use crate::cluster::{Cluster, Plan};
 use crate::options::Options;
 
-/// Number of concurrent starts.
+/// How many servers are started at the same time.
 const CONCURRENT: usize = 3;
 
 const DURATIONS: &str = "0|0s|1500ms|1h0m30s|-1s|5||1d";
 const NUMBERS: &str = "0|7|0x10|010|-1|1.5||99999999999999999999";
 const BOOLEANS: &str = "true|T|0|FALSE|yes|";
 
-/// Each flag with its values. `|` separates the values. Some of them are empty.
+/// Each flag with its values. `|` separates the values. Some values are empty.
 const VALUES: &[(&str, &str)] = &[
     ("snapshot-count", NUMBERS),
     ("snapshot-catchup-entries", NUMBERS),
@@ -126,10 +125,10 @@ const DIFFERENCES: &[(&str, &str, &str)] = &[
 ];
 
 pub async fn values(options: &Options) -> Result<()> {
-    let all = VALUES
+    let flag_values = VALUES
         .iter()
         .flat_map(|(flag, values)| values.split('|').map(move |value| (*flag, value)));
-    let compared = stream::iter(all).map(|(flag, value)| async move {
+    let comparisons = stream::iter(flag_values).map(|(flag, value)| async move {
         let argument = format!("--{flag}={value}");
         let expected = try_start(Plan::new(&options.etcd(), "etcd", 1), &argument).await;
         let found = try_start(Plan::new(&options.subject, "mainstay", 1), &argument).await;
@@ -144,16 +143,16 @@ pub async fn values(options: &Options) -> Result<()> {
             _ => None,
         }
     });
-    let wrong: Vec<String> = compared
+    let failures: Vec<String> = comparisons
         .buffer_unordered(CONCURRENT)
-        .filter_map(async |one| one)
+        .filter_map(async |failure| failure)
         .collect()
         .await;
-    ensure!(wrong.is_empty(), "{}", wrong.join("\n  "));
+    ensure!(failures.is_empty(), "{}", failures.join("\n  "));
     Ok(())
 }
 
-/// Whether a member starts with a flag. If not, the error is the last line of its log.
+/// Starts a member with the flag `argument`. If the start fails, the error is the last line of the member's log.
 async fn try_start(plan: Plan, argument: &str) -> Result<(), String> {
     match Cluster::start(&plan.flag(argument)).await {
         Ok(_) => Ok(()),

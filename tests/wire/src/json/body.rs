@@ -61,9 +61,9 @@ impl StreamingPost {
         Ok(self.writer.flush().await?)
     }
 
-    /// Sends the whole body in one write, with one chunk for each part. etcd uses Go's server,
-    /// which discards the unread part of a body when the response begins, so later packets would be
-    /// lost. The body must also fit into the first 512 bytes that Go's JSON decoder reads.
+    /// Sends the whole body in one write, with one chunk for each piece. A second write could be lost:
+    /// etcd uses Go's HTTP server, which discards the unread part of a body when the response begins.
+    /// For the same reason, the body must fit into the first 512 bytes that Go's JSON decoder reads.
     pub async fn send_all(&mut self, pieces: &[&str]) -> Result<()> {
         let mut body: String = pieces.iter().map(|piece| chunk(piece)).collect();
         body.push_str("0\r\n\r\n");
@@ -76,11 +76,11 @@ impl StreamingPost {
         if let Some(status) = self.status {
             return Ok(status);
         }
-        let head = tokio::time::timeout(LINE_WAIT, self.head()).await;
+        let head = tokio::time::timeout(LINE_WAIT, self.read_head()).await;
         head.context("no response")?
     }
 
-    async fn head(&mut self) -> Result<u16> {
+    async fn read_head(&mut self) -> Result<u16> {
         let mut line = String::new();
         self.reader.read_line(&mut line).await?;
         let status = line.split(' ').nth(1).context("no status")?.parse()?;
@@ -130,7 +130,7 @@ impl StreamingPost {
             if self.reader.read_line(&mut size).await? == 0 {
                 return Ok(None);
             }
-            let size = usize::from_str_radix(size.trim(), 16).context("size of a chunk")?;
+            let size = usize::from_str_radix(size.trim(), 16).context("invalid chunk size")?;
             let mut chunk = vec![0; size + 2];
             self.reader.read_exact(&mut chunk).await?;
             if size == 0 {

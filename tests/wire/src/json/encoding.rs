@@ -5,8 +5,8 @@ use rand::Rng;
 use rand::rngs::StdRng;
 use serde_json::{Map, Value, json};
 
-/// Encodes a message as JSON. Names and values have several valid forms. The function chooses one at
-/// random each time, because a server must accept all of them.
+/// Encodes a message as JSON. Names and values have several valid forms. A server must accept
+/// all forms, so the function chooses one at random each time.
 pub fn write(rng: &mut StdRng, message: &DynamicMessage) -> Value {
     let mut fields = Map::new();
     for (field, value) in message.fields() {
@@ -40,8 +40,8 @@ fn encode(rng: &mut StdRng, field: &FieldDescriptor, value: &Field) -> Value {
         Field::U64(value) => number(rng, value.to_string()),
         Field::String(value) => json!(value),
         Field::Bytes(value) => {
-            let engine = [&STANDARD, &STANDARD_NO_PAD, &URL_SAFE, &URL_SAFE_NO_PAD];
-            json!(engine[rng.random_range(0..4)].encode(value))
+            let engines = [&STANDARD, &STANDARD_NO_PAD, &URL_SAFE, &URL_SAFE_NO_PAD];
+            json!(engines[rng.random_range(0..4)].encode(value))
         }
         Field::EnumNumber(value) => match field.kind() {
             Kind::Enum(descriptor) => name_or_number(rng, &descriptor, *value),

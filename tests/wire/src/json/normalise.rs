@@ -12,7 +12,7 @@ const PARSER_ERRORS: &[&str] = &[
     "illegal base64",
 ];
 /// etcd's gateway sends this text instead of [`DEADLINE_EXCEEDED`] if its gRPC client notices the
-/// reset stream before its own timeout.
+/// reset of the stream before the client's own timeout expires.
 const STREAM_RESET: &str = "stream terminated by RST_STREAM with error code: CANCEL";
 const DEADLINE_EXCEEDED: &str = "context deadline exceeded";
 /// Fields that depend on time, on sizes or on the number of elections.
@@ -44,17 +44,17 @@ pub fn normalise(path: &str, value: &mut Value, ids: &Ids) {
             "cluster_id" if number(field) == Some(i128::from(ids.cluster)) => {
                 *field = json!("cluster");
             }
-            "member_id" | "memberID" | "leader" | "ID" | "lease" => id(field, ids),
-            // The remaining time, and the hash of the whole database file.
+            "member_id" | "memberID" | "leader" | "ID" | "lease" => normalise_id(field, ids),
+            // The remaining time of a lease, and the hash of the whole database file.
             "TTL" if path.ends_with("timetolive") && number(field) > Some(0) => *field = json!("*"),
             "hash" if path.ends_with("/hash") => *field = json!("*"),
-            "message" => error_text(field, ids),
+            "message" => normalise_error(field, ids),
             "name" => {
                 if let Some(name) = field.as_str().and_then(|name| ids.member_name(name)) {
                     *field = json!(name);
                 }
             }
-            "peerURLs" | "clientURLs" | "errors" => texts(field, ids),
+            "peerURLs" | "clientURLs" | "errors" => normalise_texts(field, ids),
             _ => {}
         }
         if let (true, Value::Array(items)) = (UNORDERED.contains(&name.as_str()), field) {
@@ -68,7 +68,7 @@ fn number(value: &Value) -> Option<i128> {
 }
 
 /// Normalises an id of a member or a lease. A member and a lease never have the same id.
-fn id(field: &mut Value, ids: &Ids) {
+fn normalise_id(field: &mut Value, ids: &Ids) {
     let Some(real) = number(field) else {
         return;
     };
@@ -84,9 +84,9 @@ fn id(field: &mut Value, ids: &Ids) {
     }
 }
 
-fn error_text(field: &mut Value, ids: &Ids) {
+fn normalise_error(field: &mut Value, ids: &Ids) {
     let text = field.as_str().unwrap_or_default();
-    let is_parser_error = PARSER_ERRORS.iter().any(|begin| text.starts_with(begin));
+    let is_parser_error = PARSER_ERRORS.iter().any(|prefix| text.starts_with(prefix));
     *field = if is_parser_error {
         json!("invalid JSON")
     } else if text == STREAM_RESET {
@@ -96,7 +96,7 @@ fn error_text(field: &mut Value, ids: &Ids) {
     };
 }
 
-fn texts(field: &mut Value, ids: &Ids) {
+fn normalise_texts(field: &mut Value, ids: &Ids) {
     for item in field.as_array_mut().into_iter().flatten() {
         let text = ids.text(item.as_str().unwrap_or_default());
         *item = json!(text);
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn missing_fields_and_revisions_are_not_changed() {
+    fn revisions_are_kept_and_missing_fields_are_not_added() {
         let ids = Ids {
             cluster: 9,
             members: vec![(4, "m0".into())],

@@ -7,8 +7,8 @@ use super::{Gateway, Gateways};
 use crate::options::Options;
 use crate::plain_http::call;
 
-/// Requests for every unary path, with successes and errors. Each builds on the earlier ones. A row has
-/// the path and the body. Indented lines continue the body.
+/// Requests for every unary path, with successes and errors. Each request builds on the earlier
+/// ones. A row has the path and the body. Indented lines continue the body.
 const CALLS: &str = r#"
 kv/put {"key": "YQ==", "value": "b25l"}
 kv/put {"key": "YQ==", "value": "dHdv", "prev_kv": true}
@@ -116,14 +116,14 @@ election/resign {"leader": {"key": "ZWxlY3QvOQ==", "rev": "1"}}
 election/leader {"name": "ZWxlY3Q="}
 "#;
 
-/// Paths of streams, which other tests compare.
+/// The paths of streaming calls. Other tests compare these calls.
 const STREAMS: &[&str] = &[
     "watch",
     "lease/keepalive",
     "maintenance/snapshot",
     "election/observe",
 ];
-/// Number of paths of etcd's gateway, to check that the table is complete.
+/// Number of paths of etcd's gateway. The test uses it to check that [`CALLS`] and [`STREAMS`] contain all paths.
 const PATH_COUNT: usize = 51;
 
 pub async fn every_path(options: &Options) -> Result<()> {
@@ -221,11 +221,11 @@ pub async fn malformed(options: &Options) -> Result<()> {
     ] {
         gateways.post_text("/v3/kv/txn", body).await?;
     }
-    too_large(&gateways).await
+    put_too_large_values(&gateways).await
 }
 
-/// A value above the limit of a proposal, and one above the limit of a message.
-async fn too_large(gateways: &Gateways) -> Result<()> {
+/// Puts two values: one exceeds the size limit of a Raft proposal, the other exceeds the size limit of a gRPC message.
+async fn put_too_large_values(gateways: &Gateways) -> Result<()> {
     for (bytes, status) in [(1_572_900, 400), (2_097_153, 429)] {
         // Four characters of base64 are three bytes of the value.
         let value = "AAAA".repeat(bytes / 3 + 1);
@@ -240,7 +240,7 @@ async fn too_large(gateways: &Gateways) -> Result<()> {
     Ok(())
 }
 
-/// Other methods and paths, including unknown ones.
+/// Requests that test the routing: methods other than POST, unknown paths, and paths outside `/v3/`.
 const ROUTES: &[(&str, &str)] = &[
     ("GET", "/v3/kv/range"),
     ("PUT", "/v3/kv/range"),

@@ -16,7 +16,7 @@ use crate::options::Options;
 use crate::outcome::Outcome;
 use crate::request::{Op, Request};
 
-/// Maximum number of seeds. Each has its own clusters.
+/// Maximum number of seeds. Each seed runs on new clusters.
 const SEEDS: usize = 4;
 
 /// Uses the generator of the suite `diff`, but sends JSON, with a random encoding of each request.
@@ -39,7 +39,7 @@ async fn run_seed(options: &Options, seed: u64) -> Result<()> {
             continue;
         };
         sort_ranges_by_key(&mut op.request);
-        let outcome = step(&mut gateways, &mut encoding_rng, path, &op).await;
+        let outcome = send_and_compare(&mut gateways, &mut encoding_rng, path, &op).await;
         let position = || format!("seed {seed}, operation {at}: {}", op.describe());
         let outcome = outcome.with_context(position)?;
         if options.flags.trace {
@@ -48,7 +48,7 @@ async fn run_seed(options: &Options, seed: u64) -> Result<()> {
         state.update(&op, &outcome);
         sent += 1;
     }
-    // More than half of the generated requests have a unary path.
+    // `path` returns a path for more than half of the generated requests.
     let ops = options.flags.ops;
     ensure!(
         sent >= ops / 2,
@@ -57,7 +57,7 @@ async fn run_seed(options: &Options, seed: u64) -> Result<()> {
     Ok(())
 }
 
-/// The unary path of a request, if it has one.
+/// The gateway path of a unary request. `None` for requests that this test does not send.
 fn path(request: &Request) -> Option<&'static str> {
     Some(match request {
         Request::Range(_) => "/v3/kv/range",
@@ -104,7 +104,7 @@ fn sort_txn_by_key(txn: &mut pb::TxnRequest) {
     }
 }
 
-async fn step(
+async fn send_and_compare(
     gateways: &mut Gateways,
     encoding_rng: &mut StdRng,
     path: &str,
@@ -116,7 +116,7 @@ async fn step(
     let initial_rng = encoding_rng.clone();
     for side in &mut gateways.sides {
         let message = with_real_ids(&op.request, &side.ids).message();
-        let message = message.context("raw bytes have no JSON")?;
+        let message = message.context("a request of raw bytes cannot be encoded as JSON")?;
         *encoding_rng = initial_rng.clone();
         let body = encoding::write(encoding_rng, &message).to_string();
         let response = side.post_raw(path, &body).await?;

@@ -16,7 +16,7 @@ struct Stream<'a> {
 }
 
 impl Stream<'_> {
-    /// The status, and the next line in a form that can be compared.
+    /// The HTTP status, and the next line in a form that can be compared.
     async fn line(&mut self) -> Result<(u16, Option<Value>)> {
         let line = self.post.line().await;
         let mut line =
@@ -44,7 +44,7 @@ impl Stream<'_> {
 struct Streams<'a>([Stream<'a>; 2]);
 
 impl<'a> Streams<'a> {
-    /// Opens the streams and sends the whole body, with one chunk for each part.
+    /// Opens the streams and sends the whole body, with one chunk for each piece.
     async fn open(
         gateways: &'a Gateways,
         path: &'static str,
@@ -74,7 +74,7 @@ impl<'a> Streams<'a> {
         Ok(equal("lines in any order", reference, subject)?)
     }
 
-    async fn next_line(&mut self) -> Result<Value> {
+    async fn expect_line(&mut self) -> Result<Value> {
         self.line().await?.context("the stream ended")
     }
 
@@ -99,8 +99,8 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 async fn watch(gateways: &mut Gateways) -> Result<()> {
-    // etcd reads the whole request body before it responds. So put the key now, and then start a watch
-    // at a past revision.
+    // etcd does not read more of the request body after it has begun to respond. So put the key now, and
+    // then start a watch at a past revision.
     for value in ["b25l", "dHdv"] {
         gateways
             .post("/v3/kv/put", &json!({"key": "dw==", "value": value}))
@@ -130,11 +130,9 @@ async fn watch(gateways: &mut Gateways) -> Result<()> {
 /// Requests and responses alternate on one POST. etcd supports this only over a websocket.
 async fn conversation(sides: &[Gateway; 2]) -> Result<()> {
     let [etcd, subject] = sides;
-    let mut exchange = StreamingPost::open(&subject.endpoint, "/v3/watch", &[]).await?;
-    exchange
-        .send(r#"{"create_request":{"key":"eQ=="}}"#)
-        .await?;
-    let created = exchange.line().await?.context("no response")?;
+    let mut post = StreamingPost::open(&subject.endpoint, "/v3/watch", &[]).await?;
+    post.send(r#"{"create_request":{"key":"eQ=="}}"#).await?;
+    let created = post.line().await?.context("no response")?;
     expect(&created, "/result/created", true)?;
     for value in ["b25l", "dHdv"] {
         let put = json!({"key": "eQ==", "value": value}).to_string();
@@ -142,13 +140,11 @@ async fn conversation(sides: &[Gateway; 2]) -> Result<()> {
         for side in [etcd, subject] {
             side.post("/v3/kv/put", &put).await?;
         }
-        let event = exchange.line().await?.context("no event")?;
+        let event = post.line().await?.context("no event")?;
         expect(&event, "/result/events/0/kv/value", value)?;
     }
-    exchange
-        .send(r#"{"cancel_request":{"watch_id":"0"}}"#)
-        .await?;
-    let canceled = exchange.line().await?.context("no response")?;
+    post.send(r#"{"cancel_request":{"watch_id":"0"}}"#).await?;
+    let canceled = post.line().await?.context("no response")?;
     expect(&canceled, "/result/canceled", true)
 }
 
@@ -159,8 +155,8 @@ async fn keep_alive(gateways: &mut Gateways) -> Result<()> {
     let (path, renewals) = ("/v3/lease/keepalive", r#"{"ID":"21"}{"ID":22}"#);
     let mut streams = Streams::open(gateways, path, &[], &[renewals]).await?;
     // The lease is renewed to its full TTL.
-    expect(&streams.next_line().await?, "/result/TTL", "500")?;
-    streams.next_line().await?;
+    expect(&streams.expect_line().await?, "/result/TTL", "500")?;
+    streams.expect_line().await?;
     streams.expect_end().await?;
     // An empty request gets an empty response.
     let mut empty = Streams::open(gateways, path, &[], &[]).await?;
@@ -176,22 +172,22 @@ async fn observe(gateways: &mut Gateways) -> Result<()> {
     let name = r#"{"name":"b2Jz"}"#;
     let mut streams = Streams::open(gateways, "/v3/election/observe", &[], &[name]).await?;
     // The first response has the current leader.
-    expect(&streams.next_line().await?, "/result/kv/value", "b25l")?;
-    // Change the value of the leader on each server.
+    expect(&streams.expect_line().await?, "/result/kv/value", "b25l")?;
+    // Change the value of the election's leader on each server.
     for side in &gateways.sides {
         let put = json!({"key": "b2JzLzFm", "value": "dHdv", "lease": "31"}).to_string();
         side.post_raw("/v3/kv/put", &put).await?;
     }
-    expect(&streams.next_line().await?, "/result/kv/value", "dHdv")
+    expect(&streams.expect_line().await?, "/result/kv/value", "dHdv")
 }
 
-/// `Grpc-Timeout` ends a stream.
+/// A stream ends when the time in its `Grpc-Timeout` header has passed.
 async fn timeout(gateways: &Gateways) -> Result<()> {
     let headers = [("Grpc-Timeout", "700m")];
     let create = r#"{"create_request":{"key":"eA=="}}"#;
     let mut streams = Streams::open(gateways, "/v3/watch", &headers, &[create]).await?;
-    expect(&streams.next_line().await?, "/result/created", true)?;
-    expect(&streams.next_line().await?, "/error/code", 4)?;
+    expect(&streams.expect_line().await?, "/result/created", true)?;
+    expect(&streams.expect_line().await?, "/error/code", 4)?;
     streams.expect_end().await
 }
 
@@ -205,27 +201,27 @@ async fn invalid(gateways: &Gateways) -> Result<()> {
         ("/v3/lease/keepalive", r#"{"ID":"21"}{"ID":"x"}"#, 200),
         ("/v3/lease/keepalive", r#"{"ID":"21"}{"ID":"#, 200),
     ] {
-        let mut exchange = StreamingPost::open(&subject.endpoint, path, &[]).await?;
-        exchange.send_all(&[text]).await?;
-        let found = exchange.status().await?;
+        let mut post = StreamingPost::open(&subject.endpoint, path, &[]).await?;
+        post.send_all(&[text]).await?;
+        let found = post.status().await?;
         ensure!(found == status, "{path} {text}: status {found}");
         let mut last = Value::Null;
-        while let Some(line) = exchange.line().await? {
+        while let Some(line) = post.line().await? {
             last = line;
         }
         expect(&last, "/error/code", 3).with_context(|| format!("{path} {text}"))?;
-        let error = tokio::time::timeout(Duration::from_millis(500), async {
-            let mut exchange = StreamingPost::open(&etcd.endpoint, path, &[]).await?;
-            exchange.send_all(&[text]).await?;
-            while let Some(line) = exchange.line().await? {
+        let etcd_check = tokio::time::timeout(Duration::from_millis(500), async {
+            let mut post = StreamingPost::open(&etcd.endpoint, path, &[]).await?;
+            post.send_all(&[text]).await?;
+            while let Some(line) = post.line().await? {
                 if line["error"] != Value::Null {
-                    bail!("{path} {text}: etcd now returns an error; compare it");
+                    bail!("{path} {text}: etcd now returns an error; compare it with ours");
                 }
             }
             anyhow::Ok(())
         });
         // etcd ends the stream without an error, or does not end it.
-        error.await.unwrap_or(Ok(()))?;
+        etcd_check.await.unwrap_or(Ok(()))?;
     }
     Ok(())
 }
@@ -234,10 +230,9 @@ async fn invalid(gateways: &Gateways) -> Result<()> {
 /// they are not compared.
 async fn snapshot(gateways: &Gateways) -> Result<()> {
     for side in &gateways.sides {
-        let mut exchange =
-            StreamingPost::open(&side.endpoint, "/v3/maintenance/snapshot", &[]).await?;
-        exchange.send_all(&["{}"]).await?;
-        let line = exchange.line().await?.context("the snapshot is empty")?;
+        let mut post = StreamingPost::open(&side.endpoint, "/v3/maintenance/snapshot", &[]).await?;
+        post.send_all(&["{}"]).await?;
+        let line = post.line().await?.context("the snapshot is empty")?;
         let blob = line["result"]["blob"].as_str().unwrap_or_default();
         if blob.is_empty() {
             bail!("snapshot of {}: {line}", side.cluster.label);

@@ -87,7 +87,7 @@ impl<'a> Sockets<'a> {
         })
     }
 
-    /// Sends a frame to both servers and returns their next frame, which must be equal.
+    /// Sends a frame to both servers and returns the next frame from them. It must be the same on both servers.
     async fn exchange(&mut self, object: &Value) -> Result<Value> {
         for socket in &mut self.sockets {
             socket.send(Message::text(object.to_string())).await?;
@@ -114,8 +114,8 @@ pub async fn run(options: &Options) -> Result<()> {
     watch(&gateways).await.context("watch")?;
     keep_alive(&gateways).await.context("keepalive")?;
     closing(&gateways).await.context("closing")?;
-    let only = mainstay_only(&gateways).await;
-    only.context("behaviour of Mainstay")
+    let result = mainstay_only(&gateways).await;
+    result.context("behaviour of Mainstay")
 }
 
 /// Requests and events alternate on one socket.
@@ -161,9 +161,9 @@ async fn closing(gateways: &Gateways) -> Result<()> {
         let (socket, _) = exchange(subject, "/v3/watch", &[], create).await?;
         sockets.push(socket);
     }
-    let open = watch_streams(&subject.endpoint).await?;
-    if open != before + 5 {
-        bail!("{open} watch streams, expected {before} and 5 more");
+    let stream_count = watch_streams(&subject.endpoint).await?;
+    if stream_count != before + 5 {
+        bail!("{stream_count} watch streams, expected {before} and 5 more");
     }
     // Every second socket is closed with a close frame, the others are dropped.
     for (at, mut socket) in sockets.into_iter().enumerate() {
@@ -193,6 +193,6 @@ async fn mainstay_only(gateways: &Gateways) -> Result<()> {
     let (_, response) = exchange(subject, "/v3/kv/range", &[], key).await?;
     expect(&response, "/count", "1")?;
     let bearer = [("Sec-WebSocket-Protocol", "Bearer, none")];
-    let renewed = exchange(subject, "/v3/lease/keepalive", &bearer, r#"{"ID":41}"#);
-    renewed.await.map(drop)
+    let renewal = exchange(subject, "/v3/lease/keepalive", &bearer, r#"{"ID":41}"#);
+    renewal.await.map(drop)
 }

@@ -34,7 +34,7 @@ impl Etcdctl {
             .stderr(Stdio::null())
             .kill_on_drop(true);
         let mut child = command.spawn().context("start etcdctl")?;
-        let stdout = child.stdout.take().context("stdout")?;
+        let stdout = child.stdout.take().context("etcdctl has no stdout")?;
         let lines = BufReader::new(stdout).lines();
         Ok(Etcdctl { child, lines })
     }
@@ -61,11 +61,11 @@ impl Etcdctl {
     }
 
     async fn exit_code(&mut self) -> Result<Option<i32>> {
-        let ended = tokio::time::timeout(WAIT, self.child.wait()).await;
-        Ok(ended.context("etcdctl did not exit")??.code())
+        let status = tokio::time::timeout(WAIT, self.child.wait()).await;
+        Ok(status.context("etcdctl did not exit")??.code())
     }
 
-    /// Kills it, so that it cannot release its lock.
+    /// Kills etcdctl, so that it cannot release its lock.
     async fn kill(mut self) -> Result<()> {
         Ok(self.child.kill().await?)
     }
@@ -96,9 +96,9 @@ pub async fn lock(options: &Options) -> Result<()> {
         let mut owner = start(&["lock", "--ttl=2", "l"])?;
         owner.line().await?;
         owner.kill().await?;
-        let mut next = start(&["lock", "l", "echo", "locked"])?;
-        steps.push(next.line().await?);
-        steps.push(format!("{:?}", next.exit_code().await?));
+        let mut successor = start(&["lock", "l", "echo", "locked"])?;
+        steps.push(successor.line().await?);
+        steps.push(format!("{:?}", successor.exit_code().await?));
         Ok(steps)
     })
     .await

@@ -152,14 +152,14 @@ pub async fn lock(options: &Options) -> Result<()> {
         steps.push(acquire(&mut client, "", 0x100).await);
         // Another lock, whose name begins with the same letters.
         steps.push(acquire(&mut client, "l/", 0x100).await);
-        steps.push(without_lease(side, &mut client).await?);
+        steps.push(lock_without_lease(side, &mut client).await?);
         Ok(steps)
     })
     .await
 }
 
-/// Without a lease in the request, the server grants one of 60 seconds and attaches the key.
-async fn without_lease(side: &Side, client: &mut LockClient<Channel>) -> Step {
+/// If the request has no lease, the server grants a lease of 60 seconds and attaches the lock's key to it.
+async fn lock_without_lease(side: &Side, client: &mut LockClient<Channel>) -> Step {
     let acquired = acquire(client, "fresh", 0).await;
     let id = acquired
         .strip_prefix("fresh/")
@@ -184,15 +184,15 @@ pub async fn election(options: &Options) -> Result<()> {
         let request = || LeaderRequest { name: "e".into() };
         steps.push(text(client.leader(request()).await));
         let mut observer = side.election(0);
-        let observed = tokio::spawn(async move { observe(&mut observer).await });
+        let observer_task = tokio::spawn(async move { observe(&mut observer).await });
         let first = campaign(&mut client, 0x200, "one").await;
         steps.push(format!("{first:?}"));
         let first = first.map_err(|text| anyhow::anyhow!(text))?;
         steps.push(text(client.leader(request()).await));
         // The leader campaigns again with another value, and stays the leader.
         steps.push(format!("{:?}", campaign(&mut client, 0x200, "two").await));
-        let mut second = side.election(0);
-        let second = tokio::spawn(async move { campaign(&mut second, 0x201, "three").await });
+        let mut other = side.election(0);
+        let second = tokio::spawn(async move { campaign(&mut other, 0x201, "three").await });
         side.wait_for_count("e/", 2).await?;
         let proclaim = |leader, value: &'static str| ProclaimRequest {
             leader,
@@ -221,7 +221,7 @@ pub async fn election(options: &Options) -> Result<()> {
         steps.push(format!("{:?}", second.await?));
         steps.push(text(client.proclaim(proclaim(leader, "x")).await));
         steps.push(text(client.leader(request()).await));
-        let values = tokio::time::timeout(WAIT, observed).await;
+        let values = tokio::time::timeout(WAIT, observer_task).await;
         let values = values.context("the observer did not see the new leader")???;
         steps.push(format!("{values:?}"));
         Ok(steps)
@@ -229,8 +229,8 @@ pub async fn election(options: &Options) -> Result<()> {
     .await
 }
 
-/// The values that leaders proclaim, up to the last value of the test. Before there is a leader,
-/// etcd does not even send the headers of this stream.
+/// Collects the values that leaders proclaim, until "three", the last value of the test, arrives. The call of
+/// `Observe` blocks until there is a leader: before that, etcd does not even send the response headers.
 async fn observe(client: &mut ElectionClient<Channel>) -> Result<Vec<String>> {
     let request = LeaderRequest { name: "e".into() };
     let mut stream = client.observe(request).await?.into_inner();
@@ -243,7 +243,7 @@ async fn observe(client: &mut ElectionClient<Channel>) -> Result<Vec<String>> {
     Ok(values)
 }
 
-/// The leader key of the winner, or the error.
+/// Campaigns in the election. Returns the leader key after the client has won, or the error as text.
 async fn campaign(
     client: &mut ElectionClient<Channel>,
     lease: i64,
@@ -309,7 +309,10 @@ pub async fn contention(options: &Options) -> Result<()> {
         let mut kv = side.at(1).kv.clone();
         let counted = counter(&mut kv).await?;
         let expected = CLIENTS * ROUNDS;
-        ensure!(counted == expected, "{counted} instead of {expected}");
+        ensure!(
+            counted == expected,
+            "the counter is {counted} instead of {expected}"
+        );
         Ok(vec![format!("{} left", side.count("many/").await?)])
     })
     .await
@@ -340,8 +343,8 @@ async fn count_up(kv: &mut Kv) -> Result<()> {
     Ok(())
 }
 
-/// Clients that disconnect while they wait leave neither keys nor watches behind, by gRPC and by
-/// HTTP.
+/// If a client disconnects while it waits, its key and its watch are removed. The test checks this for
+/// gRPC clients and for an HTTP client.
 pub async fn cancellation(options: &Options) -> Result<()> {
     compare(options, 1, async |side| {
         let mut client = side.lock(0);
@@ -349,22 +352,22 @@ pub async fn cancellation(options: &Options) -> Result<()> {
         side.grant(0x401, 500).await?;
         let mut steps = vec![acquire(&mut client, "c", 0x400).await];
         let endpoint = side.cluster.http_endpoint(0);
-        let watches = watch_streams(&endpoint).await?;
+        let watches_before = watch_streams(&endpoint).await?;
         let waiting = [
             side.acquire_in_background(0, "c", 0),
             side.acquire_in_background(0, "c", 0x401),
         ];
-        let request = post(&endpoint, "/v3/lock/lock", r#"{"name":"Yw=="}"#).await?;
+        let socket = post(&endpoint, "/v3/lock/lock", r#"{"name":"Yw=="}"#).await?;
         side.wait_for_count("c/", 4).await?;
         for call in &waiting {
             call.abort();
         }
         side.wait_for_count("c/", 2).await?;
-        drop(request);
+        drop(socket);
         side.wait_for_count("c/", 1).await?;
         let mut election = side.election(0);
-        let won = campaign(&mut election, 0x400, "lead").await;
-        won.map_err(anyhow::Error::msg)?;
+        let result = campaign(&mut election, 0x400, "lead").await;
+        result.map_err(anyhow::Error::msg)?;
         let mut other = side.election(0);
         let second = tokio::spawn(async move { campaign(&mut other, 0x401, "wait").await });
         side.wait_for_count("e/", 2).await?;
@@ -374,25 +377,25 @@ pub async fn cancellation(options: &Options) -> Result<()> {
         if side.cluster.label == "subject" {
             let what = "the watches of disconnected clients end";
             wait_async(what, WAIT, tokio::time::sleep, async || {
-                Ok(watch_streams(&endpoint).await? == watches)
+                Ok(watch_streams(&endpoint).await? == watches_before)
             })
             .await?;
-            let mut leases = side.at(0).lease.clone();
-            let left = leases.lease_leases(pb::LeaseLeasesRequest {}).await?;
-            let left = left.into_inner().leases.len();
-            ensure!(left == 2, "{left} leases, but the test granted two");
+            let mut lease_client = side.at(0).lease.clone();
+            let list = lease_client.lease_leases(pb::LeaseLeasesRequest {}).await?;
+            let count = list.into_inner().leases.len();
+            ensure!(count == 2, "{count} leases, but the test granted two");
         }
         release(&mut client, "c/400").await;
         side.grant(0x402, 500).await?;
-        let again = tokio::time::timeout(WAIT, acquire(&mut client, "c", 0x402)).await;
-        let again = again.context("the free lock cannot be acquired")?;
-        steps.push(again.split(' ').next().unwrap_or_default().to_owned());
+        let result = tokio::time::timeout(WAIT, acquire(&mut client, "c", 0x402)).await;
+        let result = result.context("the free lock cannot be acquired")?;
+        steps.push(result.split(' ').next().unwrap_or_default().to_owned());
         Ok(steps)
     })
     .await
 }
 
-/// Sends a request without waiting for the response. Dropping the socket cancels it.
+/// Sends a request without waiting for the response. To cancel the request, drop the socket.
 async fn post(endpoint: &HttpEndpoint, path: &str, body: &str) -> Result<Box<dyn Stream>> {
     let mut socket = endpoint.open().await?;
     let (host, length) = (endpoint.host(), body.len());

@@ -7,8 +7,8 @@ use crate::cluster::{Cluster, Plan};
 const TOKEN: &str = "6c007a14875d53d9bf0ef5a6fc0257c817f0fb83";
 const REGISTRY: &str = "/_etcd/registry";
 
-/// Adds the next member without starting it. It gets all flags except those for discovery. Its client URL
-/// contains an IP address, and its peer URL contains the name `host`.
+/// Adds the next member without starting it. The member gets all flags except those for discovery. Its
+/// client URL contains an IP address. `host` is the host name in its advertised peer URL.
 pub fn prepare_member(scenario: &mut Scenario, scheme: &str, host: &str) -> Result<()> {
     let at = scenario.add_stopped()?;
     let peer = scenario.peer(at);
@@ -40,8 +40,8 @@ async fn start_two(scenario: &mut Scenario) -> Result<()> {
 /// refused, because the configured cluster size is two.
 pub async fn registry(scenario: &mut Scenario) -> Result<()> {
     let service = scenario.peer(0).client_url();
-    let size = format!("put {REGISTRY}/{TOKEN}/_config/size 2");
-    scenario.ctl(0, &size).await?;
+    let put_size = format!("put {REGISTRY}/{TOKEN}/_config/size 2");
+    scenario.ctl(0, &put_size).await?;
     for at in 1..=3 {
         prepare_member(scenario, "http", "127.0.0.1")?;
         scenario.peer(at).set_flags([
@@ -67,10 +67,10 @@ pub async fn registry(scenario: &mut Scenario) -> Result<()> {
 pub async fn secure_registry(scenario: &mut Scenario) -> Result<()> {
     let service = Cluster::start(&Plan::new(&scenario.etcd, "etcd", 1).tls(true)).await?;
     let flags = service.command_flags();
-    let size = format!("put {REGISTRY}/{TOKEN}/_config/size 2");
+    let put_size = format!("put {REGISTRY}/{TOKEN}/_config/size 2");
     let grant = format!("role grant-permission joiner readwrite --prefix {REGISTRY}");
     for line in [
-        size.as_str(),
+        put_size.as_str(),
         "user add root:secret",
         "user grant-role root root",
         "role add joiner",
@@ -86,8 +86,8 @@ pub async fn secure_registry(scenario: &mut Scenario) -> Result<()> {
     let ca = format!("--discovery-cacert={}", certificates.ca.display());
     let url = service.members[0].client_url();
     let without_scheme = url.trim_start_matches("https://");
-    // First with a scheme and a CA; then without a scheme, and without verifying the server; last
-    // with a wrong password.
+    // Member 1 gets an endpoint with a scheme, and a CA. Member 2 gets an endpoint without a scheme, and
+    // does not verify the server. Member 3 gets a wrong password.
     let skip_verify = "--discovery-insecure-skip-tls-verify".to_owned();
     for (at, endpoint, trust, password) in [
         (1, url.as_str(), &ca, "joins"),
@@ -110,7 +110,7 @@ pub async fn secure_registry(scenario: &mut Scenario) -> Result<()> {
     scenario.note_log(3, "invalid user ID or password");
     start_two(scenario).await?;
     let get = format!("--user=root:secret {GET_ALL}");
-    let kept = scenario.run_successfully(&flags, &get).await?;
-    scenario.note_lines(&kept);
+    let all_keys = scenario.run_successfully(&flags, &get).await?;
+    scenario.note_lines(&all_keys);
     Ok(())
 }

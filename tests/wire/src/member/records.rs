@@ -1,4 +1,4 @@
-//! Members that find each other by DNS SRV records, from a name server of this suite.
+//! Members find each other by DNS SRV records. This suite runs the name server that has these records.
 
 use anyhow::Result;
 use hickory_proto::rr::Record;
@@ -13,26 +13,26 @@ use crate::name_server::{self, NameServer};
 const DOMAIN: &str = "cluster.test";
 const SRV_NAME: &str = "blue";
 
-/// A member that uses the certificate of another host.
+/// The position of the member that uses the certificate of another host.
 const IMPOSTOR: usize = 4;
 
 fn host(at: usize) -> String {
     format!("m{at}.{DOMAIN}")
 }
 
-/// The SRV records of a member. `kind`, for example `-ssl`, is appended to the service names
+/// The SRV records of a member. The suffix, for example `-ssl`, is appended to the service names
 /// `_etcd-server` and `_etcd-client`.
-fn services(scenario: &Scenario, at: usize, kind: &str) -> Result<Vec<Record>> {
+fn srv_records(scenario: &Scenario, at: usize, suffix: &str) -> Result<Vec<Record>> {
     let peer = &scenario.cluster.members[at];
     let ports = [("server", peer.peer_port), ("client", peer.client_port)];
     let records = ports.into_iter().map(|(side, port)| {
-        let name = format!("_etcd-{side}{kind}._tcp.{DOMAIN}.");
+        let name = format!("_etcd-{side}{suffix}._tcp.{DOMAIN}.");
         name_server::service(&name, &format!("{}.", host(at)), port)
     });
     records.collect()
 }
 
-/// Starts a name server. All members that start later use it, and etcdctl too.
+/// Starts a name server. From now on, etcdctl and all members that start use this server.
 async fn start_name_server(scenario: &mut Scenario, records: Vec<Record>) -> Result<NameServer> {
     let server = NameServer::start(scenario.cluster.dir(), records).await?;
     for peer in &mut scenario.cluster.members {
@@ -42,8 +42,8 @@ async fn start_name_server(scenario: &mut Scenario, records: Vec<Record>) -> Res
     Ok(server)
 }
 
-/// Three members find each other by SRV records, three more by records with a service name, and
-/// etcdctl finds both groups.
+/// Three members find each other by SRV records. Three more members do the same with
+/// `--discovery-srv-name`. etcdctl finds both groups.
 pub async fn plain(scenario: &mut Scenario) -> Result<()> {
     let mut records = Vec::new();
     for at in 1..=8 {
@@ -52,19 +52,19 @@ pub async fn plain(scenario: &mut Scenario) -> Result<()> {
         let suffix = match at {
             1..=3 => String::new(),
             4..=6 => format!("-{SRV_NAME}"),
-            // The last ones have an address, but no SRV records.
+            // Members 7 and 8 have an address, but no SRV records.
             _ => continue,
         };
-        records.extend(services(scenario, at, &suffix)?);
+        records.extend(srv_records(scenario, at, &suffix)?);
     }
     let _name_server = start_name_server(scenario, records).await?;
-    let domain = format!("--discovery-srv={DOMAIN}");
-    let name = format!("--discovery-srv-name={SRV_NAME}");
+    let domain_flag = format!("--discovery-srv={DOMAIN}");
+    let name_flag = format!("--discovery-srv-name={SRV_NAME}");
     for at in 1..=8 {
         let flags = match at {
-            4..=6 => vec![domain.clone(), name.clone()],
+            4..=6 => vec![domain_flag.clone(), name_flag.clone()],
             8 => vec!["--discovery-srv=nothing.test".to_owned()],
-            _ => vec![domain.clone()],
+            _ => vec![domain_flag.clone()],
         };
         scenario.peer(at).set_flags(flags);
         scenario.peer(at).start()?;
@@ -81,9 +81,9 @@ pub async fn plain(scenario: &mut Scenario) -> Result<()> {
     scenario.note_log(7, "cannot find local etcd member");
     scenario.note_exit(8).await?;
     scenario.note_log(8, "error querying DNS SRV records");
-    for flags in [vec![domain.clone()], vec![domain, name]] {
-        let keys = "get  --prefix --keys-only";
-        let output = scenario.run_successfully(&flags, keys).await?;
+    for flags in [vec![domain_flag.clone()], vec![domain_flag, name_flag]] {
+        let get_keys = "get  --prefix --keys-only";
+        let output = scenario.run_successfully(&flags, get_keys).await?;
         scenario.note(&output);
     }
     Ok(())
@@ -96,14 +96,14 @@ fn prepare_tls_member(
     certificates: &Certificates,
 ) -> Result<Vec<Record>> {
     prepare_member(scenario, "https", &host(at))?;
-    let mut records = services(scenario, at, "-ssl")?;
+    let mut records = srv_records(scenario, at, "-ssl")?;
     // If etcdctl finds a member by the SRV records of a domain, the member's certificate must also
     // contain the name of that domain.
     let mut leaf = Leaf::default();
     leaf.names.extend([host(at), DOMAIN.to_owned()]);
     if at == IMPOSTOR {
         leaf.names = vec![host(IMPOSTOR + 1)];
-        // No record for clients.
+        // Remove the SRV record for clients, so that etcdctl does not find the impostor.
         records.truncate(1);
     }
     records.push(name_server::host(&format!("{}.", host(at)))?);
@@ -127,8 +127,8 @@ pub async fn over_tls(scenario: &mut Scenario) -> Result<()> {
     for at in 1..=IMPOSTOR {
         scenario.peer(at).start()?;
     }
-    let with_tls = |first: String| {
-        let mut flags = vec![first];
+    let with_tls = |flag: String| {
+        let mut flags = vec![flag];
         flags.extend(certificates.command_flags());
         flags
     };
@@ -141,19 +141,19 @@ pub async fn over_tls(scenario: &mut Scenario) -> Result<()> {
         let flags = endpoint(scenario, at);
         scenario.run_until_success(&flags, "put k v").await?;
     }
-    let found = with_tls(format!("--discovery-srv={DOMAIN}"));
-    let listed = scenario.run_successfully(&found, "member list").await?;
-    scenario.learn_listed(&listed);
-    scenario.note_lines(&listed);
-    let kept = scenario.run_successfully(&found, GET_ALL).await?;
-    scenario.note(&kept);
-    // Member 1 logs that it refuses the impostor's certificate. The servers log different texts, but
-    // both texts contain the expected host name.
+    let srv_flags = with_tls(format!("--discovery-srv={DOMAIN}"));
+    let member_list = scenario.run_successfully(&srv_flags, "member list").await?;
+    scenario.learn_ids_from_list(&member_list);
+    scenario.note_lines(&member_list);
+    let all_keys = scenario.run_successfully(&srv_flags, GET_ALL).await?;
+    scenario.note(&all_keys);
+    // Member 1 logs that it refuses the impostor's certificate. etcd and Mainstay log different texts,
+    // but both texts contain the expected host name.
     let impostor = host(IMPOSTOR);
     let texts = [impostor.as_str(), "certificate"];
     scenario.wait_for_log(1, &texts).await?;
     let get = "get k --insecure-skip-tls-verify";
     let output = scenario.run(&endpoint(scenario, IMPOSTOR), get).await?;
-    scenario.note(&format!("the impostor's response: {:?}", output.code));
+    scenario.note(&format!("exit code of the get: {:?}", output.code));
     Ok(())
 }

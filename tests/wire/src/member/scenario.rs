@@ -30,7 +30,7 @@ pub struct Scenario {
     /// The command that starts etcdctl.
     pub etcdctl: Vec<String>,
     /// Real texts and their placeholders in the record.
-    names: Vec<(String, String)>,
+    placeholders: Vec<(String, String)>,
     record: Vec<String>,
 }
 
@@ -47,42 +47,44 @@ impl Scenario {
             binary: plan.binary.clone(),
             etcd: options.etcd(),
             etcdctl: vec![options.program("etcdctl")?.display().to_string()],
-            names: Vec::new(),
+            placeholders: Vec::new(),
             record: Vec::new(),
         };
         for at in 0..plan.size {
-            scenario.name_ports(at);
+            scenario.add_port_placeholders(at);
         }
         scenario.learn_ids(0).await?;
         Ok(scenario)
     }
 
-    /// Defines the placeholders that the record uses for the ports of this member, because the ports
-    /// differ between the servers.
-    fn name_ports(&mut self, at: usize) {
+    /// Defines placeholders for the ports of a member. The record needs them, because the ports differ
+    /// between the servers.
+    fn add_port_placeholders(&mut self, at: usize) {
         let peer = &self.cluster.members[at];
         let ports = [
             (peer.client_port, format!("client-port-{at}")),
             (peer.peer_port, format!("peer-port-{at}")),
         ];
         for (port, name) in ports {
-            self.names.push((format!(":{port}"), format!(":{name}")));
+            self.placeholders
+                .push((format!(":{port}"), format!(":{name}")));
         }
     }
 
-    /// Learns the ids of the cluster's members for the record.
+    /// Asks a member for the member list, and defines a placeholder for each id in it.
     pub async fn learn_ids(&mut self, at: usize) -> Result<()> {
-        let listed = self.ctl(at, "member list").await?;
-        self.learn_listed(&listed.text);
+        let output = self.ctl(at, "member list").await?;
+        self.learn_ids_from_list(&output.text);
         Ok(())
     }
 
-    /// Learns the ids from the output of `member list`.
-    pub fn learn_listed(&mut self, list: &str) {
+    /// Defines a placeholder for each id in the output of `member list`.
+    pub fn learn_ids_from_list(&mut self, list: &str) {
         for line in list.lines() {
             let cells: Vec<&str> = line.split(", ").collect();
             if let [id, _, name, ..] = cells[..] {
-                self.names.push((id.to_owned(), format!("id-of-{name}")));
+                self.placeholders
+                    .push((id.to_owned(), format!("id-of-{name}")));
             }
         }
     }
@@ -90,20 +92,20 @@ impl Scenario {
     /// The id of a member that an earlier `member list` or `member add` has printed.
     pub fn id_of(&self, at: usize) -> Result<String> {
         let name = format!("id-of-m{at}");
-        let found = self.names.iter().find(|(_, known)| *known == name);
+        let found = self.placeholders.iter().find(|(_, known)| *known == name);
         Ok(found.context("the member has no id")?.0.clone())
     }
 
     /// Adds a text to the record.
     pub fn note(&mut self, text: &str) {
-        let text = self.named(text);
+        let text = self.with_placeholders(text);
         self.record.push(text);
     }
 
     /// Adds a text to the record with its lines sorted, because some outputs are ordered by member
     /// id.
     pub fn note_lines(&mut self, text: &str) {
-        let text = self.named(text);
+        let text = self.with_placeholders(text);
         let mut lines: Vec<&str> = text.lines().collect();
         lines.sort_unstable();
         self.record.push(lines.join("\n"));
@@ -113,29 +115,29 @@ impl Scenario {
         self.record.join("\n")
     }
 
-    fn named(&self, text: &str) -> String {
-        let names = self.names.iter();
-        let mut named = names.fold(text.to_owned(), |text, (real, name)| {
+    fn with_placeholders(&self, text: &str) -> String {
+        let placeholders = self.placeholders.iter();
+        let mut replaced = placeholders.fold(text.to_owned(), |text, (real, name)| {
             text.replace(real, name)
         });
         // Remove the spaces with which etcdctl pads an id that has fewer than sixteen digits.
-        while named.contains("Member  ") {
-            named = named.replace("Member  ", "Member ");
+        while replaced.contains("Member  ") {
+            replaced = replaced.replace("Member  ", "Member ");
         }
-        named
+        replaced
     }
 
     /// Runs etcdctl. Spaces separate the arguments in `line`.
     pub async fn run(&self, flags: &[String], line: &str) -> Result<Output> {
-        let (program, first) = self.etcdctl.split_first().context("no program")?;
+        let (program, arguments) = self.etcdctl.split_first().context("no program")?;
         let mut command = Command::new(program);
-        command.args(first).args(flags).args(line.split(' '));
-        let done = command::run(&mut command, "", WAIT).await?;
-        let errors = done.stderr.lines().filter(|line| !line.starts_with('{'));
+        command.args(arguments).args(flags).args(line.split(' '));
+        let output = command::run(&mut command, "", WAIT).await?;
+        let errors = output.stderr.lines().filter(|line| !line.starts_with('{'));
         let errors: Vec<&str> = errors.collect();
         Ok(Output {
-            code: done.code(),
-            text: format!("{}{}", done.stdout, errors.join("\n")),
+            code: output.code(),
+            text: format!("{}{}", output.stdout, errors.join("\n")),
         })
     }
 
@@ -181,8 +183,8 @@ impl Scenario {
     /// Runs etcdctl on one member until it succeeds. For example, `member add` needs members that
     /// have been connected for some seconds, and `member promote` needs a learner that has caught up.
     pub async fn retry(&self, at: usize, line: &str) -> Result<()> {
-        let done = self.run_until_success(&self.endpoint(at), line).await;
-        done.map(drop)
+        let result = self.run_until_success(&self.endpoint(at), line).await;
+        result.map(drop)
     }
 
     /// Waits until a command prints this text.
@@ -200,11 +202,11 @@ impl Scenario {
         let peer = &self.cluster.members[at];
         let matches = |line: &str| texts.iter().all(|text| line.contains(text));
         let what = format!("member {at} logs {texts:?}");
-        let logged = wait_async(&what, WAIT, sleep, async || {
+        let wait = wait_async(&what, WAIT, sleep, async || {
             Ok(!peer.log_lines(matches).is_empty())
         });
-        let logged = logged.await;
-        logged.map(drop).with_context(|| peer.log_tail(5))
+        let result = wait.await;
+        result.map(drop).with_context(|| peer.log_tail(5))
     }
 
     /// Adds a member without starting it. Returns its position.
@@ -213,12 +215,12 @@ impl Scenario {
         let ports = (free_port()?, free_port()?);
         let name = format!("m{at}");
         self.cluster.add_stopped_member(&self.binary, name, ports);
-        self.name_ports(at);
+        self.add_port_placeholders(at);
         Ok(at)
     }
 
-    /// Adds a learner and starts it. The member `through` gets the request. Returns the position of the
-    /// new member.
+    /// Adds a learner and starts it. `through` is the position of the member that gets the request.
+    /// Returns the position of the new member.
     pub async fn add_learner(&mut self, through: usize) -> Result<usize> {
         self.add(through, " --learner").await
     }
@@ -230,14 +232,15 @@ impl Scenario {
 
     /// Runs `member add` with a free port. Starts the new member with the environment variables that
     /// this command prints.
-    async fn add(&mut self, through: usize, learner: &str) -> Result<usize> {
+    async fn add(&mut self, through: usize, extra_flags: &str) -> Result<usize> {
         let at = self.add_stopped()?;
         let url = self.peer(at).peer_url();
-        let line = format!("member add m{at} --peer-urls={url}{learner}");
+        let line = format!("member add m{at} --peer-urls={url}{extra_flags}");
         let endpoint = self.endpoint(through);
         let mut text = self.run_until_success(&endpoint, &line).await?;
         let id = text.split_whitespace().nth(1).context("no id")?;
-        self.names.push((id.to_owned(), format!("id-of-m{at}")));
+        self.placeholders
+            .push((id.to_owned(), format!("id-of-m{at}")));
         let lines = text.lines().filter_map(|line| line.split_once('='));
         let variables: Vec<(String, String)> = lines
             .map(|(name, value)| (name.to_owned(), value.trim_matches('"').to_owned()))
@@ -311,7 +314,7 @@ impl Scenario {
     pub async fn record_page(&mut self, at: usize, path: &str) -> Result<()> {
         let port = self.cluster.members[at].client_port;
         let page = crate::plain_http::call(port, "GET", path).await?;
-        // The order of the checks varies.
+        // A health page lists its checks in an order that varies.
         let mut lines: Vec<&str> = page.body.lines().collect();
         lines.sort_unstable();
         self.note(&format!("{path} of {at}: {} {lines:?}", page.status));

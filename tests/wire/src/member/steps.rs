@@ -9,13 +9,18 @@ use super::scenario::{GET_ALL, Scenario};
 /// How long a test waits before it checks that a step has changed nothing.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
+/// A learner is added, promoted and removed.
 pub async fn learner(scenario: &mut Scenario) -> Result<()> {
     let local_get = "get before --consistency=s";
     scenario.ctl(0, "put before 1").await?;
-    let at = scenario.add_learner(0).await?;
-    let listed = ", m3, ";
-    scenario.wait_for_output(0, "member list", listed).await?;
-    scenario.wait_for_output(at, local_get, "before").await?;
+    let new_member = scenario.add_learner(0).await?;
+    let name_cell = ", m3, ";
+    scenario
+        .wait_for_output(0, "member list", name_cell)
+        .await?;
+    scenario
+        .wait_for_output(new_member, local_get, "before")
+        .await?;
     scenario.record(0, "member list").await?;
     for line in [
         "put a b",
@@ -32,7 +37,7 @@ pub async fn learner(scenario: &mut Scenario) -> Result<()> {
         "member promote 1234",
         "member update 1234 --peer-urls=http://127.0.0.1:1",
     ] {
-        scenario.record(at, line).await?;
+        scenario.record(new_member, line).await?;
     }
     for path in [
         "/health",
@@ -40,32 +45,34 @@ pub async fn learner(scenario: &mut Scenario) -> Result<()> {
         "/readyz",
         "/readyz/non_learner",
     ] {
-        scenario.record_page(at, path).await?;
+        scenario.record_page(new_member, path).await?;
     }
-    let id = scenario.id_of(at)?;
+    let id = scenario.id_of(new_member)?;
     let promote = format!("member promote {id}");
     let remove = format!("member remove {id}");
     let leader = scenario.leader().await?;
-    let moved = scenario.ctl(leader, &format!("move-leader {id}")).await?;
-    scenario.note(&format!("a learner as leader: {}", moved.text));
+    let move_output = scenario.ctl(leader, &format!("move-leader {id}")).await?;
+    scenario.note(&format!("a learner as leader: {}", move_output.text));
     scenario.retry(0, &promote).await?;
     scenario.record(0, "member list").await?;
-    scenario.retry(at, "put after 2").await?;
-    scenario.record(at, GET_ALL).await?;
+    scenario.retry(new_member, "put after 2").await?;
+    scenario.record(new_member, GET_ALL).await?;
     scenario.record(1, &promote).await?;
-    scenario.record_page(at, "/readyz/non_learner").await?;
+    scenario
+        .record_page(new_member, "/readyz/non_learner")
+        .await?;
     scenario.retry(1, &remove).await?;
-    scenario.note_exit(at).await?;
+    scenario.note_exit(new_member).await?;
     scenario.record(0, "member list").await?;
     scenario.record(0, &remove).await?;
-    scenario.peer(at).start()?;
+    scenario.peer(new_member).start()?;
     // The exit code is not recorded: etcd exits with 0 or 1 when it starts on the data of a removed
     // member.
-    scenario.wait_for_exit(at).await?;
+    scenario.wait_for_exit(new_member).await?;
     scenario.record(2, GET_ALL).await
 }
 
-/// A cluster grows from one voter to three, and each has all data.
+/// A cluster grows from one voter to three, and each voter has all data.
 pub async fn voters(scenario: &mut Scenario) -> Result<()> {
     scenario.ctl(0, "put k v").await?;
     for at in [1, 2] {
@@ -82,13 +89,16 @@ pub async fn voters(scenario: &mut Scenario) -> Result<()> {
     scenario.peer(0).kill()?;
     scenario.retry(1, "put k two-of-three").await?;
     scenario.peer(2).kill()?;
-    let alone = scenario.ctl(1, "put k one-of-three").await?;
-    scenario.note(&format!("one of three writes: {}", alone.code == Some(0)));
+    let put_output = scenario.ctl(1, "put k one-of-three").await?;
+    scenario.note(&format!(
+        "one voter of three can write: {}",
+        put_output.code == Some(0)
+    ));
     scenario.peer(2).start()?;
     scenario.retry(1, "put k two-again").await
 }
 
-/// A member that is removed while it is down learns this from the others at its next start.
+/// A member is removed while it is down. At its next start, the other members tell it that it was removed.
 pub async fn while_down(scenario: &mut Scenario) -> Result<()> {
     let remove = format!("member remove {}", scenario.id_of(2)?);
     scenario.peer(2).kill()?;
@@ -116,7 +126,7 @@ pub async fn leader(scenario: &mut Scenario) -> Result<()> {
     Ok(())
 }
 
-/// A member that was not added, and one whose `--initial-cluster` does not match the members.
+/// A member cannot join if it was not added, or if its `--initial-cluster` does not match the member list.
 pub async fn not_added(scenario: &mut Scenario) -> Result<()> {
     prepare_member(scenario, "http", "127.0.0.1")?;
     let (m0_url, m1_url) = (scenario.peer(0).peer_url(), scenario.peer(1).peer_url());
@@ -128,7 +138,7 @@ pub async fn not_added(scenario: &mut Scenario) -> Result<()> {
     scenario.note_exit(1).await?;
     scenario.note_log(1, "error validating peerURLs");
     scenario.note_log(1, "member count is unequal");
-    // Add the member with another peer URL than the one that it uses.
+    // Add the member, but with a peer URL that it does not use.
     let add = "member add m1 --peer-urls=http://127.0.0.1:1 --learner";
     scenario.retry(0, add).await?;
     scenario.peer(1).start()?;
@@ -155,14 +165,14 @@ pub async fn address(scenario: &mut Scenario) -> Result<()> {
     scenario.peer(follower).set_flags([listen]);
     scenario.peer(follower).start()?;
     scenario.retry(follower, "put moved yes").await?;
-    // Check that it votes: with the third member down, two are a quorum.
+    // Check that the moved member votes: when the third member is down, the quorum needs this vote.
     scenario.peer((leader + 2) % 3).kill()?;
     scenario.retry(follower, "put counts yes").await?;
     let listed = scenario.ctl(leader, "member list").await?;
     let is_listed = listed.text.contains(&url);
     scenario.note(&format!("the new URL is listed: {is_listed}"));
-    let kept = scenario.ctl(leader, GET_ALL).await?;
-    scenario.note(&kept.text);
+    let all_keys = scenario.ctl(leader, GET_ALL).await?;
+    scenario.note(&all_keys.text);
     Ok(())
 }
 
@@ -191,7 +201,7 @@ pub async fn survivor(scenario: &mut Scenario) -> Result<()> {
     scenario.peer(0).start()?;
     scenario.retry(0, "put after 2").await?;
     scenario.record(0, "get after").await?;
-    // The lost members are no longer part of the cluster.
+    // Check that a lost member does not return to the cluster when it starts again.
     scenario.peer(1).start()?;
     tokio::time::sleep(SETTLE_TIME).await;
     scenario.record(0, "member list").await?;
@@ -202,18 +212,18 @@ pub async fn survivor(scenario: &mut Scenario) -> Result<()> {
 /// Three members form a cluster, and one of them starts late. The others know its name before it
 /// starts.
 pub async fn not_yet_up(scenario: &mut Scenario) -> Result<()> {
-    let late = 3;
-    let mut listed = Vec::new();
-    for at in 1..=late {
+    let late_member = 3;
+    let mut entries = Vec::new();
+    for at in 1..=late_member {
         prepare_member(scenario, "http", "127.0.0.1")?;
-        listed.push(format!("m{at}={}", scenario.peer(at).peer_url()));
+        entries.push(format!("m{at}={}", scenario.peer(at).peer_url()));
     }
-    let list = format!("--initial-cluster={}", listed.join(","));
-    for at in 1..=late {
+    let list = format!("--initial-cluster={}", entries.join(","));
+    for at in 1..=late_member {
         let token = "--initial-cluster-token=late".to_owned();
         scenario.peer(at).set_flags([list.clone(), token]);
     }
-    for at in 1..late {
+    for at in 1..late_member {
         scenario.peer(at).start()?;
     }
     scenario.retry(1, "put k v").await?;
@@ -221,9 +231,9 @@ pub async fn not_yet_up(scenario: &mut Scenario) -> Result<()> {
     // Each member publishes its client URLs after its start.
     scenario.retry(2, "get k").await?;
     scenario.record(1, "member list").await?;
-    let hexadecimal = "member list --write-out=simple --hex";
-    scenario.record(1, hexadecimal).await?;
-    scenario.peer(late).start()?;
-    scenario.retry(late, "get k").await?;
-    scenario.record(late, "member list").await
+    let list_in_hex = "member list --write-out=simple --hex";
+    scenario.record(1, list_in_hex).await?;
+    scenario.peer(late_member).start()?;
+    scenario.retry(late_member, "get k").await?;
+    scenario.record(late_member, "member list").await
 }

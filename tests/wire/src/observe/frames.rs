@@ -21,8 +21,8 @@ pub const CONTINUATION: u8 = 9;
 pub const ACK: u8 = 1;
 pub const END_STREAM: u8 = 1;
 pub const END_HEADERS: u8 = 4;
-/// SETTINGS_MAX_CONCURRENT_STREAMS
-const MAX_STREAMS: u16 = 3;
+/// The identifier of `SETTINGS_MAX_CONCURRENT_STREAMS`.
+const MAX_STREAMS_ID: u16 = 3;
 
 #[derive(Debug)]
 pub struct Frame {
@@ -46,7 +46,7 @@ impl Frame {
     /// The value of `SETTINGS_MAX_CONCURRENT_STREAMS`, if the frame contains it.
     pub fn max_streams(&self) -> Option<u32> {
         let mut settings = self.payload.chunks_exact(6);
-        let found = settings.find(|setting| setting.starts_with(&MAX_STREAMS.to_be_bytes()))?;
+        let found = settings.find(|setting| setting.starts_with(&MAX_STREAMS_ID.to_be_bytes()))?;
         Some(u32::from_be_bytes(found.get(2..)?.try_into().ok()?))
     }
 }

@@ -1,6 +1,6 @@
 //! Log rotation: the server renames a full log file in the same way as lumberjack, the library that
-//! etcd uses, and compresses it if configured. If the server fails, the last line of the log says
-//! why.
+//! etcd uses. The server also compresses the renamed file if the configuration asks for that. If the
+//! server fails, the last line of the log says why.
 
 use std::fs;
 use std::path::Path;
@@ -15,8 +15,8 @@ use crate::compare::compare_servers;
 use crate::options::Options;
 
 const MEGABYTE: usize = 1024 * 1024;
-/// The log file starts this many bytes below its maximum size. Every log line is longer, so the
-/// first line causes a rotation.
+/// At first, the log file is this many bytes smaller than its maximum size. Every log line is longer,
+/// so the first line causes a rotation.
 const FREE_SPACE: usize = 20;
 const COMPRESSION_WAIT: Duration = Duration::from_secs(10);
 
@@ -28,7 +28,7 @@ pub async fn check(options: &Options) -> Result<()> {
 }
 
 /// Starts a member whose log file is almost full. Returns the names of the files after the
-/// rotation, with zeros for digits.
+/// rotation. In these names, zeros replace all digits and the `T` of the timestamp.
 async fn rotated_files(binary: &Path, label: &'static str) -> Result<Vec<String>> {
     let dir = tempfile::Builder::new()
         .prefix("mainstay-wire-")
@@ -44,7 +44,13 @@ async fn rotated_files(binary: &Path, label: &'static str) -> Result<Vec<String>
     let names = loop {
         let mut names = Vec::new();
         for entry in fs::read_dir(dir.path())? {
-            names.push(entry?.file_name().into_string().ok().context("a name")?);
+            names.push(
+                entry?
+                    .file_name()
+                    .into_string()
+                    .ok()
+                    .context("a file name is not UTF-8")?,
+            );
         }
         names.sort_unstable();
         if names.len() == 2 && names.iter().any(|name| name.ends_with(".gz")) {
@@ -60,8 +66,8 @@ async fn rotated_files(binary: &Path, label: &'static str) -> Result<Vec<String>
     if text.contains("yyy") || !text.starts_with('{') {
         bail!("{label}: the new log file begins with {:?}", text.get(..80));
     }
-    let zeros = |name: String| name.replace(|c: char| c.is_ascii_digit() || c == 'T', "0");
-    Ok(names.into_iter().map(zeros).collect())
+    let mask_timestamp = |name: String| name.replace(|c: char| c.is_ascii_digit() || c == 'T', "0");
+    Ok(names.into_iter().map(mask_timestamp).collect())
 }
 
 /// When the server exits with an error, the error must be in the log file. The server writes this
@@ -78,8 +84,8 @@ pub async fn check_last_line(options: &Options) -> Result<()> {
             let mut server = Command::new(&binary);
             server.arg(format!("--data-dir={}", not_a_directory.display()));
             server.arg(format!("--log-outputs={}", log.display()));
-            let done = command::run(&mut server, "", command::LIMIT).await?;
-            ensure!(done.code() == Some(1), "{label}: {done:?}");
+            let output = command::run(&mut server, "", command::LIMIT).await?;
+            ensure!(output.code() == Some(1), "{label}: {output:?}");
             let text = fs::read_to_string(&log)?;
             let last = text.lines().last().unwrap_or_default().to_lowercase();
             ensure!(last.contains("not a directory"), "{label}: {last:?}");

@@ -24,8 +24,8 @@ const SPANS_POLL: Duration = Duration::from_millis(100);
 const CLIENT_SPAN: &str = "b7ad6b7169203331";
 const LEASE: i64 = 4711;
 
-/// The calls, each in its own trace, and the names of the spans that each must produce, without the
-/// package `etcdserverpb`.
+/// The name of each call, and the names of the spans that the call must produce. The span names omit the
+/// package `etcdserverpb`. Each call has its own trace.
 const CALLS: &[(&str, &str)] = &[
     ("put", "KV/Put put"),
     ("range", "KV/Range range"),
@@ -49,7 +49,7 @@ const UNSAMPLED: &str = "unsampled put";
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct ComparedSpan {
     name: String,
-    /// The name of the parent span, or "the client's".
+    /// The name of the parent span, or "the client's span".
     parent: String,
     kind: i32,
     attributes: BTreeMap<String, String>,
@@ -106,22 +106,23 @@ async fn wait_for_spans(collector: &Collector) -> Result<BTreeMap<String, Vec<Co
     loop {
         let spans = collector.exported.lock().spans.clone();
         let mut missing = Vec::new();
-        let mut seen = BTreeMap::new();
-        for (at, (call, expected)) in CALLS.iter().enumerate() {
-            let of_call = spans_of_trace(&spans, &trace_id(at))?;
-            let names: Vec<&str> = of_call.iter().map(|span| span.name.as_str()).collect();
+        let mut by_call = BTreeMap::new();
+        for (index, (call, expected)) in CALLS.iter().enumerate() {
+            let call_spans = spans_of_trace(&spans, &trace_id(index))?;
+            let names: Vec<&str> = call_spans.iter().map(|span| span.name.as_str()).collect();
             let names = names.join(" ").replace("etcdserverpb.", "");
             if names != *expected {
                 missing.push(format!("{call}: {names}"));
             }
-            seen.insert((*call).to_owned(), of_call);
+            by_call.insert((*call).to_owned(), call_spans);
         }
         if missing.is_empty() {
             let unsampled = spans_of_trace(&spans, &trace_id(CALLS.len()))?;
-            if !unsampled.is_empty() || spans.len() != seen.values().map(Vec::len).sum::<usize>() {
+            if !unsampled.is_empty() || spans.len() != by_call.values().map(Vec::len).sum::<usize>()
+            {
                 bail!("unexpected spans: {unsampled:?}, {} in total", spans.len());
             }
-            return Ok(seen);
+            return Ok(by_call);
         }
         if Instant::now() > deadline {
             bail!("spans missing after {SPANS_WAIT:?}: {missing:#?}");
@@ -132,12 +133,12 @@ async fn wait_for_spans(collector: &Collector) -> Result<BTreeMap<String, Vec<Co
 
 /// The spans of one trace, sorted by name, without values that depend on the server or the run.
 fn spans_of_trace(spans: &[Span], trace: &str) -> Result<Vec<ComparedSpan>> {
-    let mut seen = Vec::new();
+    let mut trace_spans = Vec::new();
     for span in spans.iter().filter(|span| hex(&span.trace_id) == trace) {
         let parent_id = hex(&span.parent_span_id);
         let parent = match spans.iter().find(|other| hex(&other.span_id) == parent_id) {
             Some(span) => span.name.clone(),
-            None if parent_id == CLIENT_SPAN => "the client's".to_owned(),
+            None if parent_id == CLIENT_SPAN => "the client's span".to_owned(),
             None => bail!("{} has the unknown parent {parent_id:?}", span.name),
         };
         if span.end_time_unix_nano < span.start_time_unix_nano || span.start_time_unix_nano == 0 {
@@ -145,10 +146,10 @@ fn spans_of_trace(spans: &[Span], trace: &str) -> Result<Vec<ComparedSpan>> {
         }
         let mut attributes = attributes(&span.attributes);
         if let Some(port) = attributes.get_mut("server.port") {
-            "the member's".clone_into(port);
+            "the member's port".clone_into(port);
         }
         let status = span.status.as_ref();
-        seen.push(ComparedSpan {
+        trace_spans.push(ComparedSpan {
             name: span.name.clone(),
             parent,
             kind: span.kind,
@@ -159,8 +160,8 @@ fn spans_of_trace(spans: &[Span], trace: &str) -> Result<Vec<ComparedSpan>> {
                 .filter(|status| *status != (0, String::new())),
         });
     }
-    seen.sort_unstable();
-    Ok(seen)
+    trace_spans.sort_unstable();
+    Ok(trace_spans)
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -171,11 +172,11 @@ fn trace_id(call: usize) -> String {
     format!("{:032x}", 0xabc0_0000 + call)
 }
 
-/// A request in the trace of the named call.
+/// A request in the trace of this call. If the call is not in `CALLS`, the request is not marked as sampled.
 fn traced<T>(call: &str, message: T) -> Result<Request<T>> {
-    let at = CALLS.iter().position(|(name, _)| *name == call);
-    let (at, sampled) = (at.unwrap_or(CALLS.len()), u8::from(at.is_some()));
-    let parent = format!("00-{}-{CLIENT_SPAN}-{sampled:02x}", trace_id(at));
+    let index = CALLS.iter().position(|(name, _)| *name == call);
+    let (index, sampled) = (index.unwrap_or(CALLS.len()), u8::from(index.is_some()));
+    let parent = format!("00-{}-{CLIENT_SPAN}-{sampled:02x}", trace_id(index));
     let mut request = Request::new(message);
     let metadata = request.metadata_mut();
     metadata.insert("traceparent", parent.parse()?);
@@ -214,13 +215,13 @@ async fn make_calls(member: &Connection) -> Result<()> {
         ..Default::default()
     };
     kv.delete_range(traced("delete", delete)?).await?;
-    watch(member).await?;
+    make_watch_call(member).await?;
     let compact = pb::CompactionRequest {
         revision: 2,
         physical: true,
     };
     kv.compact(traced("compact", compact)?).await?;
-    leases(member).await?;
+    make_lease_calls(member).await?;
     let list = pb::MemberListRequest { linearizable: true };
     let mut cluster = member.cluster.clone();
     cluster.member_list(traced("members", list)?).await?;
@@ -262,7 +263,7 @@ async fn drain<T>(mut stream: tonic::Streaming<T>) -> Result<(), Status> {
 }
 
 /// Two watches on one stream. The first is cancelled, the second ends when the client disconnects.
-async fn watch(member: &Connection) -> Result<()> {
+async fn make_watch_call(member: &Connection) -> Result<()> {
     use pb::watch_request::RequestUnion;
     let create = |watch_id, key: &str, range_end: &str| {
         RequestUnion::CreateRequest(pb::WatchCreateRequest {
@@ -275,27 +276,27 @@ async fn watch(member: &Connection) -> Result<()> {
         })
     };
     let cancel = RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id: 7 });
-    let (send, requests) = tokio::sync::mpsc::channel(4);
+    let (sender, requests) = tokio::sync::mpsc::channel(4);
     for union in [create(7, "k", ""), create(8, "a", "\0"), cancel] {
         let request = pb::WatchRequest {
             request_union: Some(union),
         };
-        send.send(request).await?;
+        sender.send(request).await?;
     }
     let requests = tokio_stream::wrappers::ReceiverStream::new(requests);
-    let mut watching = member.watch.clone();
-    let events = watching.watch(traced("watch", requests)?).await?;
+    let mut client = member.watch.clone();
+    let events = client.watch(traced("watch", requests)?).await?;
     let mut events = events.into_inner();
-    let (mut cancelled, mut seen) = (false, 0);
-    while !cancelled || seen == 0 {
+    let (mut cancelled, mut event_count) = (false, 0);
+    while !cancelled || event_count == 0 {
         let response = events.message().await?.context("the watch ended")?;
         cancelled |= response.canceled;
-        seen += response.events.len();
+        event_count += response.events.len();
     }
     Ok(())
 }
 
-async fn leases(member: &Connection) -> Result<()> {
+async fn make_lease_calls(member: &Connection) -> Result<()> {
     let mut lease = member.lease.clone();
     let grant = pb::LeaseGrantRequest { ttl: 60, id: LEASE };
     lease.lease_grant(traced("grant", grant)?).await?;
@@ -313,12 +314,12 @@ mod tests {
 
     #[test]
     fn every_call_has_its_own_trace() {
-        let of = |call| {
+        let header = |call| {
             let request = traced(call, ()).unwrap();
             let parent = request.metadata().get("traceparent").unwrap();
             parent.to_str().unwrap().to_owned()
         };
-        assert!(of("put").ends_with("-01") && of(UNSAMPLED).ends_with("-00"));
-        assert_ne!(of("put"), of("range"));
+        assert!(header("put").ends_with("-01") && header(UNSAMPLED).ends_with("-00"));
+        assert_ne!(header("put"), header("range"));
     }
 }

@@ -107,19 +107,21 @@ async fn alarm_list(runner: &mut ScriptRunner) -> StepResult {
 }
 
 /// Writes until the quota is exceeded. The number of puts depends on the storage format of each
-/// server, so only the sequence is compared: fill, refuse, compact, defragment, disarm, put.
+/// server, so the script does not compare revisions. It compares only these steps: a put is refused, the
+/// client compacts, defragments and disarms the alarm, and then it puts again.
 async fn full_by_writing(runner: &mut ScriptRunner) -> StepResult {
     let value = "v".repeat(1 << 20);
     let pair = &mut runner.pair;
     pair.put_until_refused("fill", value.into(), 64).await?;
-    let alarms = [alarm(AlarmAction::Get, 0, 0), Request::Status];
+    let alarm_reads = [alarm(AlarmAction::Get, 0, 0), Request::Status];
     let disarm = alarm(AlarmAction::Deactivate, FIRST_MEMBER, 1);
-    for request in alarms.clone() {
+    for request in alarm_reads.clone() {
         pair.compare_without_revision(request).await?;
     }
     pair.delete_and_compact("fill").await?;
     let repair = [Request::Defragment, disarm];
-    for request in repair.into_iter().chain(alarms).chain([put("after", "")]) {
+    let requests = repair.into_iter().chain(alarm_reads);
+    for request in requests.chain([put("after", "")]) {
         pair.compare_without_revision(request).await?;
     }
     // The histories of the servers have different lengths.

@@ -37,19 +37,19 @@ fn add_voter(port: u16) -> Request {
     add(&format!("http://127.0.0.1:{port}"), false)
 }
 
-fn remove(at: u64) -> Request {
-    let id = FIRST_MEMBER + at;
+fn remove(member: u64) -> Request {
+    let id = FIRST_MEMBER + member;
     Request::MemberRemove(pb::MemberRemoveRequest { id })
 }
 
-fn promote(at: u64) -> Request {
-    let id = FIRST_MEMBER + at;
+fn promote(member: u64) -> Request {
+    let id = FIRST_MEMBER + member;
     Request::MemberPromote(pb::MemberPromoteRequest { id })
 }
 
-fn update(at: u64, urls: &[&str]) -> Request {
+fn update(member: u64, urls: &[&str]) -> Request {
     Request::MemberUpdate(pb::MemberUpdateRequest {
-        id: FIRST_MEMBER + at,
+        id: FIRST_MEMBER + member,
         peer_ur_ls: urls.iter().map(|url| (*url).to_owned()).collect(),
     })
 }
@@ -137,8 +137,8 @@ async fn downgrade(runner: &mut ScriptRunner) -> StepResult {
     runner.send(Request::Status).await?;
     // The cluster version is 3.6 now, so only 3.5 is a valid target.
     runner.expect_err(validate("3.6"), invalid).await?;
-    let active = "cluster has a downgrade job in progress";
-    runner.expect_err(enable("3.5"), active).await?;
+    let in_progress = "cluster has a downgrade job in progress";
+    runner.expect_err(enable("3.5"), in_progress).await?;
     runner.send(put("a", "1")).await?;
     runner.send(cancel("")).await?;
     runner.send(Request::Status).await?;
@@ -217,8 +217,8 @@ async fn five_members(runner: &mut ScriptRunner) -> StepResult {
 
 async fn bad_peer_urls(runner: &mut ScriptRunner) -> StepResult {
     let error = "given member URLs are invalid";
-    let none = Request::MemberAdd(pb::MemberAddRequest::default());
-    runner.expect_err(none, error).await?;
+    let no_urls = Request::MemberAdd(pb::MemberAddRequest::default());
+    runner.expect_err(no_urls, error).await?;
     for url in [
         "",
         "a:1",
@@ -258,8 +258,8 @@ async fn learners(runner: &mut ScriptRunner) -> StepResult {
             runner.expect_err(request.via(member), error).await?;
         }
     }
-    let learner = move_to(FIRST_MEMBER + 3);
-    runner.expect_err(learner, "bad leader transferee").await?;
+    let request = move_to(FIRST_MEMBER + 3);
+    runner.expect_err(request, "bad leader transferee").await?;
     runner.send(put("with a learner", "1")).await?;
     runner.expect_ok(remove(3).via(2)).await?;
     for change in [remove(3), promote(3), update(3, &["http://127.0.0.1:9"])] {
@@ -282,11 +282,11 @@ async fn more_learners(runner: &mut ScriptRunner) -> StepResult {
 async fn updates(runner: &mut ScriptRunner) -> StepResult {
     runner.sleep(CONNECTED_TIME).await;
     runner.expect_ok(update(1, &["peer-url-1"])).await?;
-    for (at, url, error) in [
+    for (member, url, error) in [
         (1, "peer-url-2", "Peer URLs already exists"),
         (500, "http://127.0.0.1:1", "member not found"),
     ] {
-        runner.expect_err(update(at, &[url]), error).await?;
+        runner.expect_err(update(member, &[url]), error).await?;
     }
     runner.expect_ok(add_learner(1)).await?;
     let both = ["http://127.0.0.1:3", "http://127.0.0.1:2"];
@@ -295,7 +295,7 @@ async fn updates(runner: &mut ScriptRunner) -> StepResult {
     runner.send(put("after", "1")).await.map(drop)
 }
 
-/// A cluster of three members accepts only two more voters if they never start. The cluster keeps
+/// Adds voters that never start. A cluster of three members accepts only two such voters, and keeps
 /// working.
 async fn unstarted_voters(runner: &mut ScriptRunner) -> StepResult {
     runner.sleep(CONNECTED_TIME).await;
@@ -312,8 +312,8 @@ async fn unstarted_voters(runner: &mut ScriptRunner) -> StepResult {
     ] {
         runner.expect_err(request, error).await?;
     }
-    for at in [4, 3] {
-        runner.expect_ok(remove(at).via(2)).await?;
+    for member in [4, 3] {
+        runner.expect_ok(remove(member).via(2)).await?;
         runner.send(members(true)).await?;
     }
     runner.send(put("after", "1")).await.map(drop)

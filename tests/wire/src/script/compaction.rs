@@ -13,9 +13,9 @@ many_versions
 by_revision(1, "--auto-compaction-mode=revision", "--auto-compaction-retention=1") }
 
 async fn write_history(runner: &mut ScriptRunner) -> StepResult {
-    for at in 0..4 {
+    for round in 0..4 {
         for key in ["a", "b", "c"] {
-            runner.send(put(key, &format!("{key}{at}"))).await?;
+            runner.send(put(key, &format!("{key}{round}"))).await?;
         }
         runner.send(delete("b", "")).await?;
     }
@@ -23,10 +23,12 @@ async fn write_history(runner: &mut ScriptRunner) -> StepResult {
 }
 
 async fn bounds(runner: &mut ScriptRunner) -> StepResult {
-    let compacted = "required revision has been compacted";
-    runner.expect_err(compact(-1, false), compacted).await?;
-    let future = "required revision is a future revision";
-    runner.expect_err(compact(2, false), future).await?;
+    let compacted_error = "required revision has been compacted";
+    runner
+        .expect_err(compact(-1, false), compacted_error)
+        .await?;
+    let future_error = "required revision is a future revision";
+    runner.expect_err(compact(2, false), future_error).await?;
     write_history(runner).await?;
     for (revision, physical) in [(5, true), (5, true), (4, false), (0, false), (-1, false)] {
         runner.send(compact(revision, physical)).await?;
@@ -40,8 +42,8 @@ async fn bounds(runner: &mut ScriptRunner) -> StepResult {
 /// The compact revision of a new store is -1, so a compaction at 0 works once.
 async fn compact_at_zero(runner: &mut ScriptRunner) -> StepResult {
     runner.expect_ok(compact(0, true)).await?;
-    let compacted = "required revision has been compacted";
-    runner.expect_err(compact(0, true), compacted).await?;
+    let compacted_error = "required revision has been compacted";
+    runner.expect_err(compact(0, true), compacted_error).await?;
     write_history(runner).await?;
     runner.expect_ok(compact(1, true)).await.map(drop)
 }
@@ -62,8 +64,8 @@ async fn reads_after_compactions(runner: &mut ScriptRunner) -> StepResult {
     Ok(())
 }
 
-/// A compaction keeps a tombstone at exactly its revision, so a watch from there still receives the
-/// delete.
+/// A compaction keeps a tombstone that is exactly at the compact revision. So a watch that starts at this
+/// revision still receives the delete event.
 async fn tombstone_at_the_revision(runner: &mut ScriptRunner) -> StepResult {
     let data = [put("a", "1"), put("b", "1"), delete("a", "")];
     runner.send_all(data).await?;
@@ -98,8 +100,8 @@ async fn hashes(runner: &mut ScriptRunner) -> StepResult {
 
 /// Many versions of one key, with reads at different revisions.
 async fn many_versions(runner: &mut ScriptRunner) -> StepResult {
-    for at in 0..300 {
-        runner.send(put("hot", &at.to_string())).await?;
+    for value in 0..300 {
+        runner.send(put("hot", &value.to_string())).await?;
     }
     runner.send(delete("hot", "")).await?;
     runner.send(put("hot", "recreated")).await?;

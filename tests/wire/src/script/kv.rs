@@ -59,7 +59,7 @@ async fn limits_and_counts(runner: &mut ScriptRunner) -> StepResult {
             runner.send_all(both_reads(all)).await?;
         }
     }
-    // Pages as kube-apiserver reads them: at one revision, and each later page starts right after a key.
+    // Reads pages like kube-apiserver: all pages have the same revision, and each later page starts right after a key.
     for start in ["\0", "a/1\0", "b/1\0"] {
         let page = pb::RangeRequest {
             limit: 3,
@@ -144,7 +144,7 @@ async fn filters(runner: &mut ScriptRunner) -> StepResult {
     Ok(())
 }
 
-/// `keys_only` returns no values. It returns lease ids only if the range is sorted by value.
+/// With `keys_only`, the response has no values. It has lease ids only if the range is sorted by value.
 async fn keys_only(runner: &mut ScriptRunner) -> StepResult {
     let data = [grant(7, 600), leased_put("a", 7), put("b", "0")];
     runner.send_all(data).await?;
@@ -187,8 +187,8 @@ async fn put_options(runner: &mut ScriptRunner) -> StepResult {
     ] {
         runner.expect_err(Request::Put(put), error).await?;
     }
-    let missing = "requested lease not found";
-    runner.expect_err(leased_put("a", 5), missing).await?;
+    let lease_error = "requested lease not found";
+    runner.expect_err(leased_put("a", 5), lease_error).await?;
     let leased = pb::PutRequest {
         lease: 5,
         prev_kv: true,

@@ -12,7 +12,7 @@ scripts! { ttl_limits ids attach_and_detach revoke_is_one_revision expiry_is_one
 keep_alive order_of_leases keep_alive_through_followers(3)
 longer_elections(1, "--heartbeat-interval=300", "--election-timeout=3000") }
 
-const MISSING: &str = "requested lease not found";
+const NOT_FOUND: &str = "requested lease not found";
 
 /// The minimum TTL depends on the election timeout; the maximum is constant.
 async fn ttl_limits(runner: &mut ScriptRunner) -> StepResult {
@@ -47,9 +47,9 @@ async fn ids(runner: &mut ScriptRunner) -> StepResult {
     for id in [0, 5, -5] {
         runner.send(time_to_live(id)).await?;
         runner.send(keep_alives(&[id])).await?;
-        runner.expect_err(revoke(id), MISSING).await?;
+        runner.expect_err(revoke(id), NOT_FOUND).await?;
         let put = leased_put("a", id + 1000);
-        runner.expect_err(put, MISSING).await?;
+        runner.expect_err(put, NOT_FOUND).await?;
     }
     runner.send(Request::LeaseLeases).await.map(drop)
 }
@@ -93,7 +93,7 @@ async fn revoke_is_one_revision(runner: &mut ScriptRunner) -> StepResult {
         runner.send(leased_put(key, 1)).await?;
     }
     runner.send_all([revoke(1), get("k1")]).await?;
-    runner.expect_err(revoke(1), MISSING).await?;
+    runner.expect_err(revoke(1), NOT_FOUND).await?;
     runner.send(hash(0)).await.map(drop)
 }
 

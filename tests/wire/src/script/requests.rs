@@ -80,7 +80,7 @@ pub fn delete(key: &str, end: &str) -> Request {
     })
 }
 
-/// A txn without compares, so `success` is executed.
+/// A txn without compares, so the server always executes the `success` branch.
 pub fn txn(success: Vec<pb::RequestOp>, failure: Vec<pb::RequestOp>) -> Request {
     Request::Txn(pb::TxnRequest {
         success,

@@ -31,6 +31,7 @@ fn nested(operations: Operations) -> pb::RequestOp {
     nested_txn(operations, vec![])
 }
 
+/// A txn that has only a `success` branch.
 fn then(success: Operations) -> Request {
     txn(success, vec![])
 }
@@ -74,7 +75,7 @@ async fn duplicate_keys(runner: &mut ScriptRunner) -> StepResult {
 
 async fn operation_limits(runner: &mut ScriptRunner) -> StepResult {
     let gets = |count: usize| vec![get("a"); count];
-    let wide = |count: usize| {
+    let txn_of_size = |count: usize| {
         let compare = pb::Compare {
             key: bytes("a"),
             ..Default::default()
@@ -85,11 +86,11 @@ async fn operation_limits(runner: &mut ScriptRunner) -> StepResult {
             compare: vec![compare; count],
         })
     };
-    runner.expect_ok(wide(128)).await?;
+    runner.expect_ok(txn_of_size(128)).await?;
     let error = "too many operations in txn request";
-    runner.expect_err(wide(129), error).await?;
+    runner.expect_err(txn_of_size(129), error).await?;
     // The limit of a nested transaction is the limit of its parent minus the parent's own operations.
-    // Siblings do not share this limit: each of them can use all of it.
+    // Nested transactions with the same parent do not share this limit: each one has the full limit.
     for (outer, inner) in [
         (127, 1),
         (126, 2),
@@ -127,7 +128,7 @@ async fn compares(runner: &mut ScriptRunner) -> StepResult {
         Some(TargetUnion::Value(bytes(""))),
         Some(TargetUnion::Lease(5)),
     ];
-    let when = |compare| {
+    let txn_with = |compare| {
         Request::Txn(pb::TxnRequest {
             compare: vec![compare],
             ..Default::default()
@@ -143,8 +144,8 @@ async fn compares(runner: &mut ScriptRunner) -> StepResult {
     ] {
         for target in 0..5 {
             for result in 0..4 {
-                // The eight values are sent in separate transactions, because the response only
-                // says whether all compares matched.
+                // Each compare is sent in its own transaction, because a response only says
+                // whether all compares matched.
                 let compares = unions.clone().map(|target_union| pb::Compare {
                     key: bytes(key),
                     range_end: bytes(end),
@@ -152,11 +153,11 @@ async fn compares(runner: &mut ScriptRunner) -> StepResult {
                     result,
                     target_union,
                 });
-                runner.send_all(compares.map(when)).await?;
+                runner.send_all(compares.map(txn_with)).await?;
             }
         }
     }
-    let without_key = when(pb::Compare::default());
+    let without_key = txn_with(pb::Compare::default());
     runner.expect_err(without_key, "key is not provided").await
 }
 
@@ -210,15 +211,15 @@ async fn all_or_nothing(runner: &mut ScriptRunner) -> StepResult {
 
 async fn checks_of_both_branches(runner: &mut ScriptRunner) -> StepResult {
     let unset = pb::RequestOp { request: None };
-    let sorted = Request::Range(pb::RangeRequest {
+    let invalid_sort = Request::Range(pb::RangeRequest {
         sort_order: 7,
         ..requests::range("a", "")
     });
-    let valued = Request::Put(pb::PutRequest {
+    let ignored_value = Request::Put(pb::PutRequest {
         ignore_value: true,
         ..put_fields("a", "1")
     });
-    let leased = Request::Put(pb::PutRequest {
+    let ignored_lease = Request::Put(pb::PutRequest {
         ignore_lease: true,
         lease: 1,
         ..put_fields("a", "1")
@@ -228,9 +229,9 @@ async fn checks_of_both_branches(runner: &mut ScriptRunner) -> StepResult {
         (get(""), "key is not provided"),
         (put(""), "key is not provided"),
         (delete("", ""), "key is not provided"),
-        (op(sorted), "invalid sort option"),
-        (op(valued), "value is provided"),
-        (op(leased), "lease is provided"),
+        (op(invalid_sort), "invalid sort option"),
+        (op(ignored_value), "value is provided"),
+        (op(ignored_lease), "lease is provided"),
     ] {
         for bad in [nested_txn(vec![], vec![bad.clone()]), bad] {
             runner.expect_err(then(vec![bad.clone()]), error).await?;
@@ -242,14 +243,14 @@ async fn checks_of_both_branches(runner: &mut ScriptRunner) -> StepResult {
 
 /// The compares of a nested transaction see the store as it was before the outermost transaction began.
 async fn nested_compares_come_first(runner: &mut ScriptRunner) -> StepResult {
-    let missing = pb::Compare {
+    let key_is_missing = pb::Compare {
         key: bytes("k"),
         target: 1,
         target_union: Some(TargetUnion::CreateRevision(0)),
         ..pb::Compare::default()
     };
     let inner = op(Request::Txn(pb::TxnRequest {
-        compare: vec![missing],
+        compare: vec![key_is_missing],
         success: vec![get("k")],
         failure: vec![delete("k", "")],
     }));
@@ -257,12 +258,12 @@ async fn nested_compares_come_first(runner: &mut ScriptRunner) -> StepResult {
     runner.send_all([outer.clone(), outer]).await
 }
 
-/// One put inside many nested transactions. Mainstay accepts at most 40 levels, etcd more. Both refuse 129.
+/// One put inside many nested transactions. Mainstay accepts at most 40 levels, etcd more. Both refuse 129 levels.
 async fn depth(runner: &mut ScriptRunner) -> StepResult {
-    let put_in = |levels| deep(requests::put("d", "v"), levels);
-    runner.expect_ok(put_in(20)).await?;
-    runner.expect_ok(put_in(40)).await?;
+    let nested_put = |levels| deep(requests::put("d", "v"), levels);
+    runner.expect_ok(nested_put(20)).await?;
+    runner.expect_ok(nested_put(40)).await?;
     let error = "too many operations in txn request";
-    runner.expect_err(put_in(129), error).await?;
+    runner.expect_err(nested_put(129), error).await?;
     runner.send(requests::get("d")).await.map(drop)
 }

@@ -22,7 +22,7 @@ fn without_and_with_previous(create: pb::WatchCreateRequest) -> [Request; 2] {
     [watch(1, create), watch(1, with_previous)]
 }
 
-/// Writes the numbers below `count` to the keys in turn.
+/// Puts the values 0 to `count - 1`. Each put uses the next key; after the last key comes the first again.
 async fn put_numbers(runner: &mut ScriptRunner, keys: &[&str], count: usize) -> StepResult {
     for (number, key) in (0..count).zip(keys.iter().cycle()) {
         runner.send(put(key, &number.to_string())).await?;
@@ -111,8 +111,8 @@ async fn events_of_one_revision(runner: &mut ScriptRunner) -> StepResult {
         start_revision: 2,
         ..create_with_previous("a", "z")
     };
-    let previous = create_with_previous("a", "z");
-    runner.send(watch(1, previous)).await?;
+    let with_previous = create_with_previous("a", "z");
+    runner.send(watch(1, with_previous)).await?;
     runner.send(watch(2, fragmented)).await?;
     for order in [["d", "b", "c", "a"], ["a", "c", "b", "d"]] {
         let puts = order.map(|key| op(put(key, "v")));
@@ -136,7 +136,7 @@ async fn long_catch_up(runner: &mut ScriptRunner) -> StepResult {
     runner.send(watch(2, past)).await.map(drop)
 }
 
-/// A delete of several large values, whose events exceed the maximum size of a message.
+/// One request deletes several large values. Together, its events exceed the maximum size of a message.
 async fn large_revision(runner: &mut ScriptRunner) -> StepResult {
     let whole = create_with_previous("big", "bih");
     let fragmented = pb::WatchCreateRequest {
@@ -169,7 +169,7 @@ async fn manual_progress(runner: &mut ScriptRunner) -> StepResult {
         runner.send(put("a", &at.to_string())).await?;
         runner.send(progress(1)).await?;
     }
-    // A watch that starts at a future revision delays the response until that revision is reached.
+    // If a watch starts at a future revision, progress requests get no response until the store reaches that revision.
     let (past, future) = (create_from(2, "a", ""), create_from(30, "a", ""));
     for request in [put("elsewhere", "1"), watch(1, past), watch(1, future)] {
         runner.send_all([request, progress(1)]).await?;
@@ -189,7 +189,7 @@ async fn after_compaction(runner: &mut ScriptRunner) -> StepResult {
     runner.send_all(changes).await
 }
 
-/// Watches on a key that is created and deleted several times. After a watch is cancelled, it gets no late events.
+/// A watched key is created and deleted several times. After a watch is cancelled, it gets no late events.
 async fn late_events(runner: &mut ScriptRunner) -> StepResult {
     for (stream, end) in [(1, ""), (2, "\0")] {
         let create = create_with_previous("k", end);
@@ -208,15 +208,15 @@ async fn late_events(runner: &mut ScriptRunner) -> StepResult {
 /// An idle watch with `progress_notify` gets progress responses with its own watch id and the current
 /// revision. A watch without this option gets none, nor does a watch that starts at a future revision.
 async fn automatic_progress(runner: &mut ScriptRunner) -> StepResult {
-    let notified = pb::WatchCreateRequest {
+    let with_progress = pb::WatchCreateRequest {
         progress_notify: true,
         ..create("a", "")
     };
     let future = pb::WatchCreateRequest {
         start_revision: 1000,
-        ..notified.clone()
+        ..with_progress.clone()
     };
-    for (stream, create) in (1..).zip([notified, create("a", ""), future]) {
+    for (stream, create) in (1..).zip([with_progress, create("a", ""), future]) {
         runner.send(watch(stream, create)).await?;
     }
     runner.send(put("elsewhere", "1")).await?;

@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::outcome::excerpt;
 use crate::target::Connection;
 
-/// The comparison also covers the keys and the hash at each of this many revisions before the latest one.
+/// How many revisions before the latest one are compared too. For each, the keys and the hash are compared.
 const PAST_REVISIONS: i64 = 24;
 
 /// The contents of a store, as a client sees them.
@@ -25,22 +25,22 @@ impl Contents {
     /// Reads the contents from the first member, with linearizable reads.
     pub async fn read(cluster: &Cluster) -> Result<Contents> {
         let mut connection = cluster.connect(0).await?;
-        let all = range(&mut connection, 0).await?;
-        let revision = all.header.as_ref().map_or(0, |header| header.revision);
+        let all_keys = range(&mut connection, 0).await?;
+        let revision = all_keys.header.as_ref().map_or(0, |header| header.revision);
         let latest = hash(&mut connection, 0).await?;
         let (hash, compact_revision) = (latest.hash, latest.compact_revision);
         let mut contents = Contents {
             revision,
-            count: all.count,
+            count: all_keys.count,
             hash,
             compact_revision,
             lines: vec![
                 format!("revision {revision}, compacted to {compact_revision}"),
-                format!("{:?}", all.kvs),
+                format!("{:?}", all_keys.kvs),
             ],
         };
         for past in (revision - PAST_REVISIONS).max(1)..=revision {
-            contents.add_past(&mut connection, past).await?;
+            contents.add_past_revision(&mut connection, past).await?;
         }
         contents.add_leases(&mut connection).await?;
         let alarms = connection.maintenance.alarm(pb::AlarmRequest::default());
@@ -50,7 +50,11 @@ impl Contents {
         Ok(contents)
     }
 
-    async fn add_past(&mut self, connection: &mut Connection, revision: i64) -> Result<()> {
+    async fn add_past_revision(
+        &mut self,
+        connection: &mut Connection,
+        revision: i64,
+    ) -> Result<()> {
         let line = match range(connection, revision).await {
             Ok(found) => format!("{:?} {}", found.kvs, found.count),
             Err(error) => format!("{error:#}"),

@@ -19,15 +19,18 @@ const ALARM_WAIT: Duration = Duration::from_secs(30);
 const DIFFERENT_MEMBER: usize = 2;
 const DIFFERENT_NAME: &str = "m2";
 
-/// Every second, the leader compares the hashes of all members. For Mainstay, this case also checks that the
-/// member with different data refuses to start with `InitialCorruptCheck`.
+/// Every second, the leader compares the hashes of all members. For Mainstay, this case also checks
+/// `InitialCorruptCheck`: with this feature gate, the member with different data must refuse to start.
 pub async fn found_periodically(tools: &Tools) -> Result<()> {
     for product in [Product::Etcd, Product::Mainstay] {
         let flags = ["--corrupt-check-time=1s"];
         let mut cluster = start_with_difference(tools, product, &flags).await?;
-        let reported = wait_for_alarm(&cluster).await?;
+        let name = wait_for_alarm(&cluster).await?;
         if product == Product::Mainstay {
-            ensure!(reported == DIFFERENT_NAME, "the alarm names {reported}");
+            ensure!(
+                name == DIFFERENT_NAME,
+                "the alarm is for the wrong member: {name}"
+            );
             check_start_refused(&mut cluster).await?;
         }
     }
@@ -45,8 +48,11 @@ pub async fn found_after_compaction(tools: &Tools) -> Result<()> {
         let mut client = connect(&cluster, None).await?;
         client.put("k", "", None).await?;
         fill::compact(&mut client, 0).await?;
-        let reported = wait_for_alarm(&cluster).await?;
-        ensure!(reported == DIFFERENT_NAME, "{product:?} names {reported}");
+        let name = wait_for_alarm(&cluster).await?;
+        ensure!(
+            name == DIFFERENT_NAME,
+            "{product:?} raised the alarm for the wrong member: {name}"
+        );
     }
     Ok(())
 }
@@ -88,33 +94,34 @@ async fn wait_for_alarm(cluster: &Cluster) -> Result<String> {
     .await?;
     let alarm = alarms.first().context("no alarm")?;
     let expected = i32::from(pb::AlarmType::Corrupt);
-    ensure!(alarm.alarm == expected, "{alarm:?}");
+    ensure!(alarm.alarm == expected, "expected CORRUPT: {alarm:?}");
     let mut client = connect(cluster, None).await?;
     match client.put("k", "", None).await {
         Err(Error::GRpcStatus(status)) if status.code() == Code::DataLoss => {}
-        other => bail!("a write after the alarm: {other:?}"),
+        other => bail!("expected DataLoss for a write after the alarm: {other:?}"),
     }
     let read = client.get("k", None).await;
     read.context("a read after the alarm")?;
     let list = client.member_list().await?;
     let mut members = list.members().iter();
-    let named = members.find(|member| member.id() == alarm.member_id);
-    let named = named.with_context(|| format!("the alarm of an unknown member: {alarm:?}"))?;
-    Ok(named.name().to_owned())
+    let member = members.find(|member| member.id() == alarm.member_id);
+    let member = member.with_context(|| format!("the alarm of an unknown member: {alarm:?}"))?;
+    Ok(member.name().to_owned())
 }
 
-/// Restarts the member with different data, with `InitialCorruptCheck`. It must log the reason and exit.
+/// Restarts the member that has different data, and enables `InitialCorruptCheck`. The member must log the
+/// inconsistency and exit.
 async fn check_start_refused(cluster: &mut Cluster) -> Result<()> {
-    let restart_with_check = |peer: &mut Member| {
-        peer.kill()?;
-        peer.set_flags(["--feature-gates=InitialCorruptCheck=true".to_owned()]);
-        peer.start()
+    let restart_with_check = |member: &mut Member| {
+        member.kill()?;
+        member.set_flags(["--feature-gates=InitialCorruptCheck=true".to_owned()]);
+        member.start()
     };
-    let peer = &mut cluster.members[DIFFERENT_MEMBER];
-    restart_with_check(peer)?;
-    let exited = peer.wait_exit(ALARM_WAIT, tokio::time::sleep).await;
-    let status = exited.context("the member with different data serves clients")?;
-    let log = peer.log_tail(5);
+    let member = &mut cluster.members[DIFFERENT_MEMBER];
+    restart_with_check(member)?;
+    let exited = member.wait_exit(ALARM_WAIT, tokio::time::sleep).await;
+    let status = exited.context("the member with different data did not exit")?;
+    let log = member.log_tail(5);
     ensure!(
         status.code() == Some(1) && log.contains("found data inconsistency with peers"),
         "{status}: {log}"

@@ -6,7 +6,7 @@ use etcd_client::{
 use super::connect;
 use crate::cluster::Cluster;
 
-/// The ids of the granted leases. One of them uses the second highest bit.
+/// The ids of the granted leases. One id is very large: its highest bit below the sign bit is set.
 const LEASES: [i64; 3] = [7, 0x7000_0000_0000_0001, 99];
 /// TTL of the leases in seconds, longer than any case takes.
 const TTL: i64 = 5000;
@@ -59,7 +59,7 @@ pub async fn write_more(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Writes `keys` keys, a quarter of them twice.
+/// Writes this number of keys, and writes a quarter of them again. Then compacts the store.
 pub async fn write_keys(cluster: &Cluster, keys: usize) -> Result<()> {
     let mut client = connect(cluster, None).await?;
     for (count, bytes) in [(keys, 120), (keys / 4, 60)] {
@@ -89,11 +89,12 @@ fn txn(put: &[usize], delete: &[usize]) -> Txn {
     Txn::new().and_then(puts.chain(deletes).collect::<Vec<_>>())
 }
 
-/// Compacts the store, except for its latest `kept` revisions.
-pub async fn compact(client: &mut Client, kept: i64) -> Result<()> {
+/// Compacts the store at its latest revision minus `kept_revisions`.
+pub async fn compact(client: &mut Client, kept_revisions: i64) -> Result<()> {
     let response = client.get("last", None).await?;
     let latest = response.header().context("no header")?.revision();
     let options = CompactionOptions::new().with_physical();
-    client.compact(latest - kept, Some(options)).await?;
+    let revision = latest - kept_revisions;
+    client.compact(revision, Some(options)).await?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `mainstay inspect` shows the contents of a stopped member's directory, also if parts of it are
+//! `mainstay inspect` shows the contents of a stopped member's directory, even if parts of it are
 //! damaged.
 
 use std::fs::{self, File};
@@ -20,15 +20,15 @@ pub async fn run(tools: &Tools) -> Result<()> {
     fill::write_all_kinds(&cluster).await?;
     let response = connect(&cluster, None).await?.get("k", None).await?;
     let dir = cluster.data_dir(0);
-    let running = tools.inspect("db", &dir).await?;
+    let refusal = tools.inspect("db", &dir).await?;
     ensure!(
-        running.code() == Some(1) && running.stderr.contains("stop the member first"),
-        "{running:?}"
+        refusal.code() == Some(1) && refusal.stderr.contains("stop the member first"),
+        "{refusal:?}"
     );
     stop(&mut cluster.members[0]).await?;
     check_output(tools, &dir, response.header().context("no header")?).await?;
-    let before = tools.inspect("wal", &dir).await?.stdout;
-    check_damaged_log(tools, &dir, &before).await?;
+    let intact_output = tools.inspect("wal", &dir).await?.stdout;
+    check_damaged_log(tools, &dir, &intact_output).await?;
     check_damaged_manifest(tools, &dir).await?;
     check_damaged_store(tools, &dir).await
 }
@@ -50,7 +50,7 @@ async fn check_output(tools: &Tools, dir: &Path, header: &ResponseHeader) -> Res
     let identity = format!("this is member {member:x} of cluster {cluster:x}");
     expect_parts(&members, [identity.as_str()])?;
     for output in [wal, db, members] {
-        let is_intact = output.code() == Some(0) && damages(&output) == 0;
+        let is_intact = output.code() == Some(0) && damage_count(&output) == 0;
         ensure!(is_intact, "{output:?}");
     }
     Ok(())
@@ -66,34 +66,35 @@ fn expect_parts<'a>(
     Ok(())
 }
 
-/// The number of damages that `inspect` reports.
-fn damages(output: &CommandOutput) -> usize {
+/// The number of damaged places that `inspect` reports.
+fn damage_count(output: &CommandOutput) -> usize {
     output.stdout.matches("DAMAGED").count()
 }
 
-/// Changes one bit in a record of the log, and later one in the segment header. `before` is the output of
-/// `inspect wal` for the intact log.
-async fn check_damaged_log(tools: &Tools, dir: &Path, before: &str) -> Result<()> {
+/// Changes one bit in a record of the log, and then a bit in the segment header. `intact_output` is the output
+/// of `inspect wal` before these changes.
+async fn check_damaged_log(tools: &Tools, dir: &Path, intact_output: &str) -> Result<()> {
     let file = open_newest(&dir.join("member/wal"), "wal")?;
     // This offset is inside a record: the second batch begins at `2 * PAGE`, and its records begin 40 bytes later.
     flip_bit(&file, 2 * PAGE + 60)?;
     let damaged = tools.inspect("wal", dir).await?;
-    let is_reported = damaged.code() == Some(1) && damages(&damaged) == 1;
+    let is_reported = damaged.code() == Some(1) && damage_count(&damaged) == 1;
     ensure!(is_reported, "{damaged:?}");
-    let lost = before.lines().count() - damaged.stdout.lines().count();
+    let lost = intact_output.lines().count() - damaged.stdout.lines().count();
     ensure!(lost < 10, "{lost} lines are missing");
     flip_bit(&file, 2 * PAGE + 60)?;
     // `inspect` needs only the generation from the segment header, and each batch has a copy of the generation.
     flip_bit(&file, 9)?;
     let without_header = tools.inspect("wal", dir).await?;
-    let entries = |text: &str| text.matches("entry ").count();
+    let entry_count = |text: &str| text.matches("entry ").count();
     ensure!(
-        without_header.code() == Some(1) && entries(&without_header.stdout) == entries(before),
+        without_header.code() == Some(1)
+            && entry_count(&without_header.stdout) == entry_count(intact_output),
         "{without_header:?}"
     );
     flip_bit(&file, 9)?;
     let again = tools.inspect("wal", dir).await?;
-    ensure!(again.stdout == before, "`inspect` changed the log");
+    ensure!(again.stdout == intact_output, "`inspect` changed the log");
     Ok(())
 }
 
@@ -104,7 +105,7 @@ async fn check_damaged_manifest(tools: &Tools, dir: &Path) -> Result<()> {
     let original = fs::read(&current)?;
     fs::write(&current, "nothing")?;
     let damaged = tools.inspect("db --records", dir).await?;
-    let is_reported = damaged.code() == Some(1) && damages(&damaged) == 1;
+    let is_reported = damaged.code() == Some(1) && damage_count(&damaged) == 1;
     ensure!(is_reported, "{damaged:?}");
     expect_parts(&damaged, before.lines())?;
     let members = tools.inspect("members", dir).await?;
@@ -125,7 +126,7 @@ async fn check_damaged_store(tools: &Tools, dir: &Path) -> Result<()> {
     let table = open_newest(&dir.join("member/store/db-000001"), "sst")?;
     flip_bit(&table, 100)?;
     let damaged = tools.inspect("db --records", dir).await?;
-    let is_reported = damaged.code() == Some(1) && damages(&damaged) > 0;
+    let is_reported = damaged.code() == Some(1) && damage_count(&damaged) > 0;
     ensure!(is_reported, "{damaged:?}");
     expect_parts(&tools.inspect("members", dir).await?, ["log, entry "])
 }

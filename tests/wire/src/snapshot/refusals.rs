@@ -38,15 +38,16 @@ pub async fn run(tools: &Tools) -> Result<()> {
     let mut status = tools.command("snapshot status");
     let status = status.arg(scratch.join("nothing.db"));
     expect_error("status of a missing file", status, "nothing.db").await?;
-    let unused = format!("127.0.0.1:{}", free_port()?);
+    let address = format!("127.0.0.1:{}", free_port()?);
     let mut save = tools.command("snapshot save --endpoints");
-    let save = save.arg(&unused).arg(scratch.join("x.db"));
-    expect_error("save without a server", save, &unused).await?;
+    let save = save.arg(&address).arg(scratch.join("x.db"));
+    expect_error("save without a server", save, &address).await?;
     ensure!(is_empty(&scratch)?, "a failed backup was not removed");
     Ok(())
 }
 
-/// Name, content of the backup, flags, and a part of the error.
+/// The name of the case, the content of the backup, the flags of the restore, and a part of the expected error.
+/// In a name, "unchecked" means that the restore skips the hash check.
 type RefusedRestore = (&'static str, Vec<u8>, &'static [&'static str], &'static str);
 
 fn refused_restores(valid: &[u8]) -> Vec<RefusedRestore> {
@@ -61,25 +62,35 @@ fn refused_restores(valid: &[u8]) -> Vec<RefusedRestore> {
         bytes[at] ^= 1;
         bytes
     };
-    let mut pages = valid.to_vec();
-    pages[8192..].fill(0xff);
+    let mut only_metas = valid.to_vec();
+    only_metas[8192..].fill(0xff);
     vec![
         ("empty", Vec::new(), &[], "missing hash"),
         ("no hash", cut(size - 32), &[], "missing hash"),
-        ("other hash", flipped(size - 1), &[], "expected sha256"),
-        ("flipped row", flipped(size - 5000), &[], "expected sha256"),
-        ("cut", cut(half), &[], "missing hash"),
-        ("cut, unchecked", cut(half), skip, "damaged"),
-        ("no metas, unchecked", vec![0; size], skip, "damaged"),
-        ("no pages, unchecked", pages, skip, "damaged"),
+        ("wrong hash", flipped(size - 1), &[], "expected sha256"),
+        ("flipped bit", flipped(size - 5000), &[], "expected sha256"),
+        ("first half", cut(half), &[], "missing hash"),
+        ("first half, unchecked", cut(half), skip, "damaged"),
+        ("only zeros, unchecked", vec![0; size], skip, "damaged"),
+        ("only meta pages, unchecked", only_metas, skip, "damaged"),
         ("text, unchecked", b"no database".to_vec(), skip, "damaged"),
-        ("no bump", cut(size), mark, "--mark-compacted required"),
-        ("other name", cut(size), &["--name=x"], "local name"),
-        ("other URL", cut(size), other_url, "--initial-cluster has"),
+        (
+            "mark-compacted without a revision bump",
+            cut(size),
+            mark,
+            "--mark-compacted required",
+        ),
+        ("other member name", cut(size), &["--name=x"], "local name"),
+        (
+            "other peer URL",
+            cut(size),
+            other_url,
+            "--initial-cluster has",
+        ),
     ]
 }
 
-/// Runs a command. It must print one error line that contains this text, and exit with code 1.
+/// Runs a command. It must print one error line that contains `expected`, and exit with code 1.
 async fn expect_error(name: &str, command: &mut Command, expected: &str) -> Result<()> {
     let output = command::run(command, "", command::LIMIT).await?;
     let is_expected = output.stderr.contains(expected) && output.stderr.lines().count() == 1;

@@ -60,16 +60,16 @@ impl Files {
 }
 
 pub async fn run(tools: &Tools) -> Result<()> {
-    let (first, backup) = start_with_backup(tools, Product::Mainstay).await?;
+    let (source, backup) = start_with_backup(tools, Product::Mainstay).await?;
     let expected = restored_contents(tools, &backup).await?;
     let files = Files {
         backup,
-        snapshot: first.dir().join("snapshot.db"),
-        intent: first.dir().join("intent.json"),
+        snapshot: source.dir().join("snapshot.db"),
+        intent: source.dir().join("intent.json"),
     };
     let port = free_port()?;
     let plan = plan(tools, &files, port);
-    let started = Cluster::start_prepared(&plan, async |member| {
+    let start = Cluster::start_prepared(&plan, async |member| {
         files.write_damaged_snapshot()?;
         files.write_intent(member)
     });
@@ -77,42 +77,42 @@ pub async fn run(tools: &Tools) -> Result<()> {
         wait_until_not_ready(port, "expected sha256").await?;
         files.write_snapshot()
     };
-    let (mut second, ()) = tokio::try_join!(started, replace_snapshot)?;
-    expected.compare_with(&second, "first start").await?;
+    let (mut target, ()) = tokio::try_join!(start, replace_snapshot)?;
+    expected.compare_with(&target, "first start").await?;
     wait_until_deleted(&files.snapshot).await?;
     // Now the member must keep its own data, even if the intent is unchanged and a snapshot exists
     // again.
-    fill::write_more(&second).await?;
-    let before = Contents::read(&second).await?;
+    fill::write_more(&target).await?;
+    let before = Contents::read(&target).await?;
     files.write_snapshot()?;
-    restart(&mut second).await?;
-    before.compare_with(&second, "after a restart").await?;
+    restart(&mut target).await?;
+    before.compare_with(&target, "after a restart").await?;
     wait_until_deleted(&files.snapshot).await
 }
 
 /// The volume has space for the snapshot, but not for the restored data. The member tries again when
 /// the volume has grown.
 pub async fn on_small_volume(tools: &Tools) -> Result<()> {
-    let (first, backup) = start_with_backup(tools, Product::Mainstay).await?;
+    let (source, backup) = start_with_backup(tools, Product::Mainstay).await?;
     let expected = restored_contents(tools, &backup).await?;
     let bytes = fs::metadata(&backup)?.len() + TOO_LITTLE_BYTES;
-    let volume = Disk::mount(&first.dir().join("volume"), bytes)?;
+    let volume = Disk::mount(&source.dir().join("volume"), bytes)?;
     let files = Files {
         backup,
         snapshot: volume.path().join("snapshot.db"),
-        intent: first.dir().join("intent.json"),
+        intent: source.dir().join("intent.json"),
     };
     files.write_snapshot()?;
     let port = free_port()?;
     let data_dir = volume.path().join("data");
     let plan = plan(tools, &files, port).flag(format!("--data-dir={}", data_dir.display()));
-    let started = Cluster::start_prepared(&plan, async |member| files.write_intent(member));
+    let start = Cluster::start_prepared(&plan, async |member| files.write_intent(member));
     let enlarge = async {
         wait_until_not_ready(port, "No space left on device").await?;
         volume.resize(ENOUGH_BYTES)
     };
-    let (second, ()) = tokio::try_join!(started, enlarge)?;
-    expected.compare_with(&second, "restored").await
+    let (target, ()) = tokio::try_join!(start, enlarge)?;
+    expected.compare_with(&target, "restored").await
 }
 
 /// The contents that `mainstay snapshot restore` creates from the backup, with `BUMP_FLAGS`.

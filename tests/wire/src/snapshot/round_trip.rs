@@ -1,5 +1,5 @@
-//! Restores a backup from etcd to Mainstay and back, with many keys, leases and users. The contents
-//! must always be the same, and users must be able to log in.
+//! Restores a backup of etcd in Mainstay, and then a backup of Mainstay in etcd. The data has many keys,
+//! leases and users. The contents must always be the same, and users must be able to log in.
 
 use anyhow::{Context, Result, bail, ensure};
 use etcd_client::{Error, LeaseGrantOptions, PutOptions};
@@ -22,19 +22,23 @@ pub async fn run(tools: &Tools, keys: usize) -> Result<()> {
     create_users(&first).await?;
     check_logins(&first).await.context("etcd")?;
     let before = Contents::read(&first).await?;
-    ensure!(before.count >= keys as i64, "{} keys", before.count);
-    let out = first.dir().join("out.db");
-    tools.save(&first, &out).await?;
-    tools.compare_status(&out, &before).await?;
+    ensure!(
+        before.count >= keys as i64,
+        "etcd has only {} of {keys} keys",
+        before.count
+    );
+    let etcd_backup = first.dir().join("out.db");
+    tools.save(&first, &etcd_backup).await?;
+    tools.compare_status(&etcd_backup, &before).await?;
 
-    let second = start_restored(tools, Product::Mainstay, 1, &out, &[]).await?;
+    let second = start_restored(tools, Product::Mainstay, 1, &etcd_backup, &[]).await?;
     before.compare_with(&second, "in Mainstay").await?;
     check_logins(&second).await.context("Mainstay")?;
-    let back = second.dir().join("back.db");
-    tools.save(&second, &back).await?;
-    tools.compare_status(&back, &before).await?;
+    let our_backup = second.dir().join("back.db");
+    tools.save(&second, &our_backup).await?;
+    tools.compare_status(&our_backup, &before).await?;
 
-    let third = start_restored(tools, Product::Etcd, 1, &back, &[]).await?;
+    let third = start_restored(tools, Product::Etcd, 1, &our_backup, &[]).await?;
     before.compare_with(&third, "back in etcd").await?;
     check_logins(&third).await.context("etcd again")
 }
@@ -70,7 +74,7 @@ pub async fn check_logins(cluster: &Cluster) -> Result<()> {
         connect(cluster, user).await.context(name)?;
         match connect(cluster, Some((name, "wrong"))).await.err() {
             Some(Error::GRpcStatus(status)) if status.code() == Code::InvalidArgument => {}
-            other => bail!("{name} with a wrong password: {other:?}"),
+            other => bail!("expected InvalidArgument for a wrong password of {name}: {other:?}"),
         }
     }
     let mut root = connect(cluster, Some(USERS[0])).await?;

@@ -1,4 +1,4 @@
-//! Checks the messages of a snapshot stream. Both servers must follow the same rules.
+//! Checks the messages of a snapshot stream. etcd and Mainstay must follow the same rules.
 
 use anyhow::{Context, Result, ensure};
 use mainstay_proto::etcdserverpb as pb;
@@ -34,24 +34,34 @@ async fn messages(cluster: &Cluster) -> Result<Vec<pb::SnapshotResponse>> {
 }
 
 fn check(messages: &[pb::SnapshotResponse]) -> Result<()> {
-    let (checksum, data) = messages.split_last().context("no message")?;
-    let (last, full) = data.split_last().context("no data")?;
+    let (checksum, data) = messages.split_last().context("the stream is empty")?;
+    let (last, earlier) = data.split_last().context("no message has data")?;
     let size = checksum.blob.len();
     ensure!(size == CHECKSUM_BYTES, "the checksum has {size} bytes");
-    ensure!(full.len() > 8, "{} messages", full.len());
+    ensure!(earlier.len() > 8, "only {} full messages", earlier.len());
     let is_full = |message: &pb::SnapshotResponse| message.blob.len() == BLOB_BYTES;
-    ensure!(full.iter().all(is_full), "a message has another size");
+    ensure!(earlier.iter().all(is_full), "a message is not full");
     let size = last.blob.len();
-    ensure!((1..=BLOB_BYTES).contains(&size), "last message: {size}");
+    ensure!(
+        (1..=BLOB_BYTES).contains(&size),
+        "the last message with data has {size} bytes"
+    );
     let mut remaining: usize = data.iter().map(|message| message.blob.len()).sum();
     for message in data {
         remaining -= message.blob.len();
         let found = message.remaining_bytes;
-        ensure!(found == remaining as u64, "{found} remain, not {remaining}");
+        ensure!(
+            found == remaining as u64,
+            "remaining_bytes is {found}, expected {remaining}"
+        );
     }
     ensure!(checksum.remaining_bytes == 0, "bytes remain at the end");
     for message in messages {
-        ensure!(message.version == "3.7.0", "version {:?}", message.version);
+        ensure!(
+            message.version == "3.7.0",
+            "a message has the unexpected version {:?}",
+            message.version
+        );
         ensure!(message.header.is_none(), "a message has a header");
     }
     Ok(())

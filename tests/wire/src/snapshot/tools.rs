@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, NewMember};
 use crate::command;
 use crate::options::Options;
 
-/// The programs of both servers.
+/// The programs of etcd and Mainstay.
 pub struct Tools {
     pub etcd: PathBuf,
     pub mainstay: PathBuf,
@@ -28,17 +28,23 @@ impl Tools {
         })
     }
 
-    /// Saves a snapshot with etcdctl and again with our own command. For a Mainstay cluster, both
+    /// Saves a snapshot with etcdctl and again with `mainstay snapshot save`. For a Mainstay cluster, both
     /// files must be equal.
     pub async fn save(&self, cluster: &Cluster, file: &Path) -> Result<()> {
         let endpoints = format!("--endpoints={}", cluster.endpoints());
         let path = text(file)?;
-        let saved = output(&self.etcdctl, &["snapshot", "save", path, &endpoints]).await?;
-        ensure!(saved.contains("Server version 3.7.0"), "{saved}");
+        let expected = output(&self.etcdctl, &["snapshot", "save", path, &endpoints]).await?;
+        ensure!(
+            expected.contains("Server version 3.7.0"),
+            "etcdctl did not print version 3.7.0: {expected}"
+        );
         let second = format!("{path}.second");
-        let line = ["snapshot", "save", &second, &endpoints];
-        let again = output(&self.mainstay, &line).await?;
-        ensure!(again == saved.replace(path, &second), "{again}");
+        let arguments = ["snapshot", "save", &second, &endpoints];
+        let found = output(&self.mainstay, &arguments).await?;
+        ensure!(
+            found == expected.replace(path, &second),
+            "mainstay and etcdctl print different texts: {found}"
+        );
         // etcd also commits in the background, so two of its snapshots may differ.
         if cluster.label == "mainstay" {
             let equal = std::fs::read(file)? == std::fs::read(&second)?;
@@ -48,13 +54,13 @@ impl Tools {
     }
 
     /// Checks that `snapshot status` prints the same with `etcdutl` and `mainstay`, and that `etcdutl hashkv`
-    /// prints the hash in `contents`, which is from the server.
+    /// prints the same hash as the server has reported in `contents`.
     pub async fn compare_status(&self, file: &Path, contents: &Contents) -> Result<()> {
         let path = text(file)?;
         for form in ["simple", "json", "table"] {
-            let line = ["snapshot", "status", path, "-w", form];
-            let expected = output(&self.etcdutl, &line).await?;
-            let found = output(&self.mainstay, &line).await?;
+            let arguments = ["snapshot", "status", path, "-w", form];
+            let expected = output(&self.etcdutl, &arguments).await?;
+            let found = output(&self.mainstay, &arguments).await?;
             ensure!(expected == found, "{form}: {found}\nexpected {expected}");
         }
         // `etcdutl hashkv` opens the file for writing and changes it, so it gets a copy.
@@ -79,23 +85,24 @@ impl Tools {
             Product::Mainstay => &self.mainstay,
         });
         restore.args(["snapshot", "restore"]).arg(file);
-        restore.args(new_cluster(member)).args(flags);
+        restore.args(new_cluster_flags(member)).args(flags);
         command::output(&mut restore).await.map(drop)
     }
 
+    /// Imports the data directory of etcd. Fails if the import did not have to apply any log entries.
     pub async fn import(&self, old_dir: &Path, member: &NewMember) -> Result<()> {
         let mut import = self.command("import --from-data-dir");
-        import.arg(old_dir).args(new_cluster(member));
+        import.arg(old_dir).args(new_cluster_flags(member));
         let output = command::output(&mut import).await?;
         ensure!(
             output.starts_with("applied "),
-            "the database was not older than the log: {output}"
+            "the import applied no log entries: {output}"
         );
         Ok(())
     }
 
     /// Tries to import a directory, which must fail. Returns the error.
-    pub async fn refused_import(&self, old_dir: &Path, scratch: &Path) -> Result<String> {
+    pub async fn expect_import_to_fail(&self, old_dir: &Path, scratch: &Path) -> Result<String> {
         let target = scratch.join("refused.data");
         let mut import = self.command("import --from-data-dir");
         import.arg(old_dir).arg("--data-dir").arg(&target);
@@ -120,7 +127,7 @@ impl Tools {
     }
 }
 
-fn new_cluster(member: &NewMember) -> [String; 4] {
+fn new_cluster_flags(member: &NewMember) -> [String; 4] {
     [
         format!("--name={}", member.name),
         format!("--data-dir={}", member.data_dir.display()),
@@ -134,6 +141,6 @@ fn text(path: &Path) -> Result<&str> {
 }
 
 /// Runs a program, which must succeed, and returns its standard output.
-async fn output(program: &Path, line: &[&str]) -> Result<String> {
-    command::output(Command::new(program).args(line)).await
+async fn output(program: &Path, arguments: &[&str]) -> Result<String> {
+    command::output(Command::new(program).args(arguments)).await
 }

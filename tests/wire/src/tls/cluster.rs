@@ -22,8 +22,8 @@ const AUTO_TLS: &str = "--auto-tls";
 /// The key for signed tokens. HS256 needs at least 32 bytes.
 const TOKENS_KEY: &str = "a key for tests only, it protects no real data";
 
-/// The name that a client certificate must contain.
-const CLIENTS_NAME: &str = "localhost";
+/// The host name that a client certificate must contain.
+const CLIENT_HOST: &str = "localhost";
 
 /// Serial number of the client certificate that the rotation test revokes.
 pub const LATER_REVOKED_SERIAL: u64 = 99;
@@ -41,7 +41,7 @@ pub struct TlsCluster {
     pub metrics_ports: Vec<u16>,
     /// Ports of the listeners for metrics over TLS.
     pub secure_metrics_ports: Vec<u16>,
-    /// Port for HTTP requests to member 1, whose client port serves only gRPC.
+    /// Port for HTTP requests to the member `m1`, whose client port serves only gRPC.
     pub http_port: u16,
     /// A valid client certificate.
     pub client: CertFiles,
@@ -54,25 +54,25 @@ impl TlsCluster {
         TlsCluster::start_with(binary, true).await
     }
 
-    /// Like [`Self::start`], but the members accept every client certificate of their CA: they have no
-    /// allowed host name and no revocation list. So `binary` can also be etcd, which expects that list in a
-    /// different format.
+    /// Like [`Self::start`], but the members accept every client certificate of their CA. They check neither
+    /// its host name nor a revocation list. This works with etcd too. [`Self::start`] does not, because etcd
+    /// expects the revocation list in a different format.
     pub async fn start_for_any_client(binary: &Path) -> Result<TlsCluster> {
         TlsCluster::start_with(binary, false).await
     }
 
     async fn start_with(binary: &Path, restrict_clients: bool) -> Result<TlsCluster> {
         let cluster = TlsCluster::with_certificates()?;
-        let revoked = cluster.path("clients.crl");
-        write_atomically(&revoked, &cluster.client_ca.revoke(&[REVOKED_SERIAL])?)?;
-        let trusted = cluster.client_ca_bundle();
+        let crl = cluster.path("clients.crl");
+        write_atomically(&crl, &cluster.client_ca.revocation_list(&[REVOKED_SERIAL])?)?;
+        let ca_bundle = cluster.client_ca_bundle();
         let mut flags = vec![
-            format!("--trusted-ca-file={}", trusted.display()),
+            format!("--trusted-ca-file={}", ca_bundle.display()),
             "--client-cert-auth".to_owned(),
         ];
         if restrict_clients {
-            flags.push(format!("--client-cert-allowed-hostname={CLIENTS_NAME}"));
-            flags.push(format!("--client-crl-file={}", revoked.display()));
+            flags.push(format!("--client-cert-allowed-hostname={CLIENT_HOST}"));
+            flags.push(format!("--client-crl-file={}", crl.display()));
         }
         cluster.spawn(binary, &flags).await
     }
@@ -102,7 +102,7 @@ impl TlsCluster {
         TlsCluster::with_certificates()?.spawn(binary, &flags).await
     }
 
-    /// Creates the authorities and the certificates, but starts nothing.
+    /// Creates the CAs and the certificates, but starts nothing.
     fn with_certificates() -> Result<TlsCluster> {
         let dir = tempfile::Builder::new().prefix("mainstay-tls-").tempdir()?;
         let (client_ca, peer_ca) = (Authority::new("clients")?, Authority::new("members")?);
@@ -154,28 +154,28 @@ impl TlsCluster {
                 args.push(format!("--listen-client-http-urls={}", url(self.http_port)));
             }
             if !flags.iter().any(|flag| flag == AUTO_TLS) {
-                args.extend(certificates(self.dir(), &name));
+                args.extend(certificate_flags(self.dir(), &name));
             }
             args.extend_from_slice(flags);
-            let mut peer = Member::new(binary, name, port, args, self.dir());
-            peer.start()?;
-            self.members.push(peer);
+            let mut member = Member::new(binary, name, port, args, self.dir());
+            member.start()?;
+            self.members.push(member);
         }
         self.wait_ready().await?;
         Ok(self)
     }
 
     async fn wait_ready(&mut self) -> Result<()> {
-        for (peer, port) in self.members.iter_mut().zip(&self.metrics_ports) {
-            let what = format!("{} is ready", peer.name);
-            let waited = wait_async(&what, READY_WAIT, tokio::time::sleep, async || {
-                if let Some(report) = peer.exit_report() {
+        for (member, port) in self.members.iter_mut().zip(&self.metrics_ports) {
+            let what = format!("{} is ready", member.name);
+            let wait = wait_async(&what, READY_WAIT, tokio::time::sleep, async || {
+                if let Some(report) = member.exit_report() {
                     bail!(report);
                 }
                 Ok(is_ready(*port).await)
             });
-            let waited = waited.await;
-            waited.with_context(|| peer.log_tail(15))?;
+            let result = wait.await;
+            result.with_context(|| member.log_tail(15))?;
         }
         Ok(())
     }
@@ -188,8 +188,8 @@ impl TlsCluster {
 
     /// Where the first member serves HTTP/1.1, for a client with this certificate.
     pub fn http_endpoint(&self, certificate: &CertFiles) -> Result<HttpEndpoint> {
-        let trusted = self.client_ca_bundle();
-        let config = client::config(&trusted, Some(certificate), &[b"http/1.1"])?;
+        let ca_bundle = self.client_ca_bundle();
+        let config = client::config(&ca_bundle, Some(certificate), &[b"http/1.1"])?;
         let port = self.members[0].client_port;
         Ok(HttpEndpoint::new(port, Some(config)))
     }
@@ -208,7 +208,7 @@ impl TlsCluster {
         self.dir.path().join(name)
     }
 
-    /// The CA bundle for connections between clients and members. Both sides use it.
+    /// The CA bundle for connections between clients and members. Clients and members both trust it.
     pub fn client_ca_bundle(&self) -> PathBuf {
         self.path("clients.ca")
     }
@@ -227,7 +227,7 @@ impl TlsCluster {
         urls.join(",")
     }
 
-    /// A sample of a member's metrics, or 0 if it does not exist.
+    /// A sample of a member's metrics, or 0 if there is no such sample.
     pub async fn metric(&self, member: usize, sample: &str) -> Result<f64> {
         let value = plain_http::metric(self.metrics_ports[member], sample).await?;
         Ok(value.unwrap_or(0.0))
@@ -235,7 +235,7 @@ impl TlsCluster {
 }
 
 /// Flags for the members' certificates, and for TLS between members.
-fn certificates(dir: &Path, name: &str) -> Vec<String> {
+fn certificate_flags(dir: &Path, name: &str) -> Vec<String> {
     let path = |file: String| dir.join(file).display().to_string();
     vec![
         format!("--cert-file={}", path(format!("{name}.crt"))),
@@ -252,15 +252,14 @@ pub fn client_leaf(serial: u64) -> Leaf {
     Leaf {
         serial,
         common_name: format!("client-{serial}"),
-        names: vec![CLIENTS_NAME.into()],
+        names: vec![CLIENT_HOST.into()],
         not_before: Validity::hours(-1),
         for_servers: false,
         ..Leaf::default()
     }
 }
 
-/// Whether a member is ready to serve, which includes a linearizable read. `port` is its metrics
-/// port.
+/// Whether a member is ready to serve. The check includes a linearizable read. `port` is the member's metrics port.
 pub async fn is_ready(port: u16) -> bool {
     let response = plain_http::call(port, "GET", "/readyz").await;
     response.is_ok_and(|response| response.status == 200)

@@ -35,21 +35,21 @@ pub async fn run(_: &Options, cluster: &mut TlsCluster) -> Result<()> {
     for _ in 0..CONNECTIONS {
         let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
         idle.spawn(async move {
-            let ended = stream.read(&mut [0; 8]).await;
-            matches!(ended, Ok(0) | Err(_))
+            let result = stream.read(&mut [0; 8]).await;
+            matches!(result, Ok(0) | Err(_))
         });
     }
-    let since = Instant::now();
-    let served = async { put(&cluster.connect(&cluster.client).await?, "during/idle").await };
-    tokio::time::timeout(SERVE_WAIT, served).await??;
+    let begin = Instant::now();
+    let request = async { put(&cluster.connect(&cluster.client).await?, "during/idle").await };
+    tokio::time::timeout(SERVE_WAIT, request).await??;
     println!(
         "served with {} idle connections after {:.1?}",
         idle.len(),
-        since.elapsed()
+        begin.elapsed()
     );
-    let closed = tokio::time::timeout(CLOSE_WAIT, idle.join_all()).await;
-    match closed {
-        Ok(ended) if ended.iter().all(|closed| *closed) => Ok(()),
+    let outcome = tokio::time::timeout(CLOSE_WAIT, idle.join_all()).await;
+    match outcome {
+        Ok(results) if results.iter().all(|is_closed| *is_closed) => Ok(()),
         Ok(_) => bail!("an idle connection received data"),
         Err(_) => bail!("idle connections are still open after {CLOSE_WAIT:?}"),
     }

@@ -35,7 +35,7 @@ pub const LISTENERS: [&str; 4] = ["client", "HTTP", "metrics", "peer"];
 struct Listener {
     member: usize,
     port: u16,
-    /// The label `side` of the metric: `client` or `peer`.
+    /// The value of the label `side` in `mainstay_tls_refused_total`: `client` or `peer`.
     side: &'static str,
 }
 
@@ -80,7 +80,7 @@ fn attempts(cluster: &TlsCluster, listener: &Listener) -> Result<Vec<(&'static s
         not_after: Validity::minutes(-1),
         ..leaf.clone()
     };
-    let early = Leaf {
+    let not_yet_valid = Leaf {
         not_before: Validity::hours(1),
         ..leaf.clone()
     };
@@ -97,22 +97,22 @@ fn attempts(cluster: &TlsCluster, listener: &Listener) -> Result<Vec<(&'static s
     let mut attempts = vec![
         issue("unknown_authority", &Authority::new("unknown")?, &leaf)?,
         issue("expired", authority, &expired)?,
-        issue("not_yet_valid", authority, &early)?,
+        issue("not_yet_valid", authority, &not_yet_valid)?,
         issue("wrong_purpose", authority, &server_only)?,
         ("no_certificate", Attempt::Certificate(None)),
         ("incompatible", Attempt::Bytes(HELLO_TLS_1_1)),
         ("not_tls", plain_http),
     ];
-    // Only the client listeners have a revocation list and a list of allowed names. A peer must
-    // connect from the address in its certificate. The attempt with a wrong ALPN protocol is only for
-    // the client listeners, because peers use their own protocol.
     if listener.side == "peer" {
         let client = Attempt::Certificate(Some(cluster.client.clone()));
+        // A peer must connect from the address in its certificate.
         attempts.push(issue("wrong_name", authority, &other_host)?);
         attempts.push(("unknown_authority", client));
     } else {
+        // Only the client listeners have a list of allowed names and a revocation list.
         attempts.push(issue("not_allowed", authority, &other_host)?);
         attempts.push(issue("revoked", authority, &client_leaf(REVOKED_SERIAL))?);
+        // Only the client listeners are tested with an unknown ALPN protocol, because peers use their own protocol.
         attempts.push(("no_protocol", Attempt::Protocol(b"spdy/3")));
     }
     Ok(attempts)
@@ -127,24 +127,24 @@ async fn check_refused(
     let (member, side) = (listener.member, listener.side);
     let sample = format!("mainstay_tls_refused_total{{side=\"{side}\",reason=\"{reason}\"}}");
     let before = cluster.metric(member, &sample).await?;
-    let closed = tokio::time::timeout(CLOSE_WAIT, is_refused(cluster, listener, attempt)).await;
-    match closed {
+    let outcome = tokio::time::timeout(CLOSE_WAIT, is_refused(cluster, listener, attempt)).await;
+    match outcome {
         Ok(Ok(true)) => {}
         Ok(Ok(false)) => bail!("the server responded"),
         Ok(Err(error)) => return Err(error),
         Err(_) => bail!("the connection was not closed"),
     }
     // The client may see the closed connection before the server counts and logs it.
-    let peer = &cluster.members[member];
+    let server = &cluster.members[member];
     let line = format!("\"reason\":\"{reason}\"");
     let deadline = Instant::now() + CLOSE_WAIT;
     loop {
         let counted = cluster.metric(member, &sample).await? > before;
-        let logged = std::fs::read_to_string(&peer.log)?.contains(&line);
+        let logged = std::fs::read_to_string(&server.log)?.contains(&line);
         match (counted, logged) {
             (true, true) => return Ok(()),
             _ if Instant::now() < deadline => tokio::time::sleep(POLL).await,
-            (false, _) => bail!("{sample} did not increase\n{}", peer.log_tail(5)),
+            (false, _) => bail!("{sample} did not increase\n{}", server.log_tail(5)),
             (true, false) => bail!("no log line has the reason {reason:?}"),
         }
     }
@@ -153,7 +153,7 @@ async fn check_refused(
 /// Makes the attempt. Returns true if the server refused it.
 async fn is_refused(cluster: &TlsCluster, listener: &Listener, attempt: &Attempt) -> Result<bool> {
     let port = listener.port;
-    let trusted = match listener.side {
+    let ca_file = match listener.side {
         "peer" => cluster.path("members.ca"),
         _ => cluster.client_ca_bundle(),
     };
@@ -171,7 +171,7 @@ async fn is_refused(cluster: &TlsCluster, listener: &Listener, attempt: &Attempt
     };
     // In TLS 1.3 the client's handshake ends before the server has verified the certificate. So if the
     // handshake succeeds, send a request and check whether the server responds.
-    let Ok(mut stream) = dial(port, config(&trusted, pair, alpn)?).await else {
+    let Ok(mut stream) = dial(port, config(&ca_file, pair, alpn)?).await else {
         return Ok(true);
     };
     let _ = stream

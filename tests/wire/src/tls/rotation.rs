@@ -20,13 +20,13 @@ const PACE: Duration = Duration::from_millis(5);
 
 /// Replaces the certificates and the revocation list while clients send requests. No request may
 /// fail.
-pub async fn certificates(_: &Options, cluster: &mut TlsCluster) -> Result<()> {
+pub async fn replace_certificates(_: &Options, cluster: &mut TlsCluster) -> Result<()> {
     let tls_config = config(&cluster.client_ca_bundle(), Some(&cluster.client), &[b"h2"])?;
     let load = Load::start(cluster, tls_config.clone()).await?;
     rotate_certificates(cluster, &cluster.client_ca, &tls_config)
         .await
         .context("certificates")?;
-    revocation(cluster).await.context("revocation list")?;
+    check_revocation(cluster).await.context("revocation list")?;
     load.stop().await.context("load")
 }
 
@@ -36,15 +36,15 @@ async fn rotate_certificates(
     authority: &Authority,
     tls_config: &Arc<ClientConfig>,
 ) -> Result<()> {
-    let mut before = Vec::new();
+    let mut old_certificates = Vec::new();
     for peer in &cluster.members {
-        before.push(server_certificate(peer.client_port, tls_config).await?);
+        old_certificates.push(server_certificate(peer.client_port, tls_config).await?);
         authority.write(cluster.dir(), &peer.name, &Leaf::default())?;
     }
-    for (peer, before) in cluster.members.iter().zip(before) {
+    for (peer, old_certificate) in cluster.members.iter().zip(old_certificates) {
         let what = "the member uses the new certificate";
         wait_async(what, RELOAD_WAIT, tokio::time::sleep, async || {
-            Ok(server_certificate(peer.client_port, tls_config).await? != before)
+            Ok(server_certificate(peer.client_port, tls_config).await? != old_certificate)
         })
         .await?;
     }
@@ -61,14 +61,14 @@ async fn server_certificate(port: u16, config: &Arc<ClientConfig>) -> Result<Vec
         .to_vec())
 }
 
-/// A revoked client loses its connection and cannot connect again.
-async fn revocation(cluster: &TlsCluster) -> Result<()> {
+/// Revokes a client's certificate, and checks that the client loses its connection and cannot connect again.
+async fn check_revocation(cluster: &TlsCluster) -> Result<()> {
     let leaf = client_leaf(LATER_REVOKED_SERIAL);
     let pair = cluster.client_ca.write(cluster.dir(), "later", &leaf)?;
-    let open = connect_and_put(cluster, &pair).await?;
-    let list = cluster.client_ca.revoke(&[LATER_REVOKED_SERIAL])?;
+    let connection = connect_and_put(cluster, &pair).await?;
+    let list = cluster.client_ca.revocation_list(&[LATER_REVOKED_SERIAL])?;
     write_atomically(&cluster.path("clients.crl"), &list)?;
-    wait_until_refused(cluster, &pair, &open).await
+    wait_until_refused(cluster, &pair, &connection).await
 }
 
 async fn connect_and_put(cluster: &TlsCluster, pair: &CertFiles) -> Result<Channel> {
@@ -78,10 +78,14 @@ async fn connect_and_put(cluster: &TlsCluster, pair: &CertFiles) -> Result<Chann
 }
 
 /// Waits until the open connection fails, then checks that a new one is refused.
-async fn wait_until_refused(cluster: &TlsCluster, pair: &CertFiles, open: &Channel) -> Result<()> {
+async fn wait_until_refused(
+    cluster: &TlsCluster,
+    pair: &CertFiles,
+    open_connection: &Channel,
+) -> Result<()> {
     let what = "the open connection ends";
     wait_async(what, RELOAD_WAIT, tokio::time::sleep, async || {
-        Ok(put(open, "rotation/after").await.is_err())
+        Ok(put(open_connection, "rotation/after").await.is_err())
     })
     .await?;
     match connect_and_put(cluster, pair).await {
@@ -92,13 +96,13 @@ async fn wait_until_refused(cluster: &TlsCluster, pair: &CertFiles, open: &Chann
 
 /// Replaces the CA while clients send requests: members trust the old and the new CA, then all
 /// certificates are replaced by those of the new CA, then the old CA is removed.
-pub async fn authority(_: &Options, cluster: &mut TlsCluster) -> Result<()> {
+pub async fn replace_ca(_: &Options, cluster: &mut TlsCluster) -> Result<()> {
     let new_ca = Authority::new("new clients")?;
-    let trusted = cluster.client_ca_bundle();
-    write_atomically(&trusted, &(cluster.client_ca.pem() + &new_ca.pem()))?;
+    let ca_bundle = cluster.client_ca_bundle();
+    write_atomically(&ca_bundle, &(cluster.client_ca.pem() + &new_ca.pem()))?;
     let old_connection = connect_and_put(cluster, &cluster.client).await?;
     let pair = new_ca.write(cluster.dir(), "new", &client_leaf(1))?;
-    let tls_config = config(&trusted, Some(&pair), &[b"h2"])?;
+    let tls_config = config(&ca_bundle, Some(&pair), &[b"h2"])?;
     for peer in &cluster.members {
         let what = "the new CA is trusted";
         wait_async(what, RELOAD_WAIT, tokio::time::sleep, async || {
@@ -111,17 +115,17 @@ pub async fn authority(_: &Options, cluster: &mut TlsCluster) -> Result<()> {
     }
     let load = Load::start(cluster, tls_config.clone()).await?;
     rotate_certificates(cluster, &new_ca, &tls_config).await?;
-    write_atomically(&trusted, &new_ca.pem())?;
-    write_atomically(&cluster.path("clients.crl"), &new_ca.revoke(&[])?)?;
+    write_atomically(&ca_bundle, &new_ca.pem())?;
+    write_atomically(&cluster.path("clients.crl"), &new_ca.revocation_list(&[])?)?;
     wait_until_refused(cluster, &cluster.client, &old_connection).await?;
     load.stop().await
 }
 
-/// Valid clients, one for each member. Each sends requests on a persistent connection, and in every
-/// tenth round also one on a new connection.
+/// Valid clients, one for each member. Each client sends requests on a persistent connection. In
+/// every tenth round, it also sends a request on a new connection.
 struct Load {
     stop: Arc<AtomicBool>,
-    /// Each returns the number of its rounds.
+    /// Each task returns the number of its rounds.
     tasks: Vec<JoinHandle<Result<usize>>>,
 }
 

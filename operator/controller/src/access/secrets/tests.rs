@@ -12,7 +12,7 @@ use crate::fake_api::{self, Requests};
 use crate::labels::INSTANCE;
 use crate::metrics::ObjectName;
 
-/// The user was changed to `Retain` just before its deletion, so its Secret still has an owner.
+/// A user whose `whenDeleted` was set to `Retain` just before the deletion. So the user's Secret still has an owner.
 fn user() -> Value {
     json!({
         "apiVersion": "mainstay.dev/v1alpha1", "kind": "MainstayUser",
@@ -44,9 +44,9 @@ fn secret() -> Value {
 
 /// A fake API server. As on OpenShift, it refuses to change the owner references of a Secret if the operator has no permission
 /// to delete Secrets.
-fn api_server(may_delete: bool) -> (kube::Client, Requests) {
+fn api_server(may_delete_secrets: bool) -> (kube::Client, Requests) {
     fake_api::client(move |method, uri| match uri.path().contains("/secrets/") {
-        true if *method == Method::PUT && !may_delete => {
+        true if *method == Method::PUT && !may_delete_secrets => {
             let message = "cannot set an ownerRef on a resource you can't delete";
             fake_api::failure(403, "Forbidden", message)
         }
@@ -56,11 +56,11 @@ fn api_server(may_delete: bool) -> (kube::Client, Requests) {
 }
 
 /// Deletes the user. Returns whether that succeeded, and all changes.
-async fn delete(may_delete: bool) -> (bool, Vec<String>) {
-    let (client, requests) = api_server(may_delete);
+async fn delete_user(may_delete_secrets: bool) -> (bool, Vec<String>) {
+    let (client, requests) = api_server(may_delete_secrets);
     let context = Context::with_client(client);
-    let (all, _writer) = reflector::store();
-    let controller = crate::access::controller_context::<MainstayUser>(&Arc::new(context), all);
+    let (cache, _writer) = reflector::store();
+    let controller = crate::access::controller_context::<MainstayUser>(&Arc::new(context), cache);
     let object_name = ObjectName {
         namespace: "n".to_owned(),
         name: "shop".to_owned(),
@@ -77,10 +77,10 @@ async fn delete(may_delete: bool) -> (bool, Vec<String>) {
 
 #[tokio::test]
 async fn a_retained_secret_loses_its_owner_before_the_user_is_deleted() {
-    let (succeeded, changes) = delete(true).await;
+    let (succeeded, changes) = delete_user(true).await;
     assert!(succeeded, "{changes:?}");
     let [secret, user] = &changes[..] else {
-        panic!("{changes:?}");
+        panic!("expected two changes: {changes:?}");
     };
     assert!(secret.starts_with("PUT /api/v1/namespaces/n/secrets/shop-tls"));
     assert!(secret.contains("a2V5"), "{secret}");
@@ -91,7 +91,7 @@ async fn a_retained_secret_loses_its_owner_before_the_user_is_deleted() {
 
 #[tokio::test]
 async fn a_user_stays_until_its_secrets_can_be_retained() {
-    let (succeeded, changes) = delete(false).await;
+    let (succeeded, changes) = delete_user(false).await;
     assert!(!succeeded, "{changes:?}");
     let has_change_with = |text: &str| changes.iter().any(|change| change.contains(text));
     assert!(has_change_with(r#""reason":"ApiServer""#), "{changes:?}");

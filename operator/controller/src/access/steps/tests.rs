@@ -65,12 +65,12 @@ fn read_and_write_of_one_range_are_merged() {
 fn a_user_is_created_with_or_without_a_password() {
     let roles = names(&["b", "a"]);
     let grants = ["a", "b"].map(|role| UserStep::Grant(role.to_owned()));
-    let by_password = user(Login::Password, &roles, None);
-    assert_eq!(by_password[0], UserStep::Add);
-    assert_eq!(by_password[1..], grants);
-    let without = user(Login::NoPassword, &roles, None);
-    assert_eq!(without[0], UserStep::AddWithoutPassword);
-    assert_eq!(without[1..], grants);
+    let with_password = user(Login::Password, &roles, None);
+    assert_eq!(with_password[0], UserStep::Add);
+    assert_eq!(with_password[1..], grants);
+    let without_password = user(Login::NoPassword, &roles, None);
+    assert_eq!(without_password[0], UserStep::AddWithoutPassword);
+    assert_eq!(without_password[1..], grants);
 }
 
 #[test]
@@ -118,14 +118,14 @@ fn steps_lead_to_the_declared_state() {
         let chosen = chosen.filter(|(at, _)| bits & (1 << at) != 0);
         chosen.map(|(_, permission)| permission.clone()).collect()
     };
-    for requested in 0..16 {
-        for start in 0..16 {
-            // The store has each range once.
-            let mut existing = merged(&subset(start));
-            let requested = subset(requested);
+    for requested_bits in 0..16 {
+        for existing_bits in 0..16 {
+            // The store has only one permission for each range.
+            let mut existing = merged(&subset(existing_bits));
+            let requested = subset(requested_bits);
             for step in role(&requested, Some(&existing.clone())) {
                 match step {
-                    RoleStep::Add => panic!("the role exists"),
+                    RoleStep::Add => panic!("unexpected step Add: the role exists already"),
                     RoleStep::Grant(permission) => {
                         existing.retain(|other| {
                             (&other.key, &other.end) != (&permission.key, &permission.end)

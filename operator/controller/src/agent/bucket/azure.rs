@@ -8,7 +8,7 @@ use object_store::ObjectStore;
 use object_store::azure::{AzureConfigKey as Key, MicrosoftAzureBuilder};
 use object_store::client::HttpConnector;
 
-use super::{Access, text};
+use super::{Access, read_text};
 
 /// Environment variables that Microsoft Entra Workload ID sets in a pod. Without them, the managed identity of the node is
 /// used.
@@ -30,10 +30,12 @@ pub fn open(
         .with_http_connector(connector);
     match access {
         Access::Secret(folder) => {
-            let token = folder.join(AzureDestination::SAS_TOKEN);
-            builder = match token.exists() {
-                true => builder.with_config(Key::SasKey, text(&token)?),
-                false => builder.with_access_key(text(&folder.join(AzureDestination::ACCESS_KEY))?),
+            let token_file = folder.join(AzureDestination::SAS_TOKEN);
+            builder = match token_file.exists() {
+                true => builder.with_config(Key::SasKey, read_text(&token_file)?),
+                false => {
+                    builder.with_access_key(read_text(&folder.join(AzureDestination::ACCESS_KEY))?)
+                }
             };
         }
         Access::Pod(environment) => {

@@ -59,14 +59,14 @@ type BoxedResult<T> = std::result::Result<T, Box<dyn std::error::Error + Send + 
 #[async_trait::async_trait]
 impl HttpService for Connector {
     async fn call(&self, request: HttpRequest) -> std::result::Result<HttpResponse, HttpError> {
-        let failed = |kind| move |error| HttpError::new_boxed(kind, error);
+        let http_error = |kind| move |error| HttpError::new_boxed(kind, error);
         let connected = match timeout(CONNECT_TIMEOUT, self.dial(request.uri())).await {
             Ok(connected) => connected,
             Err(_) => Err("no connection within 10 seconds".into()),
         };
-        let stream = connected.map_err(failed(HttpErrorKind::Connect))?;
+        let stream = connected.map_err(http_error(HttpErrorKind::Connect))?;
         match timeout(RESPONSE_TIMEOUT, send(stream, request)).await {
-            Ok(response) => response.map_err(failed(HttpErrorKind::Request)),
+            Ok(response) => response.map_err(http_error(HttpErrorKind::Request)),
             Err(_) => Err(HttpError::new_boxed(
                 HttpErrorKind::Timeout,
                 "no response within 120 seconds".into(),
@@ -108,8 +108,8 @@ async fn send(stream: Box<dyn Stream>, request: HttpRequest) -> BoxedResult<Http
     head.uri = path.parse()?;
     let response = sender.send_request(Request::from_parts(head, body)).await?;
     let body = |body: hyper::body::Incoming| {
-        let failed = |error| HttpError::new(HttpErrorKind::Interrupted, error);
-        HttpResponseBody::new(body.map_err(failed))
+        let http_error = |error| HttpError::new(HttpErrorKind::Interrupted, error);
+        HttpResponseBody::new(body.map_err(http_error))
     };
     Ok(response.map(body))
 }

@@ -8,10 +8,10 @@ use object_store::ObjectStore;
 use object_store::client::HttpConnector;
 use object_store::gcp::GoogleCloudStorageBuilder;
 
-use super::{Access, text};
+use super::{Access, read_text};
 
-/// Without a Secret, the metadata server provides a token. On GKE with Workload Identity, this is a token for the service account
-/// of the pod, and otherwise for that of the node.
+/// Without a Secret, Google's metadata server provides an access token. On GKE with Workload Identity, the token is for the
+/// service account of the pod. Otherwise it is for the service account of the node.
 pub fn open(
     destination: &GcsDestination,
     access: &Access<'_>,
@@ -21,7 +21,7 @@ pub fn open(
         .with_bucket_name(&destination.bucket)
         .with_http_connector(connector);
     if let Access::Secret(folder) = access {
-        let key = text(&folder.join(GcsDestination::KEY_FILE))?;
+        let key = read_text(&folder.join(GcsDestination::KEY_FILE))?;
         builder = builder.with_service_account_key(key);
     }
     if let Some(endpoint) = &destination.endpoint {

@@ -1,6 +1,6 @@
 //! Amazon S3, and stores with the same API.
 //!
-//! The name of the bucket is in the path of the URL, not in the host name, because all stores accept it in the path.
+//! The name of the bucket is in the path of the URL, not in the host name, because all stores support this form.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use object_store::ObjectStore;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
 use object_store::client::HttpConnector;
 
-use super::{Access, text};
+use super::{Access, read_text};
 
 /// Environment variables that AWS sets in a pod with an identity: IAM roles for service accounts, or EKS Pod Identity.
 /// Without them, the role of the node is used.
@@ -50,8 +50,8 @@ pub fn open(
     match access {
         Access::Secret(folder) => {
             builder = builder
-                .with_access_key_id(text(&folder.join(S3Destination::ACCESS_KEY_ID))?)
-                .with_secret_access_key(text(&folder.join(S3Destination::SECRET_ACCESS_KEY))?);
+                .with_access_key_id(read_text(&folder.join(S3Destination::ACCESS_KEY_ID))?)
+                .with_secret_access_key(read_text(&folder.join(S3Destination::SECRET_ACCESS_KEY))?);
         }
         Access::Pod(environment) => {
             region = region.or_else(|| environment(REGION));

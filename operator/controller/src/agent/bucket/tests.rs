@@ -43,10 +43,10 @@ fn token() -> (tempfile::TempDir, PathBuf) {
     (dir, path)
 }
 
-fn environment<const N: usize>(known: [(&str, &str); N]) -> impl Fn(&str) -> Option<String> {
-    let known = known.map(|(name, value)| (name.to_owned(), value.to_owned()));
+fn environment<const N: usize>(variables: [(&str, &str); N]) -> impl Fn(&str) -> Option<String> {
+    let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
     move |name| {
-        let found = known.iter().find(|(known, _)| known == name);
+        let found = variables.iter().find(|(variable, _)| variable == name);
         found.map(|(_, value)| value.clone())
     }
 }
@@ -77,8 +77,8 @@ async fn s3_requests_are_signed_with_the_keys_in_the_secret() {
     let host = format!("host: {}\r\n", cloud.address);
     let requests = cloud.requests();
     assert!(requests[0].starts_with("PUT /backups/db/a.db HTTP/1.1\r\n"));
-    let signed = "authorization: AWS4-HMAC-SHA256 Credential=AKEXAMPLE/";
-    assert_has(&requests[0], &[&host, signed, "/eu-central-1/s3/"]);
+    let auth_header = "authorization: AWS4-HMAC-SHA256 Credential=AKEXAMPLE/";
+    assert_has(&requests[0], &[&host, auth_header, "/eu-central-1/s3/"]);
 }
 
 #[test]
@@ -154,8 +154,8 @@ async fn s3_works_with_the_role_of_the_node() {
     ])
     .await;
     let requests = cloud.put(&s3(), &Access::Pod(&|_| None)).await;
-    let known = "x-aws-ec2-metadata-token: metadata-token\r\n";
-    assert_has(&requests[2], &["host: 169.254.169.254\r\n", known]);
+    let token = "x-aws-ec2-metadata-token: metadata-token\r\n";
+    assert_has(&requests[2], &["host: 169.254.169.254\r\n", token]);
     assert_has(&requests[3], &["Credential=ASIAPOD/", "/us-east-1/s3/"]);
 }
 
@@ -197,8 +197,8 @@ async fn azure_works_with_an_access_key_or_a_shared_access_signature() {
     let key = secret(&[("accessKey", "c2VjcmV0\n")]);
     let requests = cloud.put(&azure(), &Access::Secret(key.path())).await;
     let host = "host: store.blob.core.windows.net\r\n";
-    let signed = "authorization: SharedKey store:";
-    assert_has(&requests[0], &["PUT /backups/db/a.db ", host, signed]);
+    let auth_header = "authorization: SharedKey store:";
+    assert_has(&requests[0], &["PUT /backups/db/a.db ", host, auth_header]);
     let token = secret(&[("sasToken", "?sv=2024-11-04&sig=c2ln\n")]);
     let requests = cloud.put(&azure(), &Access::Secret(token.path())).await;
     assert_has(&requests[1], &["sv=2024-11-04&sig=c2ln"]);

@@ -15,7 +15,7 @@ impl BackupReconciler<'_> {
     /// Reconciles a backup that is being deleted: a job deletes its file, and then this function removes the finalizer.
     pub async fn delete(&self) -> Result<Option<Duration>, Error> {
         let mut finalizers = self.backup.finalizers().iter();
-        if !finalizers.any(|known| known == FINALIZER) {
+        if !finalizers.any(|finalizer| finalizer == FINALIZER) {
             return Ok(None);
         }
         // Every backup that has started can have a file, even a failed one.
@@ -26,7 +26,7 @@ impl BackupReconciler<'_> {
             self.set_finalizer(false).await?;
             return Ok(None);
         };
-        if self.stop_taking().await? {
+        if self.stop_take_job().await? {
             return Ok(Some(RETRY_INTERVAL));
         }
         match self.job("erase").await {
@@ -46,7 +46,7 @@ impl BackupReconciler<'_> {
 
     /// Stops the job that takes the backup. Otherwise the job could store the file again after the file was deleted. Returns
     /// whether the job still runs.
-    async fn stop_taking(&self) -> Result<bool, Error> {
+    async fn stop_take_job(&self) -> Result<bool, Error> {
         let job = match self.job("take").await {
             Err(Error::Foreign(_)) => None,
             other => other?,
@@ -59,7 +59,7 @@ impl BackupReconciler<'_> {
         let Some(job) = job.filter(|job| !has_ended(job)) else {
             return Ok(false);
         };
-        // The job exists until its pods have ended.
+        // With foreground deletion, the job exists until its pods have ended.
         progress::delete(&self.api(), &job, DeleteParams::foreground()).await?;
         let reason = "the job that takes the backup is being stopped";
         self.report_remaining_file(reason).await?;
@@ -111,11 +111,11 @@ impl BackupReconciler<'_> {
 
     /// Writes into the status why the file still exists.
     async fn report_remaining_file(&self, reason: &str) -> Result<(), Error> {
-        let mut known = self.backup.status.clone().unwrap_or_default();
-        known.message = Some(format!(
+        let mut status = self.backup.status.clone().unwrap_or_default();
+        status.message = Some(format!(
             "the file is not deleted yet: {reason}. The operator tries again. To keep the file, remove the finalizer {FINALIZER}"
         ));
-        self.write_status(known).await
+        self.write_status(status).await
     }
 }
 

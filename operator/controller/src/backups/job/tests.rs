@@ -25,7 +25,7 @@ fn schedule() -> MainstayBackupSchedule {
 }
 
 /// A scratch directory on the disk of the node.
-fn on_node() -> Volume {
+fn scratch_on_node() -> Volume {
     serde_json::from_value(json!({"name": "scratch", "emptyDir": {"sizeLimit": "6Gi"}})).unwrap()
 }
 
@@ -47,8 +47,8 @@ fn templates(backup: &MainstayBackup) -> [PodTemplateSpec; 3] {
         host: "db-client.ns.svc",
     };
     let jobs = [
-        take(&job_context, &source, "server:1", on_node()),
-        drill(&job_context, &schedule(), "server:1", on_node()),
+        take(&job_context, &source, "server:1", scratch_on_node()),
+        drill(&job_context, &schedule(), "server:1", scratch_on_node()),
         erase(&job_context),
     ];
     jobs.map(|job| job.unwrap().spec.unwrap().template)
@@ -87,7 +87,7 @@ fn a_job_has_the_pull_secrets_scheduling_and_limits_of_its_cluster() {
                 .volumes
                 .iter()
                 .flatten()
-                .any(|volume| *volume == on_node());
+                .any(|volume| *volume == scratch_on_node());
             let storage = if has_scratch { "6Gi" } else { "1Gi" };
             assert_eq!(limits["ephemeral-storage"].0, storage, "{}", container.name);
         }
@@ -95,7 +95,7 @@ fn a_job_has_the_pull_secrets_scheduling_and_limits_of_its_cluster() {
 }
 
 #[test]
-fn backups_of_a_deleted_cluster_can_be_deleted_and_restored() {
+fn jobs_of_a_deleted_cluster_have_the_pull_secrets_and_tolerations_of_the_operator() {
     let backup = backup("nightly", json!({"volume": {"claimName": "c"}}));
     let settings = Settings {
         pull_secrets: vec!["registry".to_owned()],
@@ -110,7 +110,12 @@ fn backups_of_a_deleted_cluster_can_be_deleted_and_restored() {
     };
     let pod =
         |job: Result<Job, serde_json::Error>| job.unwrap().spec.unwrap().template.spec.unwrap();
-    let drill = pod(drill(&job_context, &schedule(), "server:1", on_node()));
+    let drill = pod(drill(
+        &job_context,
+        &schedule(),
+        "server:1",
+        scratch_on_node(),
+    ));
     let erase = pod(erase(&job_context));
     // A resource quota may require limits.
     let limits = erase.containers[0]
@@ -139,17 +144,17 @@ fn only_jobs_with_a_temporary_volume_are_deleted_soon() {
     let claim = json!({"spec": {"accessModes": ["ReadWriteOnce"]}});
     let temporary = json!({"name": "scratch", "ephemeral": {"volumeClaimTemplate": claim}});
     let temporary: Volume = serde_json::from_value(temporary).unwrap();
-    for (scratch, is_deleted) in [(on_node(), false), (temporary, true)] {
+    for (scratch, is_deleted) in [(scratch_on_node(), false), (temporary, true)] {
         let job = drill(&job_context, &schedule(), "server:1", scratch).unwrap();
-        let limit = job.spec.unwrap().ttl_seconds_after_finished;
-        assert_eq!(limit.is_some(), is_deleted);
+        let ttl = job.spec.unwrap().ttl_seconds_after_finished;
+        assert_eq!(ttl.is_some(), is_deleted);
     }
 }
 
 #[test]
 fn a_stored_snapshot_is_restored_to_verify_it() {
     let secret = json!({"name": "s"});
-    for (destination, source) in [
+    for (destination, mount_path) in [
         (json!({"volume": {"claimName": "c"}}), "/backup"),
         (
             json!({"s3": {"bucket": "backups", "credentialsSecret": secret}}),
@@ -161,7 +166,7 @@ fn a_stored_snapshot_is_restored_to_verify_it() {
             let agent = &pod.init_containers.unwrap()[0];
             let mounts = agent.volume_mounts.clone().unwrap();
             assert!(
-                mounts.iter().any(|mount| mount.mount_path == source),
+                mounts.iter().any(|mount| mount.mount_path == mount_path),
                 "{mounts:?}"
             );
             let verify = &pod.containers[0];
@@ -185,15 +190,15 @@ fn every_job_runs_as_the_service_account_of_the_destination() {
         backup("nightly", destination)
     };
     let azure = json!({"account": "store", "container": "all"});
-    for (bucket, has_label) in [
+    for (bucket, needs_label) in [
         (json!({"s3": {"bucket": "all"}}), false),
         (json!({"gcs": {"bucket": "all"}}), false),
         (json!({ "azure": azure }), true),
     ] {
         for template in templates(&backup_to(bucket.clone())) {
             let labels = template.metadata.unwrap().labels.unwrap();
-            let label = labels.contains_key("azure.workload.identity/use");
-            assert_eq!(label, has_label, "{bucket}");
+            let has_label = labels.contains_key("azure.workload.identity/use");
+            assert_eq!(has_label, needs_label, "{bucket}");
             let pod = template.spec.unwrap();
             assert_eq!(pod.service_account_name.as_deref(), Some("backup"));
             // There is no Secret to mount.
@@ -201,9 +206,9 @@ fn every_job_runs_as_the_service_account_of_the_destination() {
             assert!(volumes.iter().all(|volume| volume.name != "destination"));
         }
     }
-    let without = backup("nightly", json!({"s3": {"bucket": "all"}}));
+    let without_account = backup("nightly", json!({"s3": {"bucket": "all"}}));
     assert!(
-        pods(&without)
+        pods(&without_account)
             .iter()
             .all(|pod| pod.service_account_name.is_none())
     );
@@ -218,7 +223,7 @@ fn a_drill_belongs_to_its_schedule_and_reads_the_file_of_the_backup() {
         settings: &Settings::default(),
         operator_image: "operator:1",
     };
-    let job = drill(&job_context, &schedule(), "server:1", on_node()).unwrap();
+    let job = drill(&job_context, &schedule(), "server:1", scratch_on_node()).unwrap();
     assert_eq!(job.name_any(), "nightly-drill");
     assert_eq!(job.owner_references()[0].kind, "MainstayBackupSchedule");
     let pod = job.spec.unwrap().template.spec.unwrap();

@@ -27,15 +27,16 @@ use mainstay_operator_plan::Calendar;
 /// The type of the condition in which a schedule reports the result of its last drill.
 pub const RESTORABLE: &str = "Restorable";
 /// An annotation on the job of a drill. It contains the name of the backup that the job restores.
-const BACKUP: &str = "mainstay.dev/backup";
+const BACKUP_ANNOTATION: &str = "mainstay.dev/backup";
 /// A failed drill is repeated after this time.
-const RETRY_FAILED: SignedDuration = SignedDuration::from_hours(6);
+const RETRY_FAILED_AFTER: SignedDuration = SignedDuration::from_hours(6);
 
-/// The drills of one schedule. `existing` contains its backups, newest first.
+/// The drills of one schedule.
 pub struct Drills<'a> {
     pub context: &'a Context,
     pub namespace: &'a str,
     pub schedule: &'a MainstayBackupSchedule,
+    /// The backups of the schedule, newest first.
     pub existing: &'a [MainstayBackup],
 }
 
@@ -47,8 +48,8 @@ pub struct DrillOutcome {
     /// The time until the next reconcile.
     pub requeue_after: Option<Duration>,
     /// Why the pod of the drill cannot start. `None` if it can.
-    pub waits_for: Option<String>,
-    /// The backup that the running drill reads. It must not be deleted.
+    pub waiting_reason: Option<String>,
+    /// The backup that the running drill reads. This backup must not be deleted.
     pub backup_in_use: Option<String>,
     /// The job of the finished drill. It is deleted after its result was written to the status.
     pub finished_job: Option<Job>,
@@ -96,7 +97,7 @@ impl Drills<'_> {
         };
         let due = due(&calendar, self.schedule);
         status.next_drill_at = due.map(Time);
-        match (due, self.newest()) {
+        match (due, self.newest_complete_backup()) {
             (Some(due), Some(backup)) if due <= now => self.begin(backup, status, now).await,
             (Some(due), _) if due > now => Ok(DrillOutcome {
                 requeue_after: Some(time_until(due)),
@@ -107,7 +108,7 @@ impl Drills<'_> {
         }
     }
 
-    fn newest(&self) -> Option<&MainstayBackup> {
+    fn newest_complete_backup(&self) -> Option<&MainstayBackup> {
         let mut existing = self.existing.iter();
         existing.find(|backup| phase(backup) == Some(BackupPhase::Complete))
     }
@@ -127,7 +128,7 @@ impl Drills<'_> {
         {
             status.last_drill_at = Some(Time(now));
             return Ok(DrillOutcome {
-                requeue_after: Some(time_until(now + RETRY_FAILED)),
+                requeue_after: Some(time_until(now + RETRY_FAILED_AFTER)),
                 ..DrillOutcome::failed(missing)
             });
         }
@@ -151,12 +152,13 @@ impl Drills<'_> {
             settings: &self.context.settings,
             operator_image: image,
         };
-        let snapshot = size(backup).unwrap_or_else(|| spec.quota_bytes());
-        let scratch = scratch::volume(client, self.namespace, info.name, &spec, snapshot).await;
+        let snapshot_bytes = size(backup).unwrap_or_else(|| spec.quota_bytes());
+        let scratch =
+            scratch::volume(client, self.namespace, info.name, &spec, snapshot_bytes).await;
         let mut job = job::drill(&job_context, self.schedule, &info.image(), scratch)?;
         let name = backup.name_any();
         job.annotations_mut()
-            .insert(BACKUP.to_owned(), name.clone());
+            .insert(BACKUP_ANNOTATION.to_owned(), name.clone());
         progress::create(&self.context.api(Some(self.namespace)), &job).await?;
         Ok(DrillOutcome {
             requeue_after: Some(RETRY_INTERVAL),
@@ -171,13 +173,18 @@ impl Drills<'_> {
         status: &mut MainstayBackupScheduleStatus,
         now: Timestamp,
     ) -> Result<DrillOutcome, Error> {
-        let name = job.annotations().get(BACKUP).cloned().unwrap_or_default();
+        let name = job
+            .annotations()
+            .get(BACKUP_ANNOTATION)
+            .cloned()
+            .unwrap_or_default();
         let progress = progress::follow(self.context, self.namespace, job).await?;
         let found = match progress {
             Progress::Running(reason) => {
                 return Ok(DrillOutcome {
                     requeue_after: Some(RETRY_INTERVAL),
-                    waits_for: reason.map(|reason| format!("the restore drill waits: {reason}")),
+                    waiting_reason: reason
+                        .map(|reason| format!("the restore drill waits: {reason}")),
                     backup_in_use: Some(name),
                     ..DrillOutcome::default()
                 });
@@ -197,8 +204,8 @@ impl Drills<'_> {
                 ..DrillOutcome::default()
             });
         };
-        let known = backup.status.clone().unwrap_or_default();
-        let result = found.and_then(|found| compare(&known, &found));
+        let backup_status = backup.status.clone().unwrap_or_default();
+        let result = found.and_then(|found| compare(&backup_status, &found));
         status.last_drill_at = Some(Time(now));
         Ok(DrillOutcome {
             result: Some(match result {
@@ -220,15 +227,15 @@ impl Drills<'_> {
     /// The condition `Restorable`. `None` if the schedule has no drills.
     pub fn condition(&self, result: Option<&Result<String, String>>) -> Option<Condition> {
         self.schedule.spec.restore_drill.as_ref()?;
-        let known = restorable(self.schedule);
+        let previous = restorable(self.schedule);
         let (condition_status, message) = match result {
-            None => return known.cloned(),
+            None => return previous.cloned(),
             Some(Ok(message)) => (("True", "Restored"), message),
             Some(Err(message)) => (("False", "NotRestored"), message),
         };
         let message = message.clone();
         Some(condition(
-            known,
+            previous,
             self.schedule,
             RESTORABLE,
             condition_status,
@@ -244,8 +251,8 @@ fn size(backup: &MainstayBackup) -> Option<u64> {
 
 /// The condition `Restorable` in the status of the schedule.
 fn restorable(schedule: &MainstayBackupSchedule) -> Option<&Condition> {
-    let mut known = schedule.status.iter().flat_map(|status| &status.conditions);
-    known.find(|known| known.type_ == RESTORABLE)
+    let mut conditions = schedule.status.iter().flat_map(|status| &status.conditions);
+    conditions.find(|condition| condition.type_ == RESTORABLE)
 }
 
 /// When the next drill is due.
@@ -253,40 +260,40 @@ fn due(calendar: &Calendar, schedule: &MainstayBackupSchedule) -> Option<Timesta
     let status = schedule.status.as_ref();
     let last = status.and_then(|status| Some(status.last_drill_at.as_ref()?.0));
     let since = last.or_else(|| Some(schedule.creation_timestamp()?.0))?;
-    let failed = restorable(schedule).is_some_and(|known| known.status == "False");
-    let repeated = failed.then(|| since + RETRY_FAILED);
-    [calendar.after(since), repeated]
+    let failed = restorable(schedule).is_some_and(|condition| condition.status == "False");
+    let retry_at = failed.then(|| since + RETRY_FAILED_AFTER);
+    [calendar.after(since), retry_at]
         .into_iter()
         .flatten()
         .min()
 }
 
 /// Checks that the drill has found the same checksum, revision and number of keys as the status of the backup reports.
-fn compare(known: &MainstayBackupStatus, found: &RestoredSnapshot) -> Result<(), String> {
+fn compare(expected: &MainstayBackupStatus, found: &RestoredSnapshot) -> Result<(), String> {
     let restored = found.restored;
     let number = |number: i64| number.to_string();
     let pairs = [
         (
             "SHA-256",
-            known.sha256.clone(),
+            expected.sha256.clone(),
             Some(found.stored.sha256.clone()),
         ),
         (
             "revision",
-            known.revision.map(number),
+            expected.revision.map(number),
             restored.map(|restored| number(restored.revision)),
         ),
         (
             "number of keys",
-            known.keys.map(number),
+            expected.keys.map(number),
             restored.map(|restored| number(restored.keys)),
         ),
     ];
-    for (what, known, found) in pairs {
-        if let (Some(known), Some(found)) = (known, found)
-            && known != found
+    for (what, expected, found) in pairs {
+        if let (Some(expected), Some(found)) = (expected, found)
+            && expected != found
         {
-            return Err(format!("its {what} was {known} and is now {found}"));
+            return Err(format!("its {what} was {expected} and is now {found}"));
         }
     }
     Ok(())

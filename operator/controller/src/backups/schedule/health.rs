@@ -10,7 +10,7 @@ use crate::metrics::BackupHealth;
 use mainstay_operator_plan::Calendar;
 
 /// `calendar` is `None` if `spec.schedule` cannot be parsed. Then no backup ever starts, so the next backup counts as
-/// overdue immediately. While the cluster is `hibernated`, no backup is due, but restore drills continue.
+/// overdue immediately. While the cluster is hibernated, no backup is due, but restore drills continue.
 pub fn health(
     schedule: &MainstayBackupSchedule,
     status: &MainstayBackupScheduleStatus,
@@ -39,8 +39,8 @@ pub fn health(
         drill_failed: status
             .conditions
             .iter()
-            .find(|known| known.type_ == RESTORABLE)
-            .map(|known| known.status == "False"),
+            .find(|condition| condition.type_ == RESTORABLE)
+            .map(|condition| condition.status == "False"),
     }
 }
 
@@ -88,13 +88,16 @@ mod tests {
     }
 
     #[test]
-    fn the_next_verified_backup_is_due_after_the_last_one() {
+    fn the_due_time_is_computed_from_the_last_successful_backup() {
         let last = "2026-01-05T02:31:00Z";
-        let known = health_of(&schedule(false, Some(last), "30 2 * * *"), false);
-        assert_eq!(known.last_success, at(last));
-        assert_eq!(known.due, at("2026-01-06T02:30:00Z"));
-        assert_eq!((known.failed, known.drill_failed), (Some(true), Some(true)));
-        // For a new schedule, the first backup is due.
+        let health = health_of(&schedule(false, Some(last), "30 2 * * *"), false);
+        assert_eq!(health.last_success, at(last));
+        assert_eq!(health.due, at("2026-01-06T02:30:00Z"));
+        assert_eq!(
+            (health.failed, health.drill_failed),
+            (Some(true), Some(true))
+        );
+        // For a new schedule, the due time is computed from the creation time.
         let of_new_schedule = health_of(&schedule(false, None, "30 2 * * *"), false);
         assert_eq!(
             (of_new_schedule.last_success, of_new_schedule.due),

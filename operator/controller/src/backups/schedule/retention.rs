@@ -17,14 +17,14 @@ pub fn is_finished(backup: &MainstayBackup) -> bool {
 
 /// The names of the backups to delete. `existing` is ordered, newest first.
 ///
-/// Keeps the newest `keep` complete backups. Also keeps the newest `keep` failed ones, so that users can see the errors.
-/// Unfinished backups are neither counted nor deleted.
+/// The newest complete backups remain, and `keep` limits their number. Failed backups are counted separately with the same
+/// limit, so that users can see the errors. Unfinished backups are neither counted nor deleted.
 pub fn surplus(existing: &[MainstayBackup], keep: u32) -> Vec<String> {
     let keep = usize::try_from(keep).unwrap_or(usize::MAX);
     let excess = |kind| {
         let found = existing
             .iter()
-            .filter(move |existing| phase(existing) == Some(kind));
+            .filter(move |backup| phase(backup) == Some(kind));
         found.skip(keep).map(ResourceExt::name_any)
     };
     excess(BackupPhase::Complete)

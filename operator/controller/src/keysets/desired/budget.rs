@@ -58,8 +58,8 @@ pub struct Budget {
 /// The usage, in bytes.
 #[derive(Debug, Default)]
 struct Usage {
-    /// The size of the keys and values of each namespace. Values that were dropped from memory count too. So whether a
-    /// namespace exceeds its limit does not depend on other namespaces.
+    /// The size of the keys and values of each namespace. Values that were dropped from memory count too. Otherwise, the
+    /// usage of one namespace would depend on how much memory the other namespaces need.
     namespaces: HashMap<String, usize>,
     in_memory: usize,
     rendered: Vec<Weak<RenderedValues>>,
@@ -95,7 +95,7 @@ impl Budget {
 
     /// Adds `bytes` to the usage of all sets. If that would exceed the limit, first drops cached values that are not in use.
     fn allocate(&self, bytes: usize) -> Result<(), BudgetExceeded> {
-        if self.usage.lock().allocate(bytes, self.limits.all) {
+        if self.usage.lock().try_allocate(bytes, self.limits.all) {
             return Ok(());
         }
         // Dropping the last reference to a `RenderedValues` locks `usage`. So release this lock before the loop below.
@@ -108,7 +108,7 @@ impl Budget {
         };
         rendered.sort_by_cached_key(|rendered| rendered.cache.lock().last_used);
         for rendered in rendered {
-            if rendered.drop_if_idle() && self.usage.lock().allocate(bytes, self.limits.all) {
+            if rendered.drop_if_idle() && self.usage.lock().try_allocate(bytes, self.limits.all) {
                 return Ok(());
             }
         }
@@ -117,7 +117,7 @@ impl Budget {
 }
 
 impl Usage {
-    fn allocate(&mut self, bytes: usize, limit: usize) -> bool {
+    fn try_allocate(&mut self, bytes: usize, limit: usize) -> bool {
         let fits = self.in_memory.saturating_add(bytes) <= limit;
         if fits {
             self.in_memory += bytes;
@@ -125,7 +125,7 @@ impl Usage {
         fits
     }
 
-    fn release(&mut self, namespace: &str, bytes: usize) {
+    fn release_from_namespace(&mut self, namespace: &str, bytes: usize) {
         if let Some(used) = self.namespaces.get_mut(namespace) {
             *used = used.saturating_sub(bytes);
             if *used == 0 {
@@ -155,7 +155,7 @@ impl Reservation {
         Ok(())
     }
 
-    /// Counts bytes of a key or a value. Call it before they are allocated.
+    /// Counts bytes of a key or a value. Call this function before the bytes are allocated.
     pub fn add_value(&mut self, bytes: usize) -> Result<(), BudgetExceeded> {
         self.check_set_limit(bytes)?;
         let limit = self.budget.limits.namespace;
@@ -170,9 +170,12 @@ impl Reservation {
             }
             *used += bytes;
         }
-        if let Err(excess) = self.budget.allocate(bytes) {
-            self.budget.usage.lock().release(&self.namespace, bytes);
-            return Err(excess);
+        if let Err(error) = self.budget.allocate(bytes) {
+            self.budget
+                .usage
+                .lock()
+                .release_from_namespace(&self.namespace, bytes);
+            return Err(error);
         }
         self.value_bytes += bytes;
         Ok(())
@@ -215,7 +218,7 @@ impl Drop for Reservation {
         usage.in_memory = usage
             .in_memory
             .saturating_sub(self.source_bytes + self.value_bytes);
-        usage.release(&self.namespace, self.value_bytes);
+        usage.release_from_namespace(&self.namespace, self.value_bytes);
     }
 }
 
@@ -258,12 +261,12 @@ impl RenderedValues {
 
 impl Drop for RenderedValues {
     fn drop(&mut self) {
-        let in_memory = self.cache.get_mut().values.is_some();
+        let is_in_memory = self.cache.get_mut().values.is_some();
         let mut usage = self.budget.usage.lock();
-        if in_memory {
+        if is_in_memory {
             usage.in_memory = usage.in_memory.saturating_sub(self.bytes);
         }
-        usage.release(&self.namespace, self.bytes);
+        usage.release_from_namespace(&self.namespace, self.bytes);
     }
 }
 

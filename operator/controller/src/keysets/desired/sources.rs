@@ -76,9 +76,9 @@ async fn read_one(
             };
             let texts = found.data.unwrap_or_default().into_iter();
             let texts = texts.map(|(key, text)| (key, Bytes::from(text)));
-            let others = found.binary_data.unwrap_or_default().into_iter();
-            let others = others.map(|(key, value)| (key, Bytes::from(value.0)));
-            (found.metadata, texts.chain(others).collect())
+            let binaries = found.binary_data.unwrap_or_default().into_iter();
+            let binaries = binaries.map(|(key, value)| (key, Bytes::from(value.0)));
+            (found.metadata, texts.chain(binaries).collect())
         }
         Kind::Secret => {
             let api = context.api::<Secret>(scope);

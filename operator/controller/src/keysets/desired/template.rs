@@ -8,15 +8,15 @@ use minijinja::{Environment, ErrorKind, UndefinedBehavior, Value};
 
 use super::budget::{BudgetExceeded, Reservation};
 
-/// How much work one template may do, in minijinja's unit "fuel". One instruction costs one unit, and so do 64 bytes of data
-/// that the template creates. So all values of a template, including intermediate ones, need at most about 6 MiB.
+/// How much work one template may do, in minijinja's unit "fuel". One instruction costs one unit. Creating 64 bytes of data
+/// also costs one unit. So all values of a template, including intermediate ones, need at most about 6 MiB.
 const FUEL: u64 = 100_000;
 
 /// Renders the templates of one set. An undeclared variable is an error. Values are not escaped.
 pub struct Renderer<'a> {
     environment: Environment<'static>,
     /// Whether each declared variable has a value.
-    declared: BTreeMap<&'a str, bool>,
+    has_value: BTreeMap<&'a str, bool>,
     values: Value,
 }
 
@@ -38,19 +38,19 @@ impl<'a> Renderer<'a> {
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
         environment.set_auto_escape_callback(|_| minijinja::AutoEscape::None);
         environment.set_fuel(Some(FUEL));
-        let declared = variables.iter();
-        let declared = declared.map(|(name, value)| (*name, value.is_some()));
-        let declared = declared.collect();
-        let known = variables.into_iter();
-        let known = known.filter_map(|(name, value)| Some((name, value?)));
+        let has_value = variables.iter();
+        let has_value = has_value.map(|(name, value)| (*name, value.is_some()));
+        let has_value = has_value.collect();
+        let values = variables.into_iter();
+        let values = values.filter_map(|(name, value)| Some((name, value?)));
         Renderer {
             environment,
-            declared,
-            values: Value::from_pairs(known),
+            has_value,
+            values: Value::from_pairs(values),
         }
     }
 
-    /// Counts the text in `reservation` while it is written. The rendering stops when a limit is exceeded.
+    /// Renders a template, and counts the bytes of the output in `reservation`. The rendering stops when a limit is exceeded.
     pub fn render(
         &self,
         template: &str,
@@ -62,7 +62,7 @@ impl<'a> Renderer<'a> {
         let mut names: Vec<String> = template.undeclared_variables(false).into_iter().collect();
         names.sort();
         for name in names {
-            match self.declared.get(name.as_str()) {
+            match self.has_value.get(name.as_str()) {
                 Some(true) => {}
                 Some(false) => return Err(TemplateError::SourceMissing),
                 None if self.environment.globals().any(|(global, _)| global == name) => {}
@@ -137,14 +137,14 @@ mod tests {
         let variables = [
             ("host", Some(Value::from("a<b"))),
             ("secret", Some(Value::from("s3cret"))),
-            ("late", None),
+            ("no_value", None),
         ];
         let mut reservation = Arc::new(Budget::default()).reserve("n");
         let rendered = Renderer::new(variables.into()).render(template, &mut reservation);
         rendered.map(|text| String::from_utf8(text.into()).unwrap())
     }
 
-    fn invalid(template: &str) -> String {
+    fn error_message(template: &str) -> String {
         match render(template) {
             Err(TemplateError::Invalid(message)) => message,
             other => panic!("{template} gave {other:?}"),
@@ -166,24 +166,24 @@ mod tests {
 
     #[test]
     fn error_messages_contain_no_values() {
-        assert!(invalid("{{ port }}").contains("variable port"));
-        assert!(invalid("{{ host").contains("syntax error"));
-        assert!(invalid("{{ host | nosuch }}").contains("nosuch"));
-        let message = invalid("{{ secret | int }}");
+        assert!(error_message("{{ port }}").contains("variable port"));
+        assert!(error_message("{{ host").contains("syntax error"));
+        assert!(error_message("{{ host | nosuch }}").contains("nosuch"));
+        let message = error_message("{{ secret | int }}");
         assert!(!message.contains("s3cret"), "{message}");
-        assert_eq!(render("{{ late }}"), Err(TemplateError::SourceMissing));
+        assert_eq!(render("{{ no_value }}"), Err(TemplateError::SourceMissing));
     }
 
     #[test]
     fn the_cost_of_a_template_is_limited() {
         let doubling = "{% set x = 'aaaaaaaa' %}".to_owned() + &"{% set x = x ~ x %}".repeat(40);
-        assert!(invalid(&format!("{doubling}{{{{ x }}}}")).contains("fuel"));
+        assert!(error_message(&format!("{doubling}{{{{ x }}}}")).contains("fuel"));
         assert!(
-            invalid(
+            error_message(
                 "{% for i in range(100000) %}{% for j in range(100000) %}x{% endfor %}{% endfor %}"
             )
             .contains("fuel")
         );
-        assert!(invalid("{{ 'a' * 90000000 }}").contains("fuel"));
+        assert!(error_message("{{ 'a' * 90000000 }}").contains("fuel"));
     }
 }

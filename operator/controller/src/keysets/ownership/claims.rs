@@ -13,7 +13,7 @@ pub enum Claim<'a> {
     None,
     /// An older set with this name owns the key.
     Older(&'a str),
-    /// A younger set claims the key. So this set owns the key if it declares the key.
+    /// Only younger sets claim the key. So if this set declares the key, this set owns it.
     Younger,
 }
 
@@ -22,10 +22,10 @@ pub enum Claim<'a> {
 struct Claimant {
     name: String,
     is_older: bool,
-    /// The set's prefix, if it claims all keys under it.
+    /// The set's prefix, if the set claims all keys under that prefix.
     prefix: Option<String>,
     keys: BTreeSet<String>,
-    /// The keys in its `status.managed`.
+    /// The keys in the set's `status.managed`.
     managed_keys: BTreeSet<String>,
 }
 
@@ -33,8 +33,8 @@ struct Claimant {
 #[derive(Debug, Default)]
 pub struct Claims(Vec<Claimant>);
 
-/// Orders sets by their creation time in seconds, then by name.
-fn age(set: &MainstayKeySet) -> (i64, String) {
+/// Orders sets by their creation time in seconds, then by name. An older set has a smaller value.
+fn creation_order(set: &MainstayKeySet) -> (i64, String) {
     let created = set.metadata.creation_timestamp.as_ref();
     let created = created.map_or(i64::MAX, |time| time.0.as_second());
     (created, set.name_any())
@@ -64,7 +64,7 @@ impl Claims {
             let managed_keys: BTreeSet<String> = managed.map(full_key).collect();
             Claimant {
                 name: set.name_any(),
-                is_older: age(set) < age(this_set),
+                is_older: creation_order(set) < creation_order(this_set),
                 prefix: set.spec.prune.then(|| prefix.clone()),
                 keys: declared.map(full_key).chain(managed_keys.clone()).collect(),
                 managed_keys,
@@ -89,8 +89,8 @@ impl Claims {
         let text = std::str::from_utf8(key).unwrap_or_default();
         let mut younger = self.0.iter().filter(|claimant| !claimant.is_older);
         younger.any(|claimant| {
-            let pruned = claimant.prefix.as_ref();
-            pruned.is_some_and(|prefix| key.starts_with(prefix.as_bytes()))
+            let pruned_prefix = claimant.prefix.as_ref();
+            pruned_prefix.is_some_and(|prefix| key.starts_with(prefix.as_bytes()))
                 || claimant.managed_keys.contains(text)
         })
     }
@@ -98,12 +98,12 @@ impl Claims {
     /// Which other set claims this key. The key includes the prefix.
     pub fn of_key(&self, key: &[u8]) -> Claim<'_> {
         let text = std::str::from_utf8(key).ok();
-        let claiming = self.0.iter().find(|claimant| {
-            let pruned = claimant.prefix.as_ref();
-            pruned.is_some_and(|prefix| key.starts_with(prefix.as_bytes()))
+        let first_claimant = self.0.iter().find(|claimant| {
+            let pruned_prefix = claimant.prefix.as_ref();
+            pruned_prefix.is_some_and(|prefix| key.starts_with(prefix.as_bytes()))
                 || text.is_some_and(|key| claimant.keys.contains(key))
         });
-        match claiming {
+        match first_claimant {
             Some(claimant) if claimant.is_older => Claim::Older(&claimant.name),
             Some(_) => Claim::Younger,
             None => Claim::None,
@@ -150,10 +150,10 @@ mod tests {
 
     #[test]
     fn a_set_with_prune_claims_all_keys_under_its_prefix() {
-        let mut pruning = spec("p/", &["x"]);
-        pruning["prune"] = json!(true);
+        let mut prune_spec = spec("p/", &["x"]);
+        prune_spec["prune"] = json!(true);
         let (old, young) = (
-            set("old", 1, pruning),
+            set("old", 1, prune_spec),
             set("young", 2, spec("p/q/", &["r"])),
         );
         let sets = [old, young];
@@ -167,10 +167,10 @@ mod tests {
 
     #[test]
     fn sets_of_other_clusters_and_prefixes_claim_nothing() {
-        let mut elsewhere = spec("p/", &["x"]);
-        elsewhere["cluster"] = json!("other");
+        let mut spec_of_other_cluster = spec("p/", &["x"]);
+        spec_of_other_cluster["cluster"] = json!("other");
         let sets = [
-            set("a", 1, elsewhere),
+            set("a", 1, spec_of_other_cluster),
             set("b", 1, spec("q/", &["x"])),
             set("c", 2, spec("p/", &["x"])),
         ];

@@ -1,8 +1,8 @@
-//! All key sets that the operator manages, to find out which keys they claim.
+//! The registry contains all key sets that the operator manages. It shows which keys each set claims.
 //!
-//! The watch of the API server reports changes late. So before a reconcile writes a key, it also records here the status that
-//! it has written. When another reconcile reads this key from the cluster, the registry already has the claim on the key. So a
-//! reconcile must read the keys first and the claims afterwards: then it knows which set has written each key.
+//! A reconcile announces a key in the status before it writes the key. The watch of the API server reports this status late,
+//! so the reconcile also records the status in the registry. In this way, the registry has the claim before the key is in the
+//! cluster. A reconcile must read the keys first and the claims afterwards: then it knows which set has written each key.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::metrics::ObjectName;
 pub struct Registry {
     entries: HashMap<ObjectName, Entry>,
     /// How many times the watch has started to list all sets.
-    lists: u64,
+    list_count: u64,
 }
 
-/// What is known about the set with one name: its last state from the watch, and the state that a reconcile has last written.
+/// The entry for one name. It has the set as the watch last reported it, and as a reconcile last wrote it.
 #[derive(Debug, Default)]
 struct Entry {
     watched: Option<Arc<MainstayKeySet>>,
@@ -31,8 +31,8 @@ struct Entry {
 #[derive(Debug)]
 struct WrittenSet {
     set: Arc<MainstayKeySet>,
-    /// The value of `Registry::lists` when the status was written.
-    list: u64,
+    /// The value of `Registry::list_count` when the status was written.
+    list_count: u64,
 }
 
 impl Registry {
@@ -51,14 +51,14 @@ impl Registry {
         set: &MainstayKeySet,
         status: &MainstayKeySetStatus,
     ) -> bool {
-        let list = self.lists;
+        let list_count = self.list_count;
         let entry = self.entries.entry(object_name).or_default();
-        let same = entry
+        let with_same_claims = entry
             .written
             .as_ref()
             .filter(|known| has_same_claims(&known.set, set, status));
         // Most reconciles do not change the claims: avoid a copy of the set.
-        let set = match same {
+        let set = match with_same_claims {
             Some(known) => known.set.clone(),
             None => Arc::new(MainstayKeySet {
                 metadata: set.metadata.clone(),
@@ -66,7 +66,7 @@ impl Registry {
                 status: Some(status.clone()),
             }),
         };
-        entry.written = Some(WrittenSet { set, list });
+        entry.written = Some(WrittenSet { set, list_count });
         entry.combine()
     }
 
@@ -87,7 +87,7 @@ impl Registry {
 
     /// Call this when the watch starts to list all sets.
     pub fn begin_list(&mut self) {
-        self.lists += 1;
+        self.list_count += 1;
     }
 
     /// The known sets that the watch has not listed, except those whose status was recorded after the watch began to list.
@@ -96,22 +96,23 @@ impl Registry {
             .entries
             .iter()
             .filter(|(object_name, _)| !listed.contains(*object_name));
-        let known = missing.filter(|(_, entry)| {
+        let deleted = missing.filter(|(_, entry)| {
             let written = entry.written.as_ref();
-            written.is_none_or(|written| written.list < self.lists)
+            written.is_none_or(|written| written.list_count < self.list_count)
         });
-        known
+        deleted
             .flat_map(|(_, entry)| entry.current.iter().cloned())
             .collect()
     }
 
     /// All sets of a namespace.
-    pub fn namespace(&self, namespace: &str) -> Vec<Arc<MainstayKeySet>> {
-        let same = self
+    pub fn sets_in_namespace(&self, namespace: &str) -> Vec<Arc<MainstayKeySet>> {
+        let entries = self
             .entries
             .iter()
             .filter(|(object_name, _)| object_name.namespace == namespace);
-        same.flat_map(|(_, entry)| entry.current.iter().cloned())
+        entries
+            .flat_map(|(_, entry)| entry.current.iter().cloned())
             .collect()
     }
 }
@@ -128,8 +129,8 @@ impl Entry {
             }
             (Some(watched), Some(written)) => {
                 // Only this operator writes the status, so `written` has the newest one. The newest spec can be in either set.
-                let is_newer = watched.metadata.generation > written.metadata.generation;
-                vec![match (is_newer, &written.status) {
+                let watched_is_newer = watched.metadata.generation > written.metadata.generation;
+                vec![match (watched_is_newer, &written.status) {
                     (true, Some(status)) if !has_same_claims(watched, watched, status) => {
                         let mut set = MainstayKeySet::clone(watched);
                         set.status = Some(status.clone());
@@ -140,13 +141,13 @@ impl Entry {
                 }]
             }
         };
-        let same = self.current.len() == current.len()
+        let is_unchanged = self.current.len() == current.len()
             && self.current.iter().zip(&current).all(|(before, now)| {
                 let status = now.status.clone().unwrap_or_default();
                 has_same_claims(before, now, &status)
             });
         self.current = current;
-        !same
+        !is_unchanged
     }
 }
 

@@ -1,5 +1,5 @@
 //! Compares the keys in the cluster with the desired keys, and writes the difference. A key is added to `status.managed`
-//! before it is written, so that other sets know its owner.
+//! before it is written, so that other key sets know its owner.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,13 +24,13 @@ use crate::keysets::{Error, KIND};
 use crate::metrics::KindLabel;
 use crate::sessions::Session;
 
-/// How often to check that authentication is still disabled in the cluster. A change of the cluster's spec triggers a
-/// reconcile anyway.
+/// How often to check that authentication is still disabled in the cluster. If somebody enables it in the cluster's spec,
+/// that change also triggers a reconcile.
 const AUTH_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// For each hundred refused changes, their retry interval grows by one [`RETRY_INTERVAL`].
+/// The retry interval of refused changes grows by one [`RETRY_INTERVAL`] for every hundred of them.
 const REFUSED_PER_RETRY_INTERVAL: usize = 100;
 /// The longest retry interval for refused changes.
-const MAX_WAIT: Duration = Duration::from_secs(60);
+const REFUSED_RETRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 impl Reconciler<'_> {
     /// Writes and deletes keys until they match the desired ones.
@@ -88,12 +88,12 @@ impl Reconciler<'_> {
         client: &Client,
         keys: &Lengths,
     ) -> Result<ReadResult, ReadyState> {
-        let is_checked = session.auth.enabled
+        let skip_auth_check = session.auth.enabled
             || memory
                 .auth_checked_at
                 .is_some_and(|at| at.elapsed() < AUTH_CHECK_INTERVAL);
         let auth_status = async {
-            match is_checked {
+            match skip_auth_check {
                 true => None,
                 false => session.client.access().status().await.ok(),
             }
@@ -113,9 +113,9 @@ impl Reconciler<'_> {
         Claims::of(self.set, others.iter().map(|set| &**set))
     }
 
-    /// Decides what to write, and announces new keys in the status. The keys in `read` must be read first, and the claims
-    /// afterwards. Otherwise `read` could contain a key whose owner is not in the claims yet. After an announcement, this
-    /// function compares again with the new claims, because another set may have announced the same key.
+    /// Decides what to write, and announces new keys in the status. The claims of the other sets must be collected after the
+    /// keys were read from the cluster. Otherwise the cluster could return a key whose owner is not in the claims yet. After an
+    /// announcement, this function compares again with the new claims, because another set may have announced the same key.
     async fn decide(
         &self,
         memory: &mut Memory,
@@ -161,7 +161,7 @@ impl Reconciler<'_> {
         if key_watch.is_finished() || error.is_some() || key_watch.session != session.generation {
             memory.key_watch = None;
         } else {
-            key_watch.expect(expected_keys(self.set, desired, &self.claims()));
+            key_watch.set_expected(expected_keys(self.set, desired, &self.claims()));
         }
         match error {
             Some(error @ mainstay_client::Error::Refused { .. }) => {
@@ -186,8 +186,8 @@ impl Reconciler<'_> {
         // Keep a key in the status until it is deleted from the cluster.
         status.managed = difference.managed.union(&known).cloned().collect();
         status.applied = None;
-        let new = difference.managed.difference(&known).cloned();
-        memory.unwritten.extend(new);
+        let new_keys = difference.managed.difference(&known).cloned();
+        memory.unwritten.extend(new_keys);
         self.write_status(memory, status).await?;
         Ok(true)
     }
@@ -251,6 +251,7 @@ impl Reconciler<'_> {
         i64::try_from(count).unwrap_or(i64::MAX)
     }
 
+    /// Reports the result of the writes in the status. Returns the delay until the next reconcile.
     async fn finish(
         &self,
         memory: &mut Memory,
@@ -263,13 +264,13 @@ impl Reconciler<'_> {
             .changes
             .iter()
             .filter(|change| change.value.is_some());
-        let put = puts
+        let put_count = puts
             .filter(|change| written.done.contains(&change.key))
             .count();
         let as_i64 = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
         let mut status = memory.status.clone();
         status.keys = as_i64(desired.values.len());
-        status.in_sync = as_i64(difference.in_sync + put);
+        status.in_sync = as_i64(difference.in_sync + put_count);
         let managed = compare::managed_after(difference, &written.done).into_iter();
         // Remove keys that were announced but never written: the set must not delete them.
         let managed =
@@ -315,32 +316,34 @@ impl Reconciler<'_> {
             return Ok(Some(RETRY_INTERVAL));
         }
         if !memory.refused.is_empty() {
-            // Check authentication again: the keys may be refused because it was enabled.
+            // Check authentication again: the cluster may have refused the keys because somebody enabled authentication.
             memory.auth_checked_at = None;
         }
-        Ok(Some(next_reconcile(memory, retry)))
+        Ok(Some(next_reconcile_delay(memory, retry)))
     }
 }
 
 /// The delay until the next reconcile, if the cluster has answered.
-fn next_reconcile(memory: &Memory, retry: bool) -> Duration {
+fn next_reconcile_delay(memory: &Memory, retry: bool) -> Duration {
     if retry {
         return CONFLICT_RETRY;
     }
-    let contested = memory
+    let until_correction_resumes = memory
         .contested
-        .next_end(Instant::now())
+        .next_pause_ends_in(Instant::now())
         .unwrap_or(REFRESH_INTERVAL);
-    let refused = match memory.refused.len() {
+    let until_retry = match memory.refused.len() {
         0 => REFRESH_INTERVAL,
         count => {
-            let since = memory
+            let elapsed = memory
                 .refused_tried_at
                 .map_or(RETRY_INTERVAL, |tried| tried.elapsed());
-            refused_retry_interval(count).saturating_sub(since)
+            refused_retry_interval(count).saturating_sub(elapsed)
         }
     };
-    contested.min(refused).min(REFRESH_INTERVAL)
+    until_correction_resumes
+        .min(until_retry)
+        .min(REFRESH_INTERVAL)
 }
 
 /// The retry interval for this number of refused changes.
@@ -348,7 +351,7 @@ pub fn refused_retry_interval(refused: usize) -> Duration {
     let times = u32::try_from(refused / REFUSED_PER_RETRY_INTERVAL).unwrap_or(u32::MAX);
     RETRY_INTERVAL
         .saturating_mul(times.saturating_add(1))
-        .min(MAX_WAIT)
+        .min(REFUSED_RETRY_INTERVAL_MAX)
 }
 
 fn expected_keys(set: &MainstayKeySet, desired: &DesiredKeys, claims: &Claims) -> ExpectedKeys {
@@ -373,6 +376,9 @@ mod tests {
     fn the_retry_interval_grows_with_the_number_of_refused_changes() {
         assert_eq!(refused_retry_interval(1), RETRY_INTERVAL);
         assert_eq!(refused_retry_interval(250), RETRY_INTERVAL * 3);
-        assert_eq!(refused_retry_interval(usize::MAX), MAX_WAIT);
+        assert_eq!(
+            refused_retry_interval(usize::MAX),
+            REFUSED_RETRY_INTERVAL_MAX
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Compares the desired keys with the keys in the cluster. The result says which keys to write or delete, which keys
 //! belong to other sets, and what `status.managed` must contain before the first write. Pure: no I/O.
 //!
-//! The tests check two guarantees with a simulated store and crashes between any two steps:
+//! In the tests, the store is simulated, and the operator can crash between any two steps. The tests check two guarantees:
 //! - A key that a set has written and no longer declares is deleted.
 //! - A key that no set has written stays, unless a set has `prune: true` for its prefix.
 
@@ -36,7 +36,7 @@ pub struct Comparison<'a> {
     pub unwritten: &'a BTreeSet<String>,
     /// Whether to delete keys that neither this set nor an older set declares.
     pub prune: bool,
-    /// Must be read after `store`, so that the set that wrote each key is known.
+    /// The caller must read the claims after the keys in `store`. Then the claims show which set wrote each key.
     pub claims: &'a Claims,
     /// Keys whose correction is paused.
     pub contested: &'a BTreeSet<Bytes>,
@@ -178,19 +178,19 @@ impl Comparison<'_> {
 
     /// Deletes the keys that neither this set nor an older set declares.
     fn prune_undeclared(&self, difference: &mut Difference) {
-        let declared = |key: &[u8]| {
+        let is_desired_or_managed = |key: &[u8]| {
             let text = std::str::from_utf8(key).unwrap_or_default();
             self.desired.contains_key(text) || self.managed.contains(text)
         };
         for (key, stored) in self.store {
-            if !declared(key) && !matches!(self.claim(key), Claim::Older(_)) {
+            if !is_desired_or_managed(key) && !matches!(self.claim(key), Claim::Older(_)) {
                 self.delete(key, stored, true, difference);
             }
         }
     }
 }
 
-/// The managed keys after the changes in `done` were written: deleted keys are removed.
+/// The managed keys after the changes in `done` were written. The result does not contain the deleted keys.
 pub fn managed_after(difference: &Difference, done: &BTreeSet<Bytes>) -> BTreeSet<String> {
     let changes = difference.changes.iter();
     let deleted = changes.filter(|change| change.value.is_none() && done.contains(&change.key));

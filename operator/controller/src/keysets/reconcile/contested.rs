@@ -49,8 +49,8 @@ impl ContestedKeys {
         self.paused.keys().cloned().collect()
     }
 
-    /// The time until the next end of a pause.
-    pub fn next_end(&self, now: Instant) -> Option<Duration> {
+    /// The time until the next pause ends.
+    pub fn next_pause_ends_in(&self, now: Instant) -> Option<Duration> {
         let first = self.paused.values().min()?;
         Some(first.saturating_duration_since(now))
     }
@@ -71,9 +71,9 @@ mod tests {
         let now = start + Duration::from_secs(10);
         assert!(contested.record_correction(&key, now));
         assert_eq!(contested.active(now), [key.clone()].into());
-        assert_eq!(contested.next_end(now), Some(PAUSE));
+        assert_eq!(contested.next_pause_ends_in(now), Some(PAUSE));
         assert!(contested.active(now + PAUSE).is_empty());
-        assert_eq!(contested.next_end(now + PAUSE), None);
+        assert_eq!(contested.next_pause_ends_in(now + PAUSE), None);
     }
 
     #[test]

@@ -1,8 +1,9 @@
-//! Deletes the keys of a deleted set from the cluster, unless `whenDeleted` is `Retain`.
+//! Deletes the keys of a deleted key set from the cluster, unless `whenDeleted` is `Retain`.
 //!
 //! If the cluster is unavailable, the deletion of the set waits. In two cases the operator removes the finalizer without
-//! deleting the keys. The first is that the cluster no longer exists or is being deleted. The second is that the `MainstayUser`
-//! of the set is missing one minute after the set was deleted; a warning event reports this case.
+//! deleting the keys:
+//! - The cluster no longer exists or is being deleted.
+//! - One minute after the set was deleted, its `MainstayUser` is missing. A warning event reports this case.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,9 +41,9 @@ pub async fn run(
         return remove_finalizer(reconciler).await;
     }
     if is_user_missing(reconciler).await? {
-        let since = set.metadata.deletion_timestamp.as_ref();
-        let waited = since.map_or(0, |since| {
-            Timestamp::now().as_second() - since.0.as_second()
+        let deleted_at = set.metadata.deletion_timestamp.as_ref();
+        let waited = deleted_at.map_or(0, |deleted_at| {
+            Timestamp::now().as_second() - deleted_at.0.as_second()
         });
         if waited >= USER_WAIT_SECONDS {
             let note = format!(
@@ -63,7 +64,7 @@ pub async fn run(
     };
     match outcome {
         Ok(true) => remove_finalizer(reconciler).await,
-        // Another client has changed some of the keys at the same time.
+        // Some keys remain, for example because another client has changed them at the same time.
         Ok(false) => Ok(Some(Duration::from_millis(100))),
         Err(ready_state) => {
             let message = format!(
@@ -104,13 +105,13 @@ async fn delete_keys(
     client: &mainstay_client::Client,
 ) -> Result<bool, ReadyState> {
     let set = reconciler.set;
-    let failed = |error: &mainstay_client::Error| ReadyState::of_error(error, set);
+    let error_state = |error: &mainstay_client::Error| ReadyState::of_error(error, set);
     let managed: BTreeSet<String> = memory.status.managed.iter().cloned().collect();
     let keys = managed
         .iter()
         .map(|key| (Bytes::copy_from_slice(key.as_bytes()), 0));
     let read = store::read(client, &keys.collect(), false).await;
-    let read = read.map_err(|error| failed(&error))?;
+    let read = read.map_err(|error| error_state(&error))?;
     let others = reconciler.states.sets_in_namespace(set);
     let difference = compare::compare(&Comparison {
         prefix: &set.spec.prefix,
@@ -132,8 +133,8 @@ async fn delete_keys(
         written.failed,
         ReadyState::of_refused(&written.refused, set),
     ) {
-        (Some(error), _) => Err(failed(&error)),
-        (None, Some(refused)) => Err(refused),
+        (Some(error), _) => Err(error_state(&error)),
+        (None, Some(ready_state)) => Err(ready_state),
         (None, None) => Ok(written.outdated == 0 && written.not_tried.is_empty()),
     }
 }

@@ -15,7 +15,7 @@ use crate::reconcile_common::condition;
 
 /// A message lists at most this many items, such as keys or errors.
 const ITEMS_MAX: usize = 5;
-/// A longer key is cut in a message.
+/// A message shows at most this many characters of a key.
 const KEY_CHARACTERS_MAX: usize = 128;
 
 /// The content of the condition `Ready`.
@@ -184,19 +184,19 @@ mod tests {
             "spec": { "cluster": "db", "prefix": "p/", "user": "u" },
         }))
         .unwrap();
-        let refused = |message: &str| StoreError::Refused {
+        let refusal = |message: &str| StoreError::Refused {
             call: "Txn",
             code: mainstay_client::Code::InvalidArgument,
             message: format!("etcdserver: {message}"),
         };
         assert_eq!(ReadyState::of_refused(&BTreeMap::new(), &set), None);
-        let large = "request is too large";
-        let mut all: BTreeMap<Bytes, StoreError> = [
-            (Bytes::from_static(b"a"), refused(large)),
-            (Bytes::from("k".repeat(1000)), refused("permission denied")),
+        let too_large = "request is too large";
+        let mut refused: BTreeMap<Bytes, StoreError> = [
+            (Bytes::from_static(b"a"), refusal(too_large)),
+            (Bytes::from("k".repeat(1000)), refusal("permission denied")),
         ]
         .into();
-        let state = ReadyState::of_refused(&all, &set).unwrap();
+        let state = ReadyState::of_refused(&refused, &set).unwrap();
         assert_eq!(state.reason, "PermissionDenied");
         assert!(
             !state.ready && state.message.starts_with("kkk"),
@@ -210,9 +210,9 @@ mod tests {
             "{state:?}"
         );
         assert!(state.message.len() < 500, "{state:?}");
-        all.retain(|key, _| key.len() == 1);
-        all.extend((0..9).map(|at| (Bytes::from(format!("b{at}")), refused(large))));
-        let state = ReadyState::of_refused(&all, &set).unwrap();
+        refused.retain(|key, _| key.len() == 1);
+        refused.extend((0..9).map(|at| (Bytes::from(format!("b{at}")), refusal(too_large))));
+        let state = ReadyState::of_refused(&refused, &set).unwrap();
         assert_eq!(state.reason, "WriteRefused");
         let expected = "a; b0; b1; b2; b3; and 5 more: Txn: etcdserver: request is too large";
         assert_eq!(state.message, expected);

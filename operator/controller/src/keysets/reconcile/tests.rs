@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::fake_api::{self, Answer};
 
-fn set() -> Value {
+fn key_set_json() -> Value {
     let from = json!({ "configMap": { "name": "m", "key": "k" } });
     json!({
         "apiVersion": "mainstay.dev/v1alpha1", "kind": "MainstayKeySet",
@@ -16,9 +16,9 @@ fn set() -> Value {
 
 /// Answers like an API server with one key set and no cluster.
 fn respond(method: &Method, uri: &Uri) -> Answer {
-    let is_set = uri.path().contains("/mainstaykeysets/keys") || *method == Method::POST;
-    match is_set {
-        true => (200, set()),
+    let is_for_key_set = uri.path().contains("/mainstaykeysets/keys") || *method == Method::POST;
+    match is_for_key_set {
+        true => (200, key_set_json()),
         false => fake_api::failure(404, "NotFound", ""),
     }
 }
@@ -29,10 +29,10 @@ async fn a_set_without_a_cluster_reads_no_sources() {
     let context = Context::with_client(client);
     let states = SetStates::new(Arc::new(context), mpsc::unbounded().0);
     states.finish_list(&std::collections::HashSet::new());
-    let set: MainstayKeySet = serde_json::from_value(set()).unwrap();
+    let set: MainstayKeySet = serde_json::from_value(key_set_json()).unwrap();
     let object_name = crate::keysets::set_state::object_name(&set);
-    let after = run(&states, &set, &object_name).await.unwrap();
-    assert_eq!(after, Some(RETRY_INTERVAL));
+    let delay = run(&states, &set, &object_name).await.unwrap();
+    assert_eq!(delay, Some(RETRY_INTERVAL));
     let status = states.get(&object_name).memory.lock().await.status.clone();
     assert_eq!(status.conditions[0].reason, "ClusterMissing");
     let requests = requests.all().join("\n");

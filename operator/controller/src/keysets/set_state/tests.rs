@@ -29,11 +29,11 @@ async fn new_claims_of_a_set_trigger_the_sets_that_overlap_with_it() {
         set("younger", "p/q/"),
         set("other", "o/"),
     );
-    let all = [&older, &younger, &other];
-    for set in all {
+    let all_sets = [&older, &younger, &other];
+    for set in all_sets {
         states.record_watched(set.clone());
     }
-    for set in all {
+    for set in all_sets {
         states.get(&object_name(set)).take_triggers();
     }
     let status = MainstayKeySetStatus {
@@ -53,11 +53,12 @@ async fn new_claims_of_a_set_trigger_the_sets_that_overlap_with_it() {
         claims::Claims::of(&younger, sets.iter().map(|set| &**set))
     };
     assert_eq!(claims().of_key(b"p/q/x"), claims::Claim::Older("older"));
-    // The watch delivers the old state after the new one was written.
+    // The watch delivers the old state after the new one was written. This does not undo the new claims.
     assert!(states.record_watched(older.clone()).is_empty());
     assert_eq!(claims().of_key(b"p/q/x"), claims::Claim::Older("older"));
     states.record_written(&older, &status);
     assert!(triggers.try_recv().is_err(), "the claims have not changed");
+    // A new list lacks the set `older`, so its claims end.
     states.begin_list();
     let triggered = states.finish_list(&[object_name(&younger), object_name(&other)].into());
     assert_eq!(triggered, [key_set_ref(&object_name(&younger))]);

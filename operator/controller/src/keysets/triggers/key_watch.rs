@@ -16,7 +16,7 @@ use crate::keysets::set_state::SetState;
 /// The desired keys. Contains only digests of the values, to save memory.
 #[derive(Debug, Default)]
 pub struct ExpectedKeys {
-    /// The keys that the set owns, without the prefix, and the digests of their values.
+    /// The keys that the set owns, without the set's prefix, and the digests of their values.
     pub desired: BTreeMap<Bytes, Digest>,
     /// Whether the write of an undeclared key is a drift too.
     pub prune: bool,
@@ -26,7 +26,7 @@ pub struct ExpectedKeys {
 /// only a weak reference to the state.
 #[derive(Debug)]
 pub struct KeyWatch {
-    /// The generation of the session that the watch uses.
+    /// The `Session::generation` of the client that the watch uses. If the client is replaced, the watch must start again.
     pub session: u64,
     expected: Arc<RwLock<ExpectedKeys>>,
     error: Arc<Mutex<Option<Error>>>,
@@ -66,7 +66,7 @@ impl KeyWatch {
     }
 
     /// Replaces the expected keys. Call it before reading the keys, so that no drift is missed.
-    pub fn expect(&self, expected: ExpectedKeys) {
+    pub fn set_expected(&self, expected: ExpectedKeys) {
         *self.expected.write() = expected;
     }
 
@@ -130,10 +130,10 @@ impl ExpectedKeys {
     /// Whether the key differs from its desired value after this event.
     fn differs(&self, event: &Event) -> bool {
         let Some(kv) = &event.kv else { return false };
-        let put = event.r#type == EventType::Put as i32;
+        let is_put = event.r#type == EventType::Put as i32;
         match self.desired.get(&kv.key) {
-            Some(desired) => !put || digest(&kv.value) != *desired || kv.lease != 0,
-            None => put && self.prune,
+            Some(desired) => !is_put || digest(&kv.value) != *desired || kv.lease != 0,
+            None => is_put && self.prune,
         }
     }
 }

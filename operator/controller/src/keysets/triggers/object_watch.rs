@@ -60,7 +60,7 @@ pub fn sources<K>(
 where
     K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static,
 {
-    let events = watch_objects(api, watches::metadata()).default_backoff();
+    let events = watch_objects(api, watches::metadata_config()).default_backoff();
     triggers_for(
         states,
         events,
@@ -79,7 +79,7 @@ pub fn clusters(
     states: Arc<SetStates>,
     api: Api<DeserializeGuard<MainstayCluster>>,
 ) -> impl Stream<Item = ObjectRef<GuardedKeySet>> + Send {
-    let events = watch_objects(api, watches::objects()).default_backoff();
+    let events = watch_objects(api, watches::object_config()).default_backoff();
     triggers_for(
         states,
         events,
@@ -91,7 +91,7 @@ pub fn clusters(
                 .ok()
                 .and_then(|cluster| cluster.status.as_ref());
             let conditions = status.map(|status| &status.conditions[..]);
-            hash(&(identity(cluster), condition(conditions, "Available")))
+            hash(&(lifecycle_state(cluster), condition(conditions, "Available")))
         },
         |reference| matches!(reference, Reference::Cluster(_)),
     )
@@ -102,7 +102,7 @@ pub fn users(
     states: Arc<SetStates>,
     api: Api<DeserializeGuard<MainstayUser>>,
 ) -> impl Stream<Item = ObjectRef<GuardedKeySet>> + Send {
-    let events = watch_objects(api, watches::objects()).default_backoff();
+    let events = watch_objects(api, watches::object_config()).default_backoff();
     triggers_for(
         states,
         events,
@@ -117,7 +117,11 @@ pub fn users(
                     .map(|until| until.0.as_second());
                 (status.password_version.clone(), until)
             });
-            hash(&(identity(user), condition(conditions, "Ready"), credentials))
+            hash(&(
+                lifecycle_state(user),
+                condition(conditions, "Ready"),
+                credentials,
+            ))
         },
         |reference| matches!(reference, Reference::User(_)),
     )
@@ -128,9 +132,9 @@ pub fn users(
 fn triggers_for<K: Send + 'static>(
     states: Arc<SetStates>,
     events: impl Stream<Item = watcher::Result<Event<K>>> + Send,
-    reference: impl Fn(&K) -> Reference + Send,
-    state: impl Fn(&K) -> u64 + Send,
-    of_kind: impl Fn(&Reference) -> bool + Send,
+    reference_to: impl Fn(&K) -> Reference + Send,
+    state_hash: impl Fn(&K) -> u64 + Send,
+    is_watched_kind: impl Fn(&Reference) -> bool + Send,
 ) -> impl Stream<Item = ObjectRef<GuardedKeySet>> + Send {
     let mut listed = HashSet::new();
     events.flat_map(move |event| {
@@ -140,22 +144,22 @@ fn triggers_for<K: Send + 'static>(
                 SetRefs::new()
             }
             Ok(Event::InitApply(object)) => {
-                let reference = reference(&object);
-                let affected = states.record_object(&reference, Some(state(&object)));
+                let reference = reference_to(&object);
+                let affected = states.record_object(&reference, Some(state_hash(&object)));
                 listed.insert(reference);
                 affected
             }
             Ok(Event::InitDone) => {
-                let known = states.referenced(&of_kind).into_iter();
+                let known = states.referenced(&is_watched_kind).into_iter();
                 let deleted = known.filter(|reference| !listed.contains(reference));
                 deleted
                     .flat_map(|reference| states.record_object(&reference, None))
                     .collect()
             }
             Ok(Event::Apply(object)) => {
-                states.record_object(&reference(&object), Some(state(&object)))
+                states.record_object(&reference_to(&object), Some(state_hash(&object)))
             }
-            Ok(Event::Delete(object)) => states.record_object(&reference(&object), None),
+            Ok(Event::Delete(object)) => states.record_object(&reference_to(&object), None),
             Err(error) => log_interruption(&error),
         })
     })
@@ -172,7 +176,8 @@ fn hash(value: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-fn identity(object: &impl ResourceExt) -> (Option<String>, Option<i64>, bool) {
+/// The uid and the generation of an object, and whether the object is being deleted.
+fn lifecycle_state(object: &impl ResourceExt) -> (Option<String>, Option<i64>, bool) {
     let meta = object.meta();
     let deleting = meta.deletion_timestamp.is_some();
     (meta.uid.clone(), meta.generation, deleting)

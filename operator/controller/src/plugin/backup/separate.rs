@@ -15,36 +15,36 @@ pub fn check_certificates(source: TlsSource) -> Result<()> {
     match source {
         TlsSource::Operator => Ok(()),
         TlsSource::Secrets => bail!(
-            "the certificates of the copied cluster are in Secrets that you fill, and are only valid for that cluster: use \
-             --dry-run, change tls.secrets, and apply the result"
+            "the certificates of the original cluster are in Secrets that you provide, and are only valid for that cluster: \
+             use --dry-run, change tls.secrets, and apply the result"
         ),
         TlsSource::CertManager => bail!(
-            "the copied cluster has issuers of cert-manager. If two clusters share a CA, the clients of one can log in to the \
-             other, also as root: use --dry-run, set other issuers in tls.certManager, and apply the result"
+            "the original cluster uses issuers of cert-manager. If two clusters share a CA, the clients of one can log in to \
+             the other, also as root: use --dry-run, set other issuers in tls.certManager, and apply the result"
         ),
     }
 }
 
-/// Removes or replaces everything in `spec` that belongs to the original cluster `model`. `name` is the restored cluster.
-/// Returns a note for each removed field.
-pub fn separate(spec: &mut MainstayClusterSpec, model: &str, name: &str) -> Vec<String> {
+/// Removes or replaces everything in `spec` that belongs to the original cluster. `original` and `copy` are the names of the
+/// two clusters. Returns a note for each removed field.
+pub fn separate(spec: &mut MainstayClusterSpec, original: &str, copy: &str) -> Vec<String> {
     let mut notes = Vec::new();
     if spec.services != ServicesSpec::default() {
         spec.services = ServicesSpec::default();
         notes.push(format!(
-            "spec.services is not copied, because {model} uses its DNS names and addresses. Clients in Kubernetes can connect \
-             to {name}-client"
+            "spec.services is not copied, because its DNS names and addresses belong to {original}. Clients in Kubernetes can \
+             connect to {copy}-client"
         ));
     }
     if !spec.tls.extra_sans.is_empty() {
         notes.push(format!(
-            "spec.tls.extraSANs is not copied, because clients use these names for {model}: {}",
+            "spec.tls.extraSANs is not copied, because clients use these names for {original}: {}",
             spec.tls.extra_sans.join(", ")
         ));
         spec.tls.extra_sans.clear();
     }
     for selector in pod_selectors(&mut spec.scheduling) {
-        replace_cluster_name(selector, model, name);
+        replace_cluster_name(selector, original, copy);
     }
     notes
 }
@@ -74,12 +74,12 @@ fn pod_selectors(scheduling: &mut SchedulingSpec) -> Vec<&mut LabelSelector> {
         .collect()
 }
 
-/// Changes a selector for the members of the cluster `model`, so that it selects the members of `name` instead.
-fn replace_cluster_name(selector: &mut LabelSelector, model: &str, name: &str) {
+/// Changes a selector for the members of the cluster `original`, so that it selects the members of `copy` instead.
+fn replace_cluster_name(selector: &mut LabelSelector, original: &str, copy: &str) {
     let labels = selector.match_labels.as_ref();
     let product = labels.and_then(|labels| labels.get(NAME));
     if product.is_some_and(|product| product != PRODUCT) {
-        // The selector is for the pods of another application. Leave it unchanged, even if its instance is also named `model`.
+        // The selector is for the pods of another application. Keep it, even if it selects an instance named `original`.
         return;
     }
     let labels = selector.match_labels.as_mut();
@@ -89,8 +89,8 @@ fn replace_cluster_name(selector: &mut LabelSelector, model: &str, name: &str) {
         .filter(|expression| expression.key == INSTANCE)
         .flat_map(|expression| expression.values.iter_mut().flatten());
     for value in label.into_iter().chain(values) {
-        if value == model {
-            *value = name.to_owned();
+        if value == original {
+            *value = copy.to_owned();
         }
     }
 }

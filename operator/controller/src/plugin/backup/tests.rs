@@ -1,4 +1,4 @@
-//! Tests the arguments, and the resources that are created from them.
+//! Tests the arguments of `kubectl mainstay backup` and `restore`, and the resources that are created from them.
 
 use clap::Parser;
 use mainstay_operator_api::scheduling::SchedulingSpec;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::plugin::{Command, Options};
 
-fn backup(arguments: &str) -> Result<Backup, clap::Error> {
+fn parse_backup(arguments: &str) -> Result<Backup, clap::Error> {
     let arguments = ["kubectl-mainstay", "backup"]
         .into_iter()
         .chain(arguments.split_whitespace());
@@ -29,7 +29,7 @@ fn a_backup_has_exactly_one_destination() {
         "db --bucket b --provider azure --account store",
         "db --schedule nightly",
     ] {
-        assert!(backup(good).is_ok(), "{good}");
+        assert!(parse_backup(good).is_ok(), "{good}");
     }
     for bad in [
         "db",
@@ -41,14 +41,14 @@ fn a_backup_has_exactly_one_destination() {
         "db --claim c --timeout 5",
         "db --claim c --wait --dry-run",
     ] {
-        assert!(backup(bad).is_err(), "{bad}");
+        assert!(parse_backup(bad).is_err(), "{bad}");
     }
 }
 
 #[test]
 fn the_resource_has_the_destination_and_the_deletion_policy() {
     let arguments = "db --bucket b --credentials s --path daily --region r --delete-file";
-    let arguments = backup(arguments).unwrap();
+    let arguments = parse_backup(arguments).unwrap();
     let destination = arguments.destination().unwrap();
     let resource = arguments.resource(destination, Timestamp::UNIX_EPOCH);
     assert_eq!(resource.name_any(), "db-19700101-000000");
@@ -63,9 +63,9 @@ fn the_resource_has_the_destination_and_the_deletion_policy() {
 }
 
 #[test]
-fn a_bucket_has_a_provider_and_credentials_or_an_identity() {
+fn a_bucket_destination_has_the_provider_and_either_a_secret_or_a_service_account() {
     let destination = |arguments: &str| {
-        let destination = backup(arguments).unwrap().destination().unwrap();
+        let destination = parse_backup(arguments).unwrap().destination().unwrap();
         serde_json::to_value(destination).unwrap()
     };
     assert_eq!(
@@ -95,13 +95,13 @@ fn a_failed_backup_is_an_error_with_its_reason() {
 
 #[test]
 fn a_restored_cluster_is_neither_paused_nor_hibernated() {
-    let model = MainstayClusterSpec {
+    let original = MainstayClusterSpec {
         replicas: 5,
         paused: true,
         hibernated: true,
         ..MainstayClusterSpec::default()
     };
-    let spec = restored_spec(model, "nightly");
+    let spec = restored_spec(original, "nightly");
     assert_eq!(
         (spec.replicas, spec.paused, spec.hibernated),
         (5, false, false)
@@ -110,15 +110,16 @@ fn a_restored_cluster_is_neither_paused_nor_hibernated() {
     assert_eq!(source.backup.as_deref(), Some("nightly"));
 }
 
-/// If both clusters had the same DNS name, external-dns, for example, would send clients to either of them.
+/// The restored cluster must not have a DNS name of the original. Otherwise a tool such as external-dns would send clients
+/// to either cluster.
 #[test]
-fn a_restored_cluster_uses_no_name_of_the_copied_one() {
+fn a_restored_cluster_uses_no_name_of_the_original() {
     let sample = include_str!("../../../../../deploy/samples/production.yaml");
     let (_, cluster) = sample.rsplit_once("\n---\n").unwrap();
-    let model: MainstayCluster = serde_yaml::from_str(cluster).unwrap();
-    let (mut spec, copied) = (model.spec.clone(), model.name_any());
+    let original: MainstayCluster = serde_yaml::from_str(cluster).unwrap();
+    let (mut spec, original_name) = (original.spec.clone(), original.name_any());
     assert_ne!(spec.services, ServicesSpec::default());
-    let notes = separate::separate(&mut spec, &copied, "orders-test");
+    let notes = separate::separate(&mut spec, &original_name, "orders-test");
     assert_eq!(spec.services, ServicesSpec::default());
     let [services, names] = &notes[..] else {
         panic!("{notes:?}");
@@ -127,14 +128,18 @@ fn a_restored_cluster_uses_no_name_of_the_copied_one() {
     assert!(names.ends_with("orders.example.com"), "{names}");
     let text = serde_json::to_string(&spec).unwrap();
     assert!(!text.contains("orders.example.com"), "{text}");
-    let members = |cluster: &str| format!("\"app.kubernetes.io/instance\":\"{cluster}\"");
-    assert_eq!(text.matches(&members("orders-test")).count(), 2, "{text}");
-    assert!(!text.contains(&members("orders")), "{text}");
+    let instance_label = |cluster: &str| format!("\"app.kubernetes.io/instance\":\"{cluster}\"");
+    assert_eq!(
+        text.matches(&instance_label("orders-test")).count(),
+        2,
+        "{text}"
+    );
+    assert!(!text.contains(&instance_label("orders")), "{text}");
 }
 
 #[test]
 fn only_selectors_for_members_get_the_name_of_the_restored_cluster() {
-    let instance = |product: &str, name: &str| {
+    let selector_for = |product: &str, name: &str| {
         let names = json!([name, "billing"]);
         let expression =
             json!({"key": "app.kubernetes.io/instance", "operator": "In", "values": names});
@@ -143,8 +148,9 @@ fn only_selectors_for_members_get_the_name_of_the_restored_cluster() {
     };
     let scheduling = |name: &str| {
         let term = |selector: Value| json!({"topologyKey": "zone", "labelSelector": selector});
-        let members = json!([{"weight": 1, "podAffinityTerm": term(instance("mainstay", name))}]);
-        let web_pods = json!([term(instance("web", "db"))]);
+        let members =
+            json!([{"weight": 1, "podAffinityTerm": term(selector_for("mainstay", name))}]);
+        let web_pods = json!([term(selector_for("web", "db"))]);
         json!({"affinity": {
             "podAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": web_pods},
             "podAntiAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": members},

@@ -22,7 +22,7 @@ const LOG: Row = (
     "the log of the member",
     "kubectl -n NAMESPACE logs MEMBER --tail=50",
 );
-const LAST_LOG: Row = (
+const PREVIOUS_LOG: Row = (
     "the log of the member before its last restart",
     "kubectl -n NAMESPACE logs MEMBER --previous --tail=50",
 );
@@ -72,7 +72,7 @@ const ADVICE: &[(Reason, &[Row])] = &[
     (
         Reason::Hibernated,
         &[(
-            "start it again",
+            "start the cluster again",
             "kubectl mainstay -n NAMESPACE hibernate CLUSTER --wake",
         )],
     ),
@@ -103,17 +103,17 @@ const ADVICE: &[(Reason, &[Row])] = &[
         &[
             BACKUPS,
             (
-                "restore one of them into a new cluster",
+                "restore a backup into a new cluster",
                 "kubectl mainstay -n NAMESPACE restore NEW-CLUSTER --backup BACKUP",
             ),
             RECOVER,
         ],
     ),
     (Reason::MemberUnavailable, &[POD, LOG]),
-    (Reason::MemberCrashing, &[POD, LAST_LOG, REPLACE]),
+    (Reason::MemberCrashing, &[POD, PREVIOUS_LOG, REPLACE]),
     (Reason::VolumeLost, &[VOLUMES, REPLACE]),
     (Reason::MemberStalled, &[POD, LOG]),
-    (Reason::RolloutStalled, &[POD, LOG, LAST_LOG, REPLACE]),
+    (Reason::RolloutStalled, &[POD, LOG, PREVIOUS_LOG, REPLACE]),
     (
         Reason::VersionRefused,
         &[(
@@ -124,7 +124,7 @@ const ADVICE: &[(Reason, &[Row])] = &[
     (
         Reason::UnknownMember,
         &[(
-            "a certificate for etcdctl, which lists members and removes them",
+            "get a certificate, so that you can list and remove members with etcdctl",
             "kubectl mainstay -n NAMESPACE certificate CLUSTER",
         )],
     ),
@@ -146,13 +146,16 @@ const ADVICE: &[(Reason, &[Row])] = &[
     (
         Reason::ObjectForeign,
         &[(
-            "find the owner of the objects with this name",
+            "find the owner of the object that already has the name",
             "kubectl -n NAMESPACE get services,secrets,poddisruptionbudgets,statefulsets,pvc --show-labels",
         )],
     ),
     (
         Reason::RecoveryRefused,
-        &[("request it again with the right number", RECOVER.1)],
+        &[(
+            "request the recovery again, with the right recovery number",
+            RECOVER.1,
+        )],
     ),
     (Reason::SecretMissing, &[SECRETS]),
     (Reason::StorageClassUnknown, &[CLASSES]),
@@ -181,7 +184,7 @@ const ADVICE: &[(Reason, &[Row])] = &[
         Reason::PodsRefused,
         &[
             (
-                "why they are refused",
+                "why the pods are refused",
                 "kubectl -n NAMESPACE describe statefulset CLUSTER",
             ),
             ("the quotas", "kubectl -n NAMESPACE describe resourcequotas"),
@@ -232,20 +235,23 @@ pub fn for_reasons(
     cluster: &MainstayCluster,
     status: &MainstayClusterStatus,
 ) -> Vec<Advice> {
-    let known = |reason: &String| {
-        let mut rows = ADVICE.iter();
-        rows.find(|(known, _)| known.to_string() == *reason)
+    let find_entry = |reason: &String| {
+        let mut entries = ADVICE.iter();
+        entries.find(|(known, _)| known.to_string() == *reason)
     };
-    let rows = reasons.iter().filter_map(known).flat_map(|(_, rows)| *rows);
-    let mut all: Vec<Advice> = Vec::new();
+    let rows = reasons
+        .iter()
+        .filter_map(find_entry)
+        .flat_map(|(_, rows)| *rows);
+    let mut commands: Vec<Advice> = Vec::new();
     for row in rows {
         for advice in fill(row, cluster, status) {
-            if !all.iter().any(|known| known.command == advice.command) {
-                all.push(advice);
+            if !commands.iter().any(|known| known.command == advice.command) {
+                commands.push(advice);
             }
         }
     }
-    all
+    commands
 }
 
 fn fill(
@@ -344,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn only_members_that_do_not_serve_have_commands_and_none_is_repeated() {
+    fn commands_are_only_for_members_that_are_not_ready_and_are_not_repeated() {
         let reasons = ["MemberCrashing", "MemberUnavailable"].map(str::to_owned);
         let advice = for_reasons(&reasons, &cluster(), &status());
         let commands: Vec<&str> = advice

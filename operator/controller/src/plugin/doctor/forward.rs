@@ -21,7 +21,7 @@ pub struct Forwards {
     _listeners: JoinSet<()>,
 }
 
-/// Forwards two ports for each pod of the cluster.
+/// Forwards the client port and the metrics port of each pod of the cluster.
 pub async fn open(target: &Target, cluster: &str) -> Result<Forwards> {
     let api: Api<Pod> = Api::namespaced(target.client.clone(), &target.namespace);
     let pods = api.list(&objects::of_cluster(cluster)).await;
@@ -67,7 +67,8 @@ async fn listen(
 
 async fn forward(api: &Api<Pod>, pod: &str, port: u16, mut stream: TcpStream) -> Result<()> {
     let mut forwarder = api.portforward(pod, &[port]).await?;
-    let mut remote = forwarder.take_stream(port).context("no stream")?;
+    let remote = forwarder.take_stream(port);
+    let mut remote = remote.context("the port-forward has no stream")?;
     copy_bidirectional(&mut stream, &mut remote).await?;
     Ok(())
 }

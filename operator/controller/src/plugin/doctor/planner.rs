@@ -15,7 +15,7 @@ use super::{forward, rights};
 use crate::plugin::{Target, condition};
 use crate::reconcile::{self, Reader};
 
-/// Returns an error if the planner cannot run here.
+/// Returns an error if the planner cannot run on the user's machine.
 pub async fn run(target: &Target, cluster: &MainstayCluster) -> Result<(Observed, Plan)> {
     let missing = rights::missing(target, cluster.spec.tls.source).await?;
     if !missing.is_empty() {
@@ -48,7 +48,9 @@ pub async fn run(target: &Target, cluster: &MainstayCluster) -> Result<(Observed
     let (observation, _) = reconcile::observe_cluster(&reader, cluster, &info).await?;
     let mut observed = observation.observed;
     if let Some(why) = unreachable_from_here(&observed) {
-        bail!("no member can be reached from here, although the operator can reach them: {why}");
+        bail!(
+            "no member can be reached from this machine, although the operator can reach them: {why}"
+        );
     }
     if observed.spec.tls.source == TlsSource::Operator {
         ignore_missing_names(&mut observed.tls);
@@ -57,8 +59,8 @@ pub async fn run(target: &Target, cluster: &MainstayCluster) -> Result<(Observed
     Ok((observed, plan))
 }
 
-/// Why no member can be reached from here, although the operator can reach them. In this case the planner must not run here,
-/// because it would wrongly report a problem of the cluster.
+/// If the operator can reach the members but the plugin can reach none, returns the reason. The plugin must then not run the
+/// planner, because the planner would wrongly report a problem of the cluster.
 pub fn unreachable_from_here(observed: &Observed) -> Option<&str> {
     let MemberView::Unknown(why) = &observed.members else {
         return None;

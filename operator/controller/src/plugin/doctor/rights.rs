@@ -1,4 +1,4 @@
-//! The rights that a user needs to run the planner.
+//! The rights that a user needs so that `kubectl mainstay doctor` can run the planner.
 
 use anyhow::{Context as _, Result};
 use futures::future::try_join_all;
@@ -11,7 +11,8 @@ use mainstay_operator_api::tls::TlsSource;
 
 use crate::plugin::Target;
 
-/// The API group, resource and verb of each right. One of the Secrets has the client certificate for connecting to the members.
+/// The API group, resource and verb of each right. One of the cluster's Secrets has the client certificate for
+/// connecting to the members.
 const NEEDED: &[(&str, &str, &str)] = &[
     ("", "secrets", "get"),
     ("", "secrets", "list"),
@@ -29,8 +30,8 @@ const CERT_MANAGER: (&str, &str, &str) = ("cert-manager.io", "certificates", "ge
 
 /// The missing rights of the user, such as `get secrets`.
 pub async fn missing(target: &Target, source: TlsSource) -> Result<Vec<String>> {
-    let certificates = (source == TlsSource::CertManager).then_some(&CERT_MANAGER);
-    let needed = NEEDED.iter().chain(certificates);
+    let extra_right = (source == TlsSource::CertManager).then_some(&CERT_MANAGER);
+    let needed = NEEDED.iter().chain(extra_right);
     let answers = needed.map(async |(group, resource, verb)| {
         let allowed = is_allowed(target, group, resource, verb).await?;
         anyhow::Ok((!allowed).then(|| format!("{verb} {resource}")))
@@ -40,14 +41,14 @@ pub async fn missing(target: &Target, source: TlsSource) -> Result<Vec<String>> 
 }
 
 async fn is_allowed(target: &Target, group: &str, resource: &str, verb: &str) -> Result<bool> {
-    let (resource, part) = resource.split_once('/').unwrap_or((resource, ""));
+    let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
     let review = SelfSubjectAccessReview {
         spec: SelfSubjectAccessReviewSpec {
             resource_attributes: Some(ResourceAttributes {
                 namespace: Some(target.namespace.clone()),
                 group: Some(group.to_owned()),
                 resource: Some(resource.to_owned()),
-                subresource: Some(part.to_owned()),
+                subresource: Some(subresource.to_owned()),
                 verb: Some(verb.to_owned()),
                 ..ResourceAttributes::default()
             }),

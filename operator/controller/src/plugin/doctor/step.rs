@@ -7,10 +7,10 @@ use mainstay_operator_plan::step::{Part, Step, TlsStep};
 pub fn describe(step: &Step, observed: &Observed) -> String {
     let cluster = &observed.cluster;
     let member = |ordinal: &u32| cluster.member(*ordinal);
-    let by_id = |id: &u64| name(observed, *id);
+    let by_id = |id: &u64| member_name(observed, *id);
     match step {
         Step::AddFinalizer => "adds its finalizer to the resource".into(),
-        Step::Apply(parts) => format!("writes {}", parts_of(parts, cluster)),
+        Step::Apply(parts) => format!("writes {}", describe_parts(parts, cluster)),
         Step::WriteRecord(_) => format!(
             "records its next change in the ConfigMap {}-members",
             cluster.name
@@ -39,7 +39,7 @@ pub fn describe(step: &Step, observed: &Observed) -> String {
             )
         }
         Step::CreateCertificates => "creates the CAs and the certificates".into(),
-        Step::ChangeTls(step) => certificates(step),
+        Step::ChangeTls(step) => describe_tls(step),
         Step::Compact { revision } => format!("compacts the history up to revision {revision}"),
         Step::Disarm(alarm) => {
             let kind = match alarm.kind {
@@ -58,7 +58,7 @@ pub fn describe(step: &Step, observed: &Observed) -> String {
     }
 }
 
-fn name(observed: &Observed, id: u64) -> String {
+fn member_name(observed: &Observed, id: u64) -> String {
     let members = match &observed.members {
         MemberView::Known(members) => members.list.as_slice(),
         MemberView::Unknown(_) => &[],
@@ -68,7 +68,7 @@ fn name(observed: &Observed, id: u64) -> String {
     with_name.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
 }
 
-fn parts_of(parts: &[Part], cluster: &Cluster) -> String {
+fn describe_parts(parts: &[Part], cluster: &Cluster) -> String {
     let name = &cluster.name;
     let texts = parts.iter().map(|part| match part {
         Part::PeerService => format!("Service {name}-peer"),
@@ -81,12 +81,12 @@ fn parts_of(parts: &[Part], cluster: &Cluster) -> String {
     texts.collect::<Vec<_>>().join(", ")
 }
 
-fn certificates(step: &TlsStep) -> String {
+fn describe_tls(step: &TlsStep) -> String {
     let ca = |plane: &Plane| match plane {
         Plane::Client => "the client CA",
         Plane::Peer => "the peer CA",
     };
-    let holder = |leaf: &Leaf| match leaf {
+    let usage = |leaf: &Leaf| match leaf {
         Leaf::Server => "members use for clients",
         Leaf::Peer => "members use for each other",
         Leaf::Client => "root uses",
@@ -94,32 +94,35 @@ fn certificates(step: &TlsStep) -> String {
     };
     match step {
         TlsStep::CreateCa(plane) => format!("creates {}", ca(plane)),
-        TlsStep::IssueLeaf(leaf) => format!("issues the certificate that {}", holder(leaf)),
+        TlsStep::IssueLeaf(leaf) => format!("issues the certificate that {}", usage(leaf)),
         TlsStep::Distribute(leaf) => {
             format!(
                 "updates the trusted CAs for the certificate that {}",
-                holder(leaf)
+                usage(leaf)
             )
         }
-        TlsStep::StageCa(plane) => format!("creates the next CA for {}", ca(plane)),
-        TlsStep::SwitchCa(plane) => format!("lets the next CA replace {}", ca(plane)),
-        TlsStep::DropCa(plane) => format!("removes the old CA from {}", ca(plane)),
+        TlsStep::StageCa(plane) => format!("creates the CA that will replace {}", ca(plane)),
+        TlsStep::SwitchCa(plane) => format!("replaces {} with the next CA", ca(plane)),
+        TlsStep::DropCa(plane) => format!("removes the old CA from the bundle of {}", ca(plane)),
         TlsStep::TrustCasInUse(plane) => {
-            format!("adds the CAs of the certificates in use to {}", ca(plane))
+            format!(
+                "adds the CAs that signed the current certificates to the bundle of {}",
+                ca(plane)
+            )
         }
         TlsStep::CopyLeaf(leaf) => {
-            format!("copies the newly issued certificate that {}", holder(leaf))
+            format!("copies the newly issued certificate that {}", usage(leaf))
         }
         TlsStep::AddTrust(leaf) => {
             format!(
                 "trusts the new issuer of the certificate that {}",
-                holder(leaf)
+                usage(leaf)
             )
         }
         TlsStep::DropTrust(leaf) => {
             format!(
                 "stops trusting the old issuer of the certificate that {}",
-                holder(leaf)
+                usage(leaf)
             )
         }
     }

@@ -78,8 +78,8 @@ fn the_planner_describes_the_next_step() {
 fn members_that_only_the_operator_reaches_are_not_reported_as_lost() {
     let mut observed = new_cluster();
     assert_eq!(planner::unreachable_from_here(&observed), None);
-    let served = condition("Available", "True", "QuorumServes", "");
-    observed.status = cluster(json!({"conditions": [served]})).status;
+    let available = condition("Available", "True", "QuorumServes", "");
+    observed.status = cluster(json!({"conditions": [available]})).status;
     let pod = Pod {
         ready: true,
         ..Pod::default()
@@ -92,17 +92,17 @@ fn members_that_only_the_operator_reaches_are_not_reported_as_lost() {
 }
 
 #[test]
-fn a_lost_quorum_is_reported_with_commands_and_the_source() {
-    let lost = "the volumes of db-1, db-2 are gone";
+fn a_lost_quorum_is_reported_with_commands_and_the_source_of_the_diagnosis() {
+    let message = "the volumes of db-1, db-2 are gone";
     let cluster = cluster(json!({
         "observedGeneration": 2,
         "phase": "QuorumLost",
         "ready": "1/3",
         "conditions": [
-            condition("Available", "False", "VolumesLost", lost),
-            condition("Degraded", "True", "VolumesLost", lost),
-            condition("QuorumLost", "True", "VolumesLost", lost),
-            condition("Ready", "False", "VolumesLost", lost),
+            condition("Available", "False", "VolumesLost", message),
+            condition("Degraded", "True", "VolumesLost", message),
+            condition("QuorumLost", "True", "VolumesLost", message),
+            condition("Ready", "False", "VolumesLost", message),
         ],
     }));
     let text = text(
@@ -113,29 +113,30 @@ fn a_lost_quorum_is_reported_with_commands_and_the_source() {
         text.starts_with("prod/db: QuorumLost, 1/3 members ready\n"),
         "{text}"
     );
-    assert_eq!(text.matches(lost).count(), 1, "{text}");
+    assert_eq!(text.matches(message).count(), 1, "{text}");
     assert!(
         text.contains("  kubectl mainstay -n prod recover db\n"),
         "{text}"
     );
-    let source = "The planner could not run here: you are not allowed to get secrets in prod.\n";
+    let source =
+        "The plugin could not run the planner: you are not allowed to get secrets in prod.\n";
     assert!(text.ends_with(source), "{text}");
 }
 
 #[test]
 fn work_in_progress_is_not_a_problem() {
-    let grows = "db-3 is catching up";
+    let message = "db-3 is catching up";
     let cluster = cluster(json!({
         "observedGeneration": 2,
         "conditions": [
-            condition("Reconciling", "True", "ScalingUp", grows),
-            condition("Ready", "False", "ScalingUp", grows),
+            condition("Reconciling", "True", "ScalingUp", message),
+            condition("Ready", "False", "ScalingUp", message),
         ],
     }));
     let text = text(&cluster, &diagnose_from_status(&cluster, "x"));
     assert!(text.contains("\nNothing is wrong.\n"), "{text}");
     assert!(text.contains("What happens next:\n"), "{text}");
-    assert!(text.contains(&format!("ScalingUp: {grows}")), "{text}");
+    assert!(text.contains(&format!("ScalingUp: {message}")), "{text}");
 }
 
 #[test]

@@ -26,14 +26,14 @@ fn retained_volumes_are_adopted_with_their_data() {
     // Replace one member, so that the members have different incarnations.
     world.lose_volume(1);
     world.settle();
-    let (former, written) = (cluster_id(&world), applied_entries(&world));
+    let (former_id, applied) = (cluster_id(&world), applied_entries(&world));
     world.create_again();
     let steps = world.settle();
     assert_ready(&world);
-    assert_eq!((cluster_id(&world), world.clusters_formed), (former, 1));
-    assert!(applied_entries(&world).iter().min() >= written.iter().min());
-    let added = steps.iter().any(|step| step.starts_with("add learner"));
-    assert!(!added, "no member is added again: {steps:#?}");
+    assert_eq!((cluster_id(&world), world.clusters_formed), (former_id, 1));
+    assert!(applied_entries(&world).iter().min() >= applied.iter().min());
+    let adds_member = steps.iter().any(|step| step.starts_with("add learner"));
+    assert!(!adds_member, "a member was added again: {steps:#?}");
     // The operator refreshes the pods, so the members need not wait until the kubelet updates their files by itself.
     let refresh = "refresh pods [0, 1, 2]".to_owned();
     assert!(steps.contains(&refresh), "{steps:#?}");
@@ -56,17 +56,17 @@ fn volumes_are_only_adopted_if_the_spec_says_so() {
 
 #[test]
 fn a_member_without_volume_gets_its_data_from_the_others() {
-    for missing in 0..3 {
+    for ordinal in 0..3 {
         let mut world = running_cluster(3);
-        let former = cluster_id(&world);
+        let former_id = cluster_id(&world);
         world.create_again();
-        world.volumes.remove(&missing);
+        world.volumes.remove(&ordinal);
         world.settle();
         assert_ready(&world);
         assert_eq!(
             (cluster_id(&world), world.clusters_formed),
-            (former, 1),
-            "{missing}"
+            (former_id, 1),
+            "without volume {ordinal}"
         );
         assert_eq!(world.raft.as_ref().unwrap().list.len(), 3);
     }
@@ -105,10 +105,10 @@ fn volumes_of_removed_members_are_not_adopted() {
     assert_ready(&world);
 }
 
-/// A removed member never starts again, so the status must not say that the cluster comes back with its pods.
+/// A removed member never starts again, so the status must not say that the cluster will recover when its pods run again.
 #[test]
 fn a_removed_member_does_not_count_for_the_quorum() {
-    for (lost, expected) in [
+    for (lost_volumes, expected) in [
         (&[1, 2][..], "db-0 have the data of removed members"),
         (&[1][..], "1 of 2 voters have their data"),
     ] {
@@ -117,7 +117,9 @@ fn a_removed_member_does_not_count_for_the_quorum() {
         let raft = world.raft.as_mut().unwrap();
         raft.list.retain(|member| member.id != id);
         world.create_again();
-        world.volumes.retain(|ordinal, _| !lost.contains(ordinal));
+        world
+            .volumes
+            .retain(|ordinal, _| !lost_volumes.contains(ordinal));
         world.silent_members.insert(2);
         world.settle();
         assert_eq!(world.condition("QuorumLost"), "True VolumesLost");

@@ -9,7 +9,7 @@ use super::{assert_ready, assert_steps};
 use crate::simulated::driver::{fill_store, running_cluster};
 use crate::simulated::world::World;
 
-/// A single alarm makes all members refuse writes.
+/// Asserts that the cluster is ready and has no alarm. A single alarm would make all members refuse writes.
 fn assert_accepts_writes(world: &World) {
     let alarms = &world.raft.as_ref().unwrap().alarms;
     assert!(alarms.is_empty(), "{alarms:?}");
@@ -20,14 +20,14 @@ fn assert_accepts_writes(world: &World) {
 fn a_restored_cluster_does_not_keep_the_alarms_of_its_backup() {
     let mut world = World::new(MainstayClusterSpec::default());
     world.restore = RestoreView::Ready("nightly".to_owned());
-    let former = |kind| Alarm { member: 0x77, kind };
-    world.restore_alarms = [AlarmKind::NoSpace, AlarmKind::Corrupt].map(former).into();
+    let alarm = |kind| Alarm { member: 0x77, kind };
+    world.restore_alarms = [AlarmKind::NoSpace, AlarmKind::Corrupt].map(alarm).into();
     world.settle();
     assert_accepts_writes(&world);
 }
 
 #[test]
-fn a_full_store_is_reported_after_its_member_was_removed() {
+fn a_full_store_is_still_reported_after_the_member_with_the_alarm_was_removed() {
     let mut world = running_cluster(4);
     let quota = world.spec.quota_bytes();
     assert!(world.raise_alarm(3, AlarmKind::NoSpace));
@@ -42,7 +42,7 @@ fn a_full_store_is_reported_after_its_member_was_removed() {
     assert_accepts_writes(&world);
 }
 
-/// A compaction cannot come first: members refuse to compact the history while one of them is corrupt.
+/// The replacement must come before the compaction: members refuse to compact the history while one of them is corrupt.
 #[test]
 fn a_full_store_does_not_delay_the_replacement_of_a_corrupt_member() {
     let mut world = running_cluster(3);
@@ -68,8 +68,9 @@ fn a_corrupt_learner_gets_the_data_again() {
 }
 
 #[test]
-fn a_person_decides_which_data_is_right_if_no_majority_has_the_same() {
+fn a_person_decides_which_data_is_right_if_no_majority_has_equal_data() {
     let mut world = running_cluster(3);
+    // In an alarm, the member id 0 means that no majority has equal data.
     let (member, kind) = (0, AlarmKind::Corrupt);
     let raft = world.raft.as_mut().unwrap();
     raft.alarms.insert(Alarm { member, kind });
@@ -90,9 +91,9 @@ fn a_person_decides_which_data_is_right_if_no_majority_has_the_same() {
     assert_accepts_writes(&world);
 }
 
-/// The alarm says that the data of a member differs from that of the others. After the recovery there are no others.
+/// CORRUPT means that the data of a member differs from that of the others. After the recovery there are no others.
 #[test]
-fn a_cluster_can_be_recovered_from_a_corrupt_member() {
+fn a_corrupt_member_can_be_the_survivor_in_a_recovery() {
     let mut world = running_cluster(3);
     assert!(world.raise_alarm(0, AlarmKind::Corrupt));
     world.lose_volume(1);

@@ -28,14 +28,14 @@ fn server_certificate(world: &World) -> &Certificate {
 #[test]
 fn clients_have_time_to_load_new_files() {
     let (mut world, old_ca) = with_new_ca();
-    // Clients do not trust the new CA yet.
+    // Clients do not trust the new CA yet, so the server keeps its certificate from the old CA.
     assert_eq!(server_certificate(&world).issuer, old_ca);
     assert_eq!(server_certificate(&world).bundle.len(), 2);
     let message = world.message("Reconciling");
     assert!(message.contains("clients must load"), "{message}");
     world.now = world.later(30 * DAY);
     world.settle();
-    // Clients may still use certificates of the old CA.
+    // The server now has a certificate from the new CA. It still trusts the old CA, because clients may have old certificates.
     assert_ne!(server_certificate(&world).issuer, old_ca);
     assert!(server_certificate(&world).bundle.contains(&old_ca));
     world.now = world.later(30 * DAY);
@@ -49,7 +49,7 @@ fn clients_have_time_to_load_new_files() {
 fn other_work_does_not_wait_for_clients() {
     let (mut world, old_ca) = with_new_ca();
     assert_ready(&world);
-    let before = world.tls.cas[&Plane::Peer].signing.fingerprint.clone();
+    let old_peer_ca = world.tls.cas[&Plane::Peer].signing.fingerprint.clone();
     world.expire_ca(Plane::Peer);
     world.spec.replicas = 4;
     world.spec.version = "0.1.9".to_owned();
@@ -62,7 +62,7 @@ fn other_work_does_not_wait_for_clients() {
             .values()
             .all(|pod| pod.revision.starts_with("0.1.9"))
     );
-    assert_ne!(world.tls.cas[&Plane::Peer].signing.fingerprint, before);
+    assert_ne!(world.tls.cas[&Plane::Peer].signing.fingerprint, old_peer_ca);
     assert_eq!(server_certificate(&world).issuer, old_ca);
 }
 
@@ -73,8 +73,11 @@ fn a_requested_ca_does_not_wait_for_clients() {
     world.annotate(annotation::ROTATE_CA, "today");
     world.settle();
     assert_ready(&world);
-    let used = server_certificate(&world);
-    assert!(used.issuer != old_ca && used.bundle.len() == 1, "{used:?}");
+    let certificate = server_certificate(&world);
+    assert!(
+        certificate.issuer != old_ca && certificate.bundle.len() == 1,
+        "{certificate:?}"
+    );
     assert!(
         world
             .stored_record

@@ -23,12 +23,12 @@ fn delete_in_foreground(world: &mut World) {
     assert!(world.is_deleted);
 }
 
-/// Usually the admission policy of the chart refuses the deletion, but the chart can be installed without it.
+/// Usually the admission policy of the chart refuses the deletion, but the chart can be installed without that policy.
 #[test]
 fn a_protected_cluster_continues_with_its_volumes() {
     let mut world = running_cluster(3);
     world.spec.deletion_protection = true;
-    let former = world.raft.as_ref().unwrap().cluster;
+    let cluster_id = world.raft.as_ref().unwrap().cluster;
     begin_foreground_deletion(&mut world);
     // The operator creates nothing during the foreground deletion, because Kubernetes would delete new objects too.
     assert_steps(&mut world, &[]);
@@ -40,7 +40,7 @@ fn a_protected_cluster_continues_with_its_volumes() {
     assert_eq!(world.condition("Available"), "True QuorumServes");
     assert_eq!(world.condition("Degraded"), "True DeletionRefused");
     let raft = world.raft.as_ref().unwrap();
-    assert_eq!((raft.cluster, raft.list.len()), (former, 3));
+    assert_eq!((raft.cluster, raft.list.len()), (cluster_id, 3));
     assert_eq!(world.clusters_formed, 1);
 }
 

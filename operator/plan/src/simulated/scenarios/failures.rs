@@ -78,7 +78,7 @@ fn a_member_whose_directory_was_emptied_is_replaced() {
             "remove the member",
             "delete volume 2",
             "delete pod db-2",
-            // The pod is still stopping, so the next one starts with the new intent.
+            // The operator writes the new intent while the old pod is still stopping. So the next pod starts with that intent.
             "record 0 1 2:Adding",
             "record 0 1 2:Adding",
             "add learner db-2",
@@ -110,7 +110,7 @@ fn a_member_whose_claim_was_deleted_is_replaced() {
 fn members_whose_claims_were_deleted_are_replaced_one_after_another() {
     for replicas in [3, 5] {
         let mut world = running_cluster(replicas);
-        let members = world.raft.as_ref().unwrap().list.len();
+        let member_count = world.raft.as_ref().unwrap().list.len();
         for volume in world.volumes.values_mut() {
             volume.deleting = true;
         }
@@ -120,7 +120,10 @@ fn members_whose_claims_were_deleted_are_replaced_one_after_another() {
             world.assert_no_violations(&[]);
             let list = &world.raft.as_ref().unwrap().list;
             let voters = list.iter().filter(|member| !member.learner).count();
-            assert!(voters + 1 >= members, "{voters} of {members} voters");
+            assert!(
+                voters + 1 >= member_count,
+                "only {voters} of {member_count} members are voters"
+            );
             world.tick();
         }
         assert_ready(&world);
@@ -136,8 +139,8 @@ fn a_member_that_still_serves_is_replaced_after_those_that_do_not() {
     world.lose_volume(4);
     let steps = world.settle();
     // Member 0 still serves, so it is replaced last: all others are voters again.
-    let last = "record 0:Replacing 1 2 3 4".to_owned();
-    assert!(steps.contains(&last), "{steps:#?}");
+    let expected_step = "record 0:Replacing 1 2 3 4".to_owned();
+    assert!(steps.contains(&expected_step), "{steps:#?}");
     assert_ready(&world);
 }
 
@@ -178,7 +181,7 @@ fn a_member_that_somebody_has_removed_is_added_again() {
     assert_eq!(world.status.clone().unwrap().members[2].incarnation, 2);
 }
 
-/// Somebody has tried to add the member again, as etcd's documentation advises.
+/// Somebody has tried to add the member again, as etcd's documentation advises. Now an unknown member uses the peer URL.
 #[test]
 fn a_removed_member_waits_until_its_url_is_free() {
     let mut world = running_cluster(3);
@@ -329,7 +332,7 @@ fn the_status_says_what_to_do_about_a_silent_node() {
             .message("Degraded")
             .contains("kubectl delete node far")
     );
-    // The status also gives this advice after a person has requested a replacement.
+    // The status also gives advice about the node after a person has requested a replacement.
     world.annotate(annotation::REPLACE_MEMBER, "2:1");
     world.settle();
     let message = world.message("Reconciling");

@@ -24,7 +24,10 @@ fn assert_argocd_agrees(world: &World) {
         Health::Current => &["Healthy"],
     };
     let found = argocd::health::<MainstayCluster>(world.cluster.generation, &world.status);
-    assert!(expected.contains(&found.as_str()), "{found} for {health:?}");
+    assert!(
+        expected.contains(&found.as_str()),
+        "Argo CD reports {found}, but kstatus reports {health:?}"
+    );
 }
 
 /// Flux uses `sigs.k8s.io/cli-utils/pkg/kstatus`. These are its rules for custom resources, in the same order.

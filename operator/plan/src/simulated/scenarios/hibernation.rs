@@ -48,8 +48,8 @@ fn a_claim_that_is_deleted_just_before_the_pods_stop_loses_no_data() {
     assert!(world.stored_record.clone().unwrap().record.hibernated);
     world.volumes.get_mut(&1).unwrap().deleting = true;
     let steps = world.settle();
-    let first = ["record 0 1 2", "record 0 1:Replacing 2"];
-    assert_eq!(steps[..2], first, "{steps:#?}");
+    let first_steps = ["record 0 1 2", "record 0 1:Replacing 2"];
+    assert_eq!(steps[..2], first_steps, "{steps:#?}");
     assert_eq!(world.condition("Ready"), "True Hibernated");
     assert_eq!(world.volumes.len(), 3);
     world.spec.hibernated = false;
@@ -68,7 +68,7 @@ fn the_only_member_keeps_running_if_its_claim_is_deleted_just_before_hibernation
     assert!(world.has_quorum());
 }
 
-/// Makes the StatefulSet an owner of all claims, as Kubernetes did for older versions of the operator.
+/// Makes the StatefulSet an owner of all claims, as Kubernetes does if an older operator has created the StatefulSet.
 fn make_stateful_set_own_claims(world: &mut World) {
     let uid = world.workload.clone().unwrap().uid;
     for volume in world.volumes.values_mut() {

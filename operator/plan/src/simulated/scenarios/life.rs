@@ -15,7 +15,7 @@ const FIRST_STEPS: &[&str] = &[
     "apply 4 objects",
 ];
 
-fn after_first_steps(steps: &[&'static str]) -> Vec<&'static str> {
+fn first_steps_and(steps: &[&'static str]) -> Vec<&'static str> {
     FIRST_STEPS.iter().chain(steps).copied().collect()
 }
 
@@ -24,7 +24,7 @@ fn three_members_form_a_cluster_once() {
     let mut world = World::new(MainstayClusterSpec::default());
     assert_steps(
         &mut world,
-        &after_first_steps(&[
+        &first_steps_and(&[
             "record 0:Bootstrapping 1:Bootstrapping 2:Bootstrapping",
             "apply the StatefulSet",
             "record 0 1 2",
@@ -56,20 +56,20 @@ fn a_member_that_starts_late_still_joins() {
 fn the_cluster_is_not_ready_before_a_new_template_is_processed() {
     let world = running_cluster(3);
     let mut observed = world.observe(&world);
-    let ready = |observed: &Observed| {
+    let ready_status = |observed: &Observed| {
         let mut conditions = crate::plan(observed).status.conditions.into_iter();
         conditions
-            .find(|known| known.type_ == "Ready")
+            .find(|condition| condition.type_ == "Ready")
             .unwrap()
             .status
     };
-    assert_eq!(ready(&observed), "True");
+    assert_eq!(ready_status(&observed), "True");
     observed.workload.as_mut().unwrap().update_revision.clear();
-    assert_eq!(ready(&observed), "False");
+    assert_eq!(ready_status(&observed), "False");
 }
 
 #[test]
-fn a_paused_cluster_is_only_reported() {
+fn a_paused_cluster_gets_a_status_but_is_not_changed() {
     let mut world = running_cluster(3);
     world.spec.paused = true;
     world.spec.replicas = 5;
@@ -98,7 +98,7 @@ fn a_deleted_cluster_keeps_its_volumes() {
     assert_eq!(world.volumes.len(), 3);
 }
 
-/// For the reason `RecordLost`, the README advises to delete the cluster with `whenDeleted: Retain`. The volumes must
+/// If the status reports `RecordLost`, the README advises to delete the cluster with `whenDeleted: Retain`. The volumes must
 /// stay, although the operator cannot update the StatefulSet without a record.
 #[test]
 fn volumes_stay_if_retain_is_set_after_the_record_was_lost() {
@@ -116,7 +116,7 @@ fn volumes_stay_if_retain_is_set_after_the_record_was_lost() {
     assert_eq!(world.volumes.len(), 3);
 }
 
-/// A pod on a silent node never ends.
+/// A silent node does not report to Kubernetes, so a pod on it never finishes stopping.
 #[test]
 fn a_silent_node_does_not_prevent_the_deletion() {
     let mut world = running_cluster(3);

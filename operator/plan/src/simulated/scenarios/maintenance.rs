@@ -50,7 +50,7 @@ fn a_member_that_does_not_answer_in_time_is_not_restarted_outside_of_the_window(
 }
 
 #[test]
-fn repairs_and_scaling_do_not_wait() {
+fn repairs_and_scaling_do_not_wait_for_the_window() {
     let mut world = with_window();
     world.spec.replicas = 5;
     world.settle();
@@ -74,7 +74,7 @@ fn pods_are_replaced_immediately_after_the_store_was_full() {
 }
 
 #[test]
-fn a_pod_that_restored_a_backup_is_replaced_outside_of_the_window() {
+fn a_pod_that_restored_a_backup_is_replaced_even_outside_of_the_window() {
     let mut world = World::new(with_window().spec);
     world.restore = RestoreView::Ready("nightly".to_owned());
     let steps = world.settle();
@@ -84,10 +84,10 @@ fn a_pod_that_restored_a_backup_is_replaced_outside_of_the_window() {
 }
 
 #[test]
-fn a_ca_is_replaced_in_the_window_unless_it_is_about_to_expire() {
+fn replacing_a_ca_waits_for_the_window_unless_the_ca_is_about_to_expire() {
     let mut world = with_window();
-    let days = |world: &World, days: i64| world.later(days * 24 * 3600);
-    let expires = days(&world, 80);
+    let in_days = |world: &World, days: i64| world.later(days * 24 * 3600);
+    let expires = in_days(&world, 80);
     world
         .tls
         .cas
@@ -100,7 +100,7 @@ fn a_ca_is_replaced_in_the_window_unless_it_is_about_to_expire() {
     open_window(&mut world);
     assert!(!world.settle().is_empty());
     assert_ready(&world);
-    let expires = days(&urgent_world, 20);
+    let expires = in_days(&urgent_world, 20);
     urgent_world
         .tls
         .cas
@@ -123,7 +123,7 @@ fn an_invalid_window_is_reported() {
 }
 
 #[test]
-fn a_protected_cluster_keeps_running_after_its_deletion() {
+fn a_protected_cluster_keeps_running_when_somebody_tries_to_delete_it() {
     let mut world = running_cluster(3);
     world.spec.deletion_protection = true;
     world.cluster.deleting = true;

@@ -48,7 +48,7 @@ fn a_cluster_can_be_scaled_repeatedly() {
         assert_ready(&world);
         assert_eq!(world.raft.clone().unwrap().list.len(), replicas as usize);
     }
-    // The operator remembers the last incarnation of an ordinal, even while it has no member there.
+    // The operator remembers the last incarnation of an ordinal, even while the ordinal has no member.
     assert_eq!(
         world.stored_record.clone().unwrap().record.members[&2].incarnation,
         2
@@ -71,22 +71,22 @@ fn condition_while_joining(world: &mut World, change: fn(&mut World)) -> String 
 fn the_status_says_whether_a_member_is_added_or_replaced() {
     let mut world = running_cluster(3);
     // The member that joins is the first of two additional members.
-    let added = condition_while_joining(&mut world, |world| world.spec.replicas = 5);
-    assert_eq!(added, "True ScalingUp");
+    let condition = condition_while_joining(&mut world, |world| world.spec.replicas = 5);
+    assert_eq!(condition, "True ScalingUp");
     world.spec.replicas = 3;
     world.settle();
     // Ordinal 3 had a member before, but its new member is not a replacement.
-    let added = condition_while_joining(&mut world, |world| world.spec.replicas = 4);
-    assert_eq!(added, "True ScalingUp");
-    let replaced = condition_while_joining(&mut world, |world| world.lose_volume(3));
-    assert_eq!(replaced, "True Replacing");
+    let condition = condition_while_joining(&mut world, |world| world.spec.replicas = 4);
+    assert_eq!(condition, "True ScalingUp");
+    let condition = condition_while_joining(&mut world, |world| world.lose_volume(3));
+    assert_eq!(condition, "True Replacing");
 }
 
 #[test]
-fn the_leader_moves_before_its_member_is_removed() {
+fn the_leadership_moves_before_the_leader_is_removed() {
     let mut world = running_cluster(4);
-    let last = world.active_member(3).unwrap();
-    world.raft.as_mut().unwrap().leader = last;
+    let last_member = world.active_member(3).unwrap();
+    world.raft.as_mut().unwrap().leader = last_member;
     world.spec.replicas = 3;
     let mut expected = SCALE_DOWN.to_vec();
     expected.insert(1, "move the leader from db-3 to db-0");
@@ -97,13 +97,13 @@ fn the_leader_moves_before_its_member_is_removed() {
 #[test]
 fn the_leadership_moves_again_if_the_same_member_is_requested_again() {
     let mut world = running_cluster(3);
-    let moved = ["move the leader from db-0 to db-2", "record 0 1 2"];
+    let expected = ["move the leader from db-0 to db-2", "record 0 1 2"];
     for _ in 0..2 {
-        let first = world.active_member(0).unwrap();
-        world.raft.as_mut().unwrap().leader = first;
+        let first_member = world.active_member(0).unwrap();
+        world.raft.as_mut().unwrap().leader = first_member;
         let request = annotation::move_leader_to("db-2", world.now);
         world.annotate(annotation::MOVE_LEADER, &request);
-        assert_steps(&mut world, &moved);
+        assert_steps(&mut world, &expected);
     }
 }
 
@@ -120,7 +120,7 @@ fn a_new_member_can_use_a_retained_volume() {
 }
 
 #[test]
-fn a_learner_is_removed_if_replicas_is_set_back() {
+fn a_learner_is_removed_if_scaling_up_is_reverted() {
     let mut world = running_cluster(3);
     world.unschedulable.insert(3);
     world.spec.replicas = 4;
@@ -146,7 +146,7 @@ fn a_learner_is_removed_if_replicas_is_set_back() {
 }
 
 #[test]
-fn an_unschedulable_learner_does_not_delay_other_work() {
+fn an_unschedulable_learner_does_not_delay_a_ca_rotation_or_spec_changes() {
     let mut world = running_cluster(3);
     world.unschedulable.insert(3);
     world.spec.replicas = 4;
@@ -166,7 +166,7 @@ fn an_unschedulable_learner_does_not_delay_other_work() {
 }
 
 #[test]
-fn a_failed_member_does_not_wait_for_an_unschedulable_learner() {
+fn an_unschedulable_learner_does_not_delay_the_replacement_of_a_failed_member() {
     let mut world = running_cluster(3);
     world.unschedulable.insert(3);
     world.spec.replicas = 4;
@@ -227,8 +227,8 @@ fn a_second_member_is_replaced_after_the_first_has_become_a_voter() {
             .last_incarnations[&ordinal]
     };
     assert_eq!((incarnation(&world, 1), incarnation(&world, 2)), (2, 1));
-    let voters = &world.raft.as_ref().unwrap().list;
-    assert_eq!(voters.iter().filter(|member| !member.learner).count(), 2);
+    let list = &world.raft.as_ref().unwrap().list;
+    assert_eq!(list.iter().filter(|member| !member.learner).count(), 2);
     world.slow_learners = false;
     world.settle();
     assert_ready(&world);
@@ -251,15 +251,15 @@ fn no_member_is_removed_while_too_many_others_are_down() {
 }
 
 #[test]
-fn the_leadership_moves_on_request_once() {
+fn a_request_moves_the_leadership_only_once() {
     let mut world = running_cluster(3);
     world.annotate(annotation::MOVE_LEADER, "db-2");
     assert_steps(
         &mut world,
         &["move the leader from db-0 to db-2", "record 0 1 2"],
     );
-    let first = world.active_member(0).unwrap();
-    world.raft.as_mut().unwrap().leader = first;
+    let first_member = world.active_member(0).unwrap();
+    world.raft.as_mut().unwrap().leader = first_member;
     assert_steps(&mut world, &[]);
     world.annotate(annotation::MOVE_LEADER, "db-1/again");
     assert_steps(

@@ -56,8 +56,8 @@ fn claims_of_other_applications_are_not_adopted() {
     assert_ready(&world);
 }
 
-/// A new cluster that must adopt claims which a person has created. The volumes at `foreign_ordinals` have the data of another
-/// application.
+/// A person has created claims, and a new cluster must adopt them. The volumes at `foreign_ordinals` have the data of another
+/// application. In the simulation, such a volume has `data: None`.
 fn with_other_data(foreign_ordinals: &[u32]) -> World {
     let mut world = running_cluster(3);
     world.spec.storage.when_deleted = Retention::Delete;
@@ -79,12 +79,15 @@ fn with_other_data(foreign_ordinals: &[u32]) -> World {
 fn assert_unused(world: &World, foreign_ordinals: &[u32]) {
     for ordinal in foreign_ordinals {
         let volume = &world.volumes[ordinal];
-        assert!(volume.data.is_none() && !volume.deleting, "{ordinal}");
+        assert!(
+            volume.data.is_none() && !volume.deleting,
+            "volume {ordinal} was used or deleted"
+        );
     }
 }
 
-/// A person binds the volumes to claims with other names.
-fn free_names(world: &mut World, foreign_ordinals: &[u32]) {
+/// A person binds the foreign volumes to claims with other names, so that the cluster can create its own claims.
+fn free_claim_names(world: &mut World, foreign_ordinals: &[u32]) {
     for ordinal in foreign_ordinals {
         world.lose_volume(*ordinal);
     }
@@ -130,7 +133,7 @@ fn a_member_does_not_use_a_volume_with_other_data() {
     assert_eq!(deleted.volumes.len(), 1);
     assert_unused(&deleted, &[2]);
 
-    free_names(&mut world, &[2]);
+    free_claim_names(&mut world, &[2]);
     assert_ready(&world);
     assert_eq!(world.clusters_formed, 1);
 }
@@ -142,7 +145,7 @@ fn a_recovery_does_not_use_volumes_with_other_data() {
     world.settle();
     assert_eq!(world.condition("Reconciling"), "False VolumesFound");
     assert_unused(&world, &[1, 2]);
-    free_names(&mut world, &[1, 2]);
+    free_claim_names(&mut world, &[1, 2]);
     assert_ready(&world);
     assert_eq!(world.clusters_formed, 1);
 }
@@ -158,15 +161,15 @@ fn a_restored_namespace_is_taken_over_while_its_members_run() {
     // The restored StatefulSet starts the members with the restored record.
     (0..10).for_each(|_| world.tick());
     assert!(world.has_quorum());
-    let pods = |world: &World| -> Vec<String> {
+    let pod_uids = |world: &World| -> Vec<String> {
         let pods = world.pods.values();
         pods.map(|pod| pod.uid.clone()).collect()
     };
-    let running = pods(&world);
+    let uids_before = pod_uids(&world);
     world.settle();
     assert_ready(&world);
     assert_eq!(identity(&world), before);
-    assert_eq!(pods(&world), running);
+    assert_eq!(pod_uids(&world), uids_before);
 }
 
 #[test]
@@ -190,12 +193,12 @@ fn restored_objects_are_only_taken_over_if_the_spec_says_so() {
 /// As a majority, they could replace entries that db-2 has applied, and the data of db-2 would differ for ever.
 #[test]
 fn only_the_newest_of_several_copies_is_used() {
-    let survivor = |logs: [u64; 3]| {
+    let survivor = |applied_indexes: [u64; 3]| {
         let mut world = running_cluster(3);
         world.create_again();
         // This request for a recovery was meant for the former cluster, so it must not choose the survivor.
         world.annotate(annotation::RECOVER_QUORUM, "0:0");
-        for (volume, applied) in world.volumes.values_mut().zip(logs) {
+        for (volume, applied) in world.volumes.values_mut().zip(applied_indexes) {
             volume.copied = true;
             volume.data.as_mut().unwrap().applied = applied;
         }
@@ -285,7 +288,7 @@ fn copies_are_also_compared_if_their_members_run_already() {
     world.settle();
     assert_ready(&world);
     assert_eq!(recoveries(&world), 0);
-    // Velero also restores the labels of the claims.
+    // Velero also restores the label that marks a claim as checked. But the label has the old uid, so it does not count.
     world.restore_namespace();
     world.settle();
     assert_ready(&world);

@@ -9,7 +9,7 @@ use crate::simulated::driver::running_cluster;
 use crate::simulated::world::{SimVolume, World};
 
 /// Expects that the operator creates no pods, and gives this reason.
-fn assert_blocked(world: &mut World, reason: &str, expected: &str) {
+fn assert_blocked(world: &mut World, reason: &str, message_part: &str) {
     let steps = world.settle();
     assert!(
         world.workload.is_none() && !steps.iter().any(|step| step.starts_with("record")),
@@ -17,7 +17,7 @@ fn assert_blocked(world: &mut World, reason: &str, expected: &str) {
     );
     assert_eq!(world.condition("Reconciling"), format!("False {reason}"));
     assert!(
-        world.message("Degraded").contains(expected),
+        world.message("Degraded").contains(message_part),
         "{}",
         world.message("Degraded")
     );
@@ -177,7 +177,7 @@ fn the_storage_class_can_be_corrected_until_the_cluster_has_formed() {
 #[test]
 fn volumes_of_a_formed_cluster_keep_their_storage_class() {
     let mut world = running_cluster(3);
-    // The API server refuses this change when the status has a cluster id.
+    // A real API server would refuse this change, because the status has a cluster id.
     world.spec.storage.storage_class_name = Some("fast".to_owned());
     assert_steps(&mut world, &[]);
 }

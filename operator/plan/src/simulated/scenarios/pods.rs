@@ -31,7 +31,7 @@ fn pods_are_replaced_from_the_last_follower_to_the_leader() {
 }
 
 #[test]
-fn only_a_leader_with_an_old_template_is_replaced_after_a_transfer() {
+fn after_the_leadership_has_moved_the_pod_is_replaced_only_if_its_template_is_old() {
     let world = running_cluster(3);
     let step = Step::MoveLeader {
         from: world.active_member(0).unwrap(),
@@ -45,7 +45,7 @@ fn only_a_leader_with_an_old_template_is_replaced_after_a_transfer() {
 }
 
 #[test]
-fn the_observed_generation_does_not_change_before_the_first_visible_step() {
+fn the_observed_generation_does_not_change_before_the_status_shows_a_step() {
     let mut world = running_cluster(3);
     world.spec.version = "0.1.9".to_owned();
     world.cluster.generation = 2;
@@ -82,11 +82,11 @@ fn the_cluster_is_not_ready_between_two_steps_of_one_change() {
         world.reconcile();
         world.tick();
         let status = world.status.clone().unwrap();
-        let ready = world.condition("Ready").starts_with("True");
-        let current = status.observed_generation == Some(2);
-        assert!(!(ready && current), "round {rounds}: {status:?}");
+        let is_ready = world.condition("Ready").starts_with("True");
+        let is_current = status.observed_generation == Some(2);
+        assert!(!(is_ready && is_current), "round {rounds}: {status:?}");
         rounds += 1;
-        assert!(rounds < 500, "it does not grow");
+        assert!(rounds < 500, "the cluster does not reach five members");
     }
     world.settle();
     assert_ready(&world);
@@ -220,7 +220,7 @@ fn after_an_upgrade_of_the_operator_one_cluster_after_another_replaces_its_pods(
             .message("Reconciling")
             .contains("after those of prod/other")
     );
-    // A change by the user does not wait for the other cluster. With it, the operator also applies its new template.
+    // A change by the user does not wait for the other cluster. The operator applies its new template with this change.
     let mut changed = world.clone();
     changed.spec.version = "0.1.9".to_owned();
     changed.cluster.generation += 1;
@@ -248,7 +248,7 @@ fn changes_to_the_statefulset_by_others_are_reverted() {
 }
 
 #[test]
-fn a_running_pod_is_not_stopped_because_of_an_old_cache() {
+fn a_stale_cache_does_not_make_the_operator_stop_a_running_pod() {
     let mut world = running_cluster(3);
     world.unschedulable.insert(0);
     world.pods.remove(&0);
@@ -289,7 +289,7 @@ fn a_member_that_does_not_answer_in_time_keeps_running() {
 
 /// All pods crash, for example because the spec sets a flag that the server does not know, or gives them too little memory.
 #[test]
-fn a_corrected_spec_reaches_pods_that_crash_without_a_quorum() {
+fn a_corrected_spec_reaches_crashing_pods_even_without_a_quorum() {
     for replicas in [1, 3] {
         let mut world = running_cluster(replicas);
         for pod in world.pods.values_mut() {

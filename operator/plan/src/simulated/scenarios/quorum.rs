@@ -107,6 +107,7 @@ fn a_person_can_name_the_survivor() {
     assert_ready(&world);
 }
 
+/// The members do not report the end of their logs, so the operator cannot choose the member with the newest log.
 #[test]
 fn the_survivor_must_be_named_if_several_members_have_volumes() {
     let mut world = running_cluster(3);
@@ -236,7 +237,7 @@ fn a_deleted_statefulset_is_created_again_during_a_recovery() {
     assert_ready(&world);
 }
 
-/// The disks were full, and a person has tried a recovery first.
+/// The disks are full. A person requests a recovery first, and raises the size of the volumes only later.
 #[test]
 fn volumes_grow_during_a_recovery() {
     let mut world = running_cluster(3);

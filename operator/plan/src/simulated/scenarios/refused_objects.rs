@@ -73,7 +73,7 @@ fn volumes_grow_while_the_template_is_refused() {
     world.run_for(120);
     let mut volumes = world.volumes.values();
     assert!(volumes.all(|volume| volume.request == 16 << 30));
-    // Without the StatefulSet, lost pods would not be created again.
+    // The operator has kept the old StatefulSet. Without it, lost pods would not be created again.
     assert!(world.workload.is_some());
     world.interference.refused.clear();
     world.settle();
@@ -114,7 +114,7 @@ fn a_new_cluster_gets_the_certificates_that_were_refused_at_first() {
     assert_ready(&world);
 }
 
-/// The spec requests a name for the certificate, but the operator never finds it there, even after it issues a new one.
+/// The spec requests a name that the certificate lacks. The operator issues new certificates, but the name is still missing.
 #[test]
 fn members_are_replaced_while_a_certificate_lacks_a_name() {
     let mut world = running_cluster(3);
@@ -139,8 +139,8 @@ fn members_are_replaced_while_another_controller_changes_an_object_back() {
     assert_ready(&world);
 }
 
-/// After an upgrade of the operator, one cluster at a time replaces its pods. The other clusters must not wait for a
-/// cluster whose template another controller keeps changing back.
+/// After an upgrade of the operator, one cluster at a time replaces its pods. Here another controller keeps reverting the
+/// template of one cluster. The other clusters must not wait for this cluster.
 #[test]
 fn a_template_that_another_controller_changes_back_does_not_count_as_a_rollout() {
     let mut world = running_cluster(3);

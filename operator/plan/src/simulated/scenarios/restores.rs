@@ -76,7 +76,9 @@ fn a_damaged_snapshot_is_reported() {
     let plan = plan(&observed);
     assert_eq!(plan.step, None);
     let mut conditions = plan.status.conditions.into_iter();
-    let degraded = conditions.find(|known| known.type_ == "Degraded").unwrap();
+    let degraded = conditions
+        .find(|condition| condition.type_ == "Degraded")
+        .unwrap();
     assert_eq!(degraded.reason, "RestoreFailed");
     assert!(
         degraded.message.contains("delete the pod"),
@@ -142,7 +144,7 @@ fn volumes_grow_automatically_until_the_backup_can_be_restored() {
 }
 
 #[test]
-fn a_volume_that_is_too_small_for_the_file_is_enlarged() {
+fn a_volume_that_is_too_small_for_the_snapshot_file_is_enlarged() {
     let mut world = restoring_cluster(12);
     world.settle();
     let mut observed = world.observe(&world);
@@ -150,7 +152,7 @@ fn a_volume_that_is_too_small_for_the_file_is_enlarged() {
     observed.pods.get_mut(&0).unwrap().lacks_space_to_fetch = true;
     let reason = |observed: &Observed| {
         let mut conditions = plan(observed).status.conditions.into_iter();
-        let degraded = conditions.find(|known| known.type_ == "Degraded");
+        let degraded = conditions.find(|condition| condition.type_ == "Degraded");
         degraded.unwrap().reason
     };
     assert_eq!(reason(&observed), "VolumeFull");

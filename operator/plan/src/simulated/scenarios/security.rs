@@ -53,7 +53,7 @@ fn a_paused_cluster_warns_before_its_certificates_expire() {
 }
 
 #[test]
-fn a_certificate_gets_missing_names() {
+fn a_certificate_that_lacks_names_is_reissued() {
     let mut world = running_cluster(3);
     world
         .tls
@@ -88,8 +88,8 @@ fn members_trust_each_other_while_a_ca_is_replaced() {
         ],
     );
     assert_ready(&world);
-    let authority = &world.tls.cas[&Plane::Peer];
-    assert!(authority.signing.fingerprint != old && authority.bundle.len() == 1);
+    let ca = &world.tls.cas[&Plane::Peer];
+    assert!(ca.signing.fingerprint != old && ca.bundle.len() == 1);
 }
 
 #[test]
@@ -160,12 +160,9 @@ fn members_trust_each_other_while_a_deleted_ca_is_replaced() {
         "{steps:#?}"
     );
     assert_ready(&world);
-    let authority = &world.tls.cas[&Plane::Peer];
-    assert_eq!(
-        world.tls.leaves[&Leaf::Peer].issuer,
-        authority.signing.fingerprint
-    );
-    assert_eq!(authority.bundle.len(), 1);
+    let ca = &world.tls.cas[&Plane::Peer];
+    assert_eq!(world.tls.leaves[&Leaf::Peer].issuer, ca.signing.fingerprint);
+    assert_eq!(ca.bundle.len(), 1);
 }
 
 #[test]
@@ -182,7 +179,7 @@ fn the_ca_of_a_hibernated_cluster_is_replaced() {
 }
 
 /// A cluster that gets its certificates from cert-manager, signed by `ca`.
-fn issued_by(ca: &str) -> World {
+fn cluster_with_issuer(ca: &str) -> World {
     let mut spec = MainstayClusterSpec::default();
     spec.tls.source = TlsSource::CertManager;
     let mut world = World::new(spec);
@@ -205,14 +202,15 @@ fn delay_file_updates(world: &mut World) {
 
 #[test]
 fn members_trust_each_other_while_an_issuer_changes_its_ca() {
-    let mut world = issued_by("old");
+    let mut world = cluster_with_issuer("old");
     delay_file_updates(&mut world);
     world.issue_by("new");
     let mut steps = world.run_for(60);
-    // The files in the pods of clients might not contain the new CA yet.
-    let used = &world.tls.leaves;
-    assert_eq!(used[&Leaf::Server].issuer, "old");
-    assert!(used[&Leaf::Client].bundle.contains("new"));
+    // Clients are given the new CA, but the members keep their old certificate: the files in the pods of clients might not
+    // contain the new CA yet.
+    let certificates = &world.tls.leaves;
+    assert_eq!(certificates[&Leaf::Server].issuer, "old");
+    assert!(certificates[&Leaf::Client].bundle.contains("new"));
     steps.extend(world.settle());
     assert_ready(&world);
     let peer_steps = steps.iter().filter(|step| step.contains("(Peer)"));
@@ -221,7 +219,7 @@ fn members_trust_each_other_while_an_issuer_changes_its_ca() {
         peer_steps,
         ["AddTrust(Peer)", "CopyLeaf(Peer)", "DropTrust(Peer)"]
     );
-    // Clients may still use certificates of the old CA.
+    // The members use the new certificate. They also trust the old CA, because clients may still use its certificates.
     let server = &world.tls.leaves[&Leaf::Server];
     assert!(server.issuer == "new" && server.bundle.contains("old"));
     world.now = world.later(30 * DAY);
@@ -239,7 +237,7 @@ fn members_trust_each_other_while_an_issuer_changes_its_ca() {
 /// prevent the replacement of that member.
 #[test]
 fn a_crashing_member_is_replaced_while_issuers_change_their_cas() {
-    let mut world = issued_by("old");
+    let mut world = cluster_with_issuer("old");
     world.pods.get_mut(&1).unwrap().crashing = true;
     world.tick();
     world.issue_by("new");
@@ -250,12 +248,15 @@ fn a_crashing_member_is_replaced_while_issuers_change_their_cas() {
 
 #[test]
 fn a_renewed_certificate_of_the_same_ca_is_used_immediately() {
-    let mut world = issued_by("ca");
+    let mut world = cluster_with_issuer("ca");
     world.issue_by("ca");
-    let copied = Leaf::ALL.map(|leaf| format!("CopyLeaf({leaf:?})"));
+    let expected = Leaf::ALL.map(|leaf| format!("CopyLeaf({leaf:?})"));
     let steps = world.settle();
     assert_eq!(steps.len(), 4, "{steps:#?}");
-    assert!(copied.iter().all(|copy| steps.contains(copy)), "{steps:#?}");
+    assert!(
+        expected.iter().all(|step| steps.contains(step)),
+        "{steps:#?}"
+    );
 }
 
 #[test]
@@ -275,39 +276,39 @@ fn members_trust_each_other_while_the_source_of_certificates_changes() {
                 world.tls.issued.clear();
                 // Certificates that the operator issues need more names than external certificates. So the external
                 // certificates that are still in use now lack some names.
-                let used = world.tls.leaves.values_mut();
-                used.for_each(|certificate| certificate.missing_names = true);
+                let certificates = world.tls.leaves.values_mut();
+                certificates.for_each(|certificate| certificate.missing_names = true);
             }
             _ => world.issue_by(ca),
         }
         world.settle();
         assert_ready(&world);
-        let used = &world.tls.leaves[&Leaf::Peer];
+        let certificate = &world.tls.leaves[&Leaf::Peer];
         match source {
             TlsSource::Operator => {
-                let authority = &world.tls.cas[&Plane::Peer];
-                assert_eq!(used.issuer, authority.signing.fingerprint);
+                let operator_ca = &world.tls.cas[&Plane::Peer];
+                assert_eq!(certificate.issuer, operator_ca.signing.fingerprint);
             }
-            _ => assert_eq!(used.issuer, ca),
+            _ => assert_eq!(certificate.issuer, ca),
         }
-        assert_eq!(used.bundle.len(), 1, "{source:?}: {used:?}");
+        assert_eq!(certificate.bundle.len(), 1, "{source:?}: {certificate:?}");
     }
 }
 
 #[test]
 fn a_certificate_that_is_used_too_early_is_detected() {
-    let mut world = issued_by("old");
+    let mut world = cluster_with_issuer("old");
     delay_file_updates(&mut world);
     world.issue_by("new");
     PLANTED.set(Some(Fault::CopyUntrusted));
-    let steps = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| world.settle()));
+    let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| world.settle()));
     PLANTED.set(None);
-    assert!(steps.is_err() && !world.violations.is_empty());
+    assert!(result.is_err() && !world.violations.is_empty());
 }
 
 #[test]
 fn a_certificate_without_required_names_is_only_used_when_the_old_one_is_about_to_expire() {
-    let mut world = issued_by("ca");
+    let mut world = cluster_with_issuer("ca");
     let before = world.tls.leaves[&Leaf::Server].clone();
     world.spec.tls.certificate_days = 365;
     world.issue_by("ca");
@@ -325,7 +326,7 @@ fn a_certificate_without_required_names_is_only_used_when_the_old_one_is_about_t
 }
 
 #[test]
-fn a_new_cluster_says_why_the_operator_cannot_connect() {
+fn the_status_of_a_new_cluster_says_why_the_operator_cannot_connect() {
     let world = running_cluster(3);
     let mut observed = world.observe(&world);
     observed.record.as_mut().unwrap().record.cluster_id = None;

@@ -1,5 +1,5 @@
-//! Members that do not run because of their volume, or because their node does not respond. Other work continues, or the
-//! status says what the operator waits for.
+//! Members that do not run because of their volume, or because their node does not respond. The operator either continues
+//! to repair and change the cluster, or says in the status what it waits for.
 
 use mainstay_operator_api::annotation;
 use mainstay_operator_api::recovery::Repair;
@@ -27,7 +27,7 @@ fn with_broken_learner(world: World, problem: fn(&mut SimPod)) -> World {
     world
 }
 
-fn assert_votes(world: &World, ordinal: u32) {
+fn assert_pod_is_ready(world: &World, ordinal: u32) {
     assert!(
         world.pods[&ordinal].ready,
         "{}",
@@ -60,18 +60,18 @@ fn with_manual_repair_a_crashing_learner_is_replaced_on_request() {
 }
 
 #[test]
-fn failed_members_do_not_wait_for_a_learner_on_a_silent_node() {
+fn a_learner_on_a_silent_node_does_not_delay_the_replacement_of_failed_members() {
     let mut world = with_broken_learner(running_cluster(5), |pod| pod.silent = true);
     world.run_for(700);
     assert_eq!(world.condition("Reconciling"), "False MemberUnavailable");
     let message = world.message("Reconciling");
     assert!(message.contains("kubectl delete node far"), "{message}");
-    // To replace the members that fail now, the operator first removes the learner. It would add the learner again after its
-    // old pod has stopped, but the pod does not stop while its node is silent.
+    // To replace the members that fail now, the operator first removes the learner. It adds the learner again only after the
+    // learner's old pod has stopped. That pod does not stop while its node is silent.
     for ordinal in [3, 2] {
         world.lose_volume(ordinal);
         world.run_for(300);
-        assert_votes(&world, ordinal);
+        assert_pod_is_ready(&world, ordinal);
     }
     assert_eq!(world.condition("Reconciling"), "False MemberUnavailable");
     let pod = world.pods.get_mut(&4).unwrap();
@@ -81,7 +81,7 @@ fn failed_members_do_not_wait_for_a_learner_on_a_silent_node() {
 }
 
 #[test]
-fn a_failed_member_does_not_wait_for_a_removed_one_on_a_silent_node() {
+fn a_removed_member_on_a_silent_node_does_not_delay_the_replacement_of_a_failed_one() {
     let mut world = running_cluster(5);
     let pod = world.pods.get_mut(&4).unwrap();
     (pod.silent, pod.running, pod.ready) = (true, false, false);
@@ -91,7 +91,7 @@ fn a_failed_member_does_not_wait_for_a_removed_one_on_a_silent_node() {
     assert_eq!(world.condition("Reconciling"), "False MemberUnavailable");
     world.lose_volume(1);
     world.run_for(300);
-    assert_votes(&world, 1);
+    assert_pod_is_ready(&world, 1);
     world.pods.get_mut(&4).unwrap().silent = false;
     world.settle();
     assert_ready(&world);

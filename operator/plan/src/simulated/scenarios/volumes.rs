@@ -81,12 +81,12 @@ fn with_used_space(parts: u64, total: u64, max_size: Option<&str>) -> World {
 
 #[test]
 fn volumes_are_enlarged_automatically_up_to_their_limit() {
-    let grow = ["grow volume 0", "grow volume 1", "grow volume 2"];
+    let grow_steps = ["grow volume 0", "grow volume 1", "grow volume 2"];
     let mut world = with_used_space(5, 6, Some("100Gi"));
     let steps = world.settle();
-    assert_eq!(steps[1..4], grow, "{steps:#?}");
+    assert_eq!(steps[1..4], grow_steps, "{steps:#?}");
     assert_ready(&world);
-    // They double their size, and new members get the same size.
+    // The volumes have doubled their size, and new members get the same size.
     let sizes = |world: &World| {
         world
             .volumes
@@ -98,10 +98,11 @@ fn volumes_are_enlarged_automatically_up_to_their_limit() {
     world.spec.replicas = 4;
     world.settle();
     assert_eq!(sizes(&world), [16, 16, 16, 16]);
-    // The spec can request a larger size. A member exits when its volume is full.
+    // The spec can request a larger size.
     world.spec.storage.size = "20Gi".to_owned();
     world.settle();
     assert_eq!(sizes(&world), [20, 20, 20, 20]);
+    // One volume becomes full, so all volumes double their size again.
     let volume = world.volumes.get_mut(&1).unwrap();
     volume.used_bytes = volume.request;
     world.settle();
@@ -125,13 +126,13 @@ fn have_size(world: &World, gibibytes: u64) -> bool {
 
 /// The member stopped while Kubernetes enlarged its volume, and has not started again yet.
 #[test]
-fn a_member_that_has_not_started_again_does_not_enlarge_the_volumes_twice() {
+fn volumes_are_not_enlarged_twice_for_a_member_that_has_not_started_again() {
     let mut world = with_used_space(5, 6, Some("100Gi"));
     while !have_size(&world, 16) {
         world.reconcile();
     }
     stop_on_full_disk(&mut world, 1);
-    // Another volume needs more time.
+    // Kubernetes has not finished enlarging another volume.
     world.volumes.get_mut(&2).unwrap().capacity = 8 << 30;
     world.run_for(60);
     assert!(have_size(&world, 16));
@@ -192,7 +193,7 @@ fn a_full_volume_at_its_limit_is_reported() {
 }
 
 #[test]
-fn a_storage_class_without_expansion_does_not_delay_other_work() {
+fn a_storage_class_without_expansion_does_not_delay_an_upgrade_or_a_new_member() {
     let mut world = running_cluster(3);
     world.no_expansion = true;
     world.spec.storage.size = "16Gi".to_owned();

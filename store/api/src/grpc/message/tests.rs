@@ -60,7 +60,7 @@ fn put(bytes: usize) -> PutRequest {
 }
 
 #[tokio::test]
-async fn messages_are_read_however_they_are_split_into_frames() {
+async fn messages_can_be_split_into_frames_at_any_byte() {
     let first = encode(&put(40), Encoding::Identity).unwrap();
     let second = encode(&put(3), Encoding::Gzip).unwrap();
     let whole = [first.as_ref(), second.as_ref()].concat();
@@ -79,8 +79,8 @@ async fn a_request_that_ends_inside_a_message_is_an_error() {
     let whole = encode(&put(40), Encoding::Identity).unwrap();
     for at in 1..whole.len() {
         let mut messages = messages(body(vec![whole.slice(..at)]), Encoding::Identity, 1000);
-        let refused = messages.next::<PutRequest>().await.unwrap_err();
-        assert_eq!(refused.code(), Code::Internal);
+        let refusal = messages.next::<PutRequest>().await.unwrap_err();
+        assert_eq!(refusal.code(), Code::Internal);
     }
 }
 
@@ -93,10 +93,10 @@ async fn the_error_for_large_messages_is_that_of_grpc_go() {
         Encoding::Identity,
         2_097_152,
     );
-    let refused = messages.single::<PutRequest>().await.unwrap_err();
-    assert_eq!(refused.code(), Code::ResourceExhausted);
+    let refusal = messages.single::<PutRequest>().await.unwrap_err();
+    assert_eq!(refusal.code(), Code::ResourceExhausted);
     assert_eq!(
-        refused.message(),
+        refusal.message(),
         format!("grpc: received message larger than max ({length} vs. 2097152)")
     );
 }
@@ -107,13 +107,13 @@ async fn a_unary_request_has_exactly_one_message() {
     let whole = vec![one.clone()];
     let with_empty_end = vec![one.clone(), Bytes::new()];
     let in_parts = vec![one.slice(..3), one.slice(3..7), one.slice(7..)];
-    for (frames, at_once) in [(whole, true), (with_empty_end, true), (in_parts, false)] {
-        let mut good = messages(body(frames), Encoding::Identity, 1000);
-        let first = good.single_if_complete::<PutRequest>().await;
-        assert_eq!(first.is_some(), at_once);
+    for (frames, is_read_at_once) in [(whole, true), (with_empty_end, true), (in_parts, false)] {
+        let mut reader = messages(body(frames), Encoding::Identity, 1000);
+        let first = reader.single_if_complete::<PutRequest>().await;
+        assert_eq!(first.is_some(), is_read_at_once);
         let message = match first {
             Some(message) => message,
-            None => good.single().await,
+            None => reader.single().await,
         };
         assert_eq!(message.unwrap(), put(1));
     }
@@ -122,10 +122,10 @@ async fn a_unary_request_has_exactly_one_message() {
         vec![one.clone(), one.clone()],
         vec![[&one[..], &one].concat().into()],
     ] {
-        let mut wrong = messages(body(frames), Encoding::Identity, 1000);
-        assert!(wrong.single_if_complete::<PutRequest>().await.is_none());
-        let refused = wrong.single::<PutRequest>().await.unwrap_err();
-        assert_eq!(refused.code(), Code::Internal);
+        let mut reader = messages(body(frames), Encoding::Identity, 1000);
+        assert!(reader.single_if_complete::<PutRequest>().await.is_none());
+        let refusal = reader.single::<PutRequest>().await.unwrap_err();
+        assert_eq!(refusal.code(), Code::Internal);
     }
 }
 
@@ -137,45 +137,50 @@ async fn an_unfinished_request_times_out() {
     messages
         .count_waiting_call(ClientClass::Authenticated, WAITING_CALL_BYTES)
         .unwrap();
-    let since = tokio::time::Instant::now();
-    let refused = messages.single::<PutRequest>().await.unwrap_err();
-    assert_eq!(refused.code(), Code::DeadlineExceeded);
-    assert!(since.elapsed() >= STALLED_REQUEST_TIME);
+    let started_at = tokio::time::Instant::now();
+    let refusal = messages.single::<PutRequest>().await.unwrap_err();
+    assert_eq!(refusal.code(), Code::DeadlineExceeded);
+    assert!(started_at.elapsed() >= STALLED_REQUEST_TIME);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_stream_can_pause_between_messages_but_not_inside_one() {
     let one = encode(&put(1), Encoding::Identity).unwrap();
-    let long = 100 * STALLED_REQUEST_TIME;
+    let pause = 100 * STALLED_REQUEST_TIME;
     let mut idle = messages(unfinished_body(vec![one.clone()]), Encoding::Identity, 1000);
     idle.next::<PutRequest>().await.unwrap();
     let next = idle.next::<PutRequest>();
-    assert!(tokio::time::timeout(long, next).await.is_err());
+    assert!(tokio::time::timeout(pause, next).await.is_err());
     let mut stalled = messages(
         unfinished_body(vec![one.slice(..7)]),
         Encoding::Identity,
         1000,
     );
     let next = stalled.next::<PutRequest>();
-    let refused = tokio::time::timeout(long, next).await.unwrap().unwrap_err();
-    assert_eq!(refused.code(), Code::DeadlineExceeded);
+    let refusal = tokio::time::timeout(pause, next)
+        .await
+        .unwrap()
+        .unwrap_err();
+    assert_eq!(refusal.code(), Code::DeadlineExceeded);
 }
 
-/// 2 KB that decompress and decode to about 100 MiB of operations.
+/// A compressed message of 2 KB. After decompression and decoding, its operations need about 100 MiB.
 fn bomb() -> Bytes {
     let operations = Bytes::from([0x12, 0].repeat(1_048_576));
-    let mut packer = GzEncoder::new(Vec::new(), Compression::best());
-    packer.write_all(&operations).unwrap();
-    let packed = packer.finish().unwrap();
-    let length = u32::try_from(packed.len()).unwrap();
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
+    encoder.write_all(&operations).unwrap();
+    let compressed = encoder.finish().unwrap();
+    let length = u32::try_from(compressed.len()).unwrap();
     assert!(length < 4096, "{length}");
-    [&[1], &length.to_be_bytes()[..], &packed].concat().into()
+    [&[1], &length.to_be_bytes()[..], &compressed]
+        .concat()
+        .into()
 }
 
 #[tokio::test]
 async fn long_messages_of_unauthenticated_clients_are_not_decompressed() {
-    let refused = RefusalCounters::default();
-    let connection = ConnectionState::new(Budget::new(refused.clone()));
+    let refusals = RefusalCounters::default();
+    let connection = ConnectionState::new(Budget::new(refusals.clone()));
     let limits = RequestLimits::new(connection, 2_097_152, CountMode::TxnOperations(128));
     let received = CallMetrics::new(1, false).start(0).received_counter();
     let mut messages = MessageReader::new(body(vec![bomb()]), Encoding::Gzip, received, limits);
@@ -184,10 +189,10 @@ async fn long_messages_of_unauthenticated_clients_are_not_decompressed() {
         .count_waiting_call(ClientClass::Unauthenticated, WAITING_CALL_BYTES)
         .unwrap();
     assert_eq!(messages.first_size().await.unwrap(), RequestSize::Long);
-    let response = messages.single::<TxnRequest>().await.unwrap_err();
-    assert_eq!(response.code(), Code::ResourceExhausted);
-    let counted = refused.all().into_iter().find(|(_, count)| *count > 0);
-    assert_eq!(counted, Some(("unauthenticated_message", 1)));
+    let refusal = messages.single::<TxnRequest>().await.unwrap_err();
+    assert_eq!(refusal.code(), Code::ResourceExhausted);
+    let counter = refusals.all().into_iter().find(|(_, count)| *count > 0);
+    assert_eq!(counter, Some(("unauthenticated_message", 1)));
 }
 
 /// A login with 8,000 empty fields has 16 KB. Decoding it can need 2 MB.
@@ -201,8 +206,8 @@ async fn unauthenticated_clients_do_not_use_the_memory_of_others() {
     let received = CallMetrics::new(1, false).start(0).received_counter();
     let body = body(vec![login.into()]);
     let mut messages = MessageReader::new(body, Encoding::Identity, received, limits);
-    let at_once = messages.single_if_complete::<AuthenticateRequest>().await;
-    assert!(at_once.is_none());
+    let early_result = messages.single_if_complete::<AuthenticateRequest>().await;
+    assert!(early_result.is_none());
     messages
         .count_waiting_call(ClientClass::Unauthenticated, WAITING_CALL_BYTES)
         .unwrap();
@@ -219,8 +224,8 @@ async fn operations_are_counted_before_they_are_decoded() {
     let limits = RequestLimits::new(connection(), 2_097_152, CountMode::TxnOperations(128));
     let received = CallMetrics::new(1, false).start(0).received_counter();
     let mut messages = MessageReader::new(body(vec![bomb()]), Encoding::Gzip, received, limits);
-    let refused = messages.single::<TxnRequest>().await.unwrap_err();
-    assert_eq!(refused.message(), Error::TooManyOps.text());
+    let refusal = messages.single::<TxnRequest>().await.unwrap_err();
+    assert_eq!(refusal.message(), Error::TooManyOps.text());
 }
 
 #[tokio::test]
@@ -228,10 +233,10 @@ async fn incomplete_requests_share_the_limit_of_their_connection() {
     const SENT: usize = 1 << 20;
     let connection = connection();
     let whole = encode(&put(2 * SENT), Encoding::Identity).unwrap();
-    let parts = |from: usize, to: usize| (from..to).step_by(1 << 14);
+    let offsets = |from: usize, to: usize| (from..to).step_by(1 << 14);
     let (mut readers, mut refusal) = (Vec::new(), None);
     while refusal.is_none() {
-        let frames = parts(0, SENT).map(|at| whole.slice(at..at + (1 << 14)));
+        let frames = offsets(0, SENT).map(|at| whole.slice(at..at + (1 << 14)));
         let limits = RequestLimits::new(connection.clone(), 3 * SENT, CountMode::Fields);
         let received = CallMetrics::new(1, false).start(0).received_counter();
         let body = unfinished_body(frames.collect());
@@ -246,10 +251,10 @@ async fn incomplete_requests_share_the_limit_of_their_connection() {
         readers.push(messages);
     }
     assert_eq!(refusal.unwrap().code(), Code::ResourceExhausted);
-    let max = REQUEST_CONNECTION_BYTES / (SENT + WAITING_CALL_BYTES);
-    assert_eq!(readers.len(), max + 1);
+    let accepted_requests = REQUEST_CONNECTION_BYTES / (SENT + WAITING_CALL_BYTES);
+    assert_eq!(readers.len(), accepted_requests + 1);
     // Finished requests release their memory.
     readers.clear();
-    let mut next = Reservation::new(connection, ClientClass::Authenticated);
-    assert!(next.grow(REQUEST_CONNECTION_BYTES).is_ok());
+    let mut reservation = Reservation::new(connection, ClientClass::Authenticated);
+    assert!(reservation.grow(REQUEST_CONNECTION_BYTES).is_ok());
 }

@@ -11,7 +11,7 @@ use crate::metrics::RefusalCounters;
 /// limit, one stream of the client address with the most streams is closed.
 const STREAMS_MAX: usize = 64;
 
-/// The open streams, and the line of JSON that describes the member to them.
+/// The open streams, and the line of JSON that they send. The line describes this member.
 pub struct MemberFeed {
     pub(super) limiter: ConnectionLimiter,
     /// The current line, or `None` when the member has stopped.
@@ -21,10 +21,10 @@ pub struct MemberFeed {
 }
 
 impl MemberFeed {
-    pub fn new(refused: &RefusalCounters) -> MemberFeed {
+    pub fn new(refusals: &RefusalCounters) -> MemberFeed {
         let limit = ConnectionLimit {
             max: STREAMS_MAX,
-            refused: refused.counter("member_streams"),
+            refused: refusals.counter("member_streams"),
         };
         MemberFeed {
             limiter: ConnectionLimiter::new("/member?watch=true", limit.clone(), limit),
@@ -33,8 +33,9 @@ impl MemberFeed {
         }
     }
 
-    /// Returns true if the task must end, because the member has stopped or no stream is left. Holds
-    /// the lock, so a new stream either keeps the task running or starts another one.
+    /// Returns true if the task must end, because the member has stopped or no stream is left. This
+    /// function holds the lock of `running` while it decides. So a stream that opens at the same time
+    /// either keeps the task running or starts a new task.
     pub(super) fn stop_if_unused(&self, member_stopped: bool) -> bool {
         let mut running = self.running.lock();
         if member_stopped {

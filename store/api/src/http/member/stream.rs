@@ -1,5 +1,5 @@
-//! Serves `/member?watch=true`. One task detects changes for all streams. It runs while there are
-//! streams.
+//! Serves `/member?watch=true`: a stream of JSON lines that describe this member. One task detects
+//! changes for all streams. It runs while there are streams.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use crate::logins::credentials::ClientAddress;
 /// How often the task checks whether the leader has stopped responding. Raft reports no change in that case.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The line is sent again after this time without a change, so that both sides notice a broken
-/// connection.
+/// The latest line is sent again after this time without a change, so that both sides notice a
+/// broken connection.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 fn subscribe(context: &Arc<Context>) -> watch::Receiver<Option<Bytes>> {
@@ -39,8 +39,8 @@ async fn publish_changes(context: Arc<Context>) {
     let mut changes = context.node.changes();
     let mut sent_at = Instant::now();
     loop {
-        let stopped = timeout(CHECK_INTERVAL, changes.next()).await == Ok(false);
-        if feed.stop_if_unused(stopped) {
+        let member_stopped = timeout(CHECK_INTERVAL, changes.next()).await == Ok(false);
+        if feed.stop_if_unused(member_stopped) {
             return;
         }
         let current = Some(line(&describe(&context)));
@@ -65,7 +65,7 @@ pub fn lines(
     let client = client.map_or(RemoteAddress::Unix, |address| {
         RemoteAddress::from(SocketAddr::new(address.0, 0))
     });
-    let (slot, mut evicted) = context.member_feed.limiter.admit(client);
+    let (slot, mut eviction) = context.member_feed.limiter.admit(client);
     slot.activate();
     let mut latest = subscribe(context);
     async_stream::stream! {
@@ -76,7 +76,7 @@ pub fn lines(
             yield current;
             tokio::select! {
                 changed = latest.changed() => if changed.is_err() { return },
-                _ = &mut evicted => return,
+                _ = &mut eviction => return,
             }
         }
     }

@@ -1,5 +1,5 @@
-//! Metrics of etcd for things that do not exist here. Dashboards and tests query these names, and
-//! zero is the correct value.
+//! Metrics of etcd for things that do not exist in this server. Dashboards and tests query these
+//! names, and zero is the correct value.
 
 use crate::metrics::{Buckets, MetricsText};
 
@@ -41,7 +41,7 @@ const GAUGES: [(&str, &str); 6] = [
         "etcd_grpc_proxy_watchers_coalescing_total",
         "Total number of current watchers coalescing",
     ),
-    // Space is released without defragmentation.
+    // This server releases space without defragmentation.
     (
         "etcd_disk_defrag_inflight",
         "Whether or not defrag is active on the member. 1 means active, 0 means not.",
@@ -50,7 +50,7 @@ const GAUGES: [(&str, &str); 6] = [
 
 /// Steps that do not exist in this server:
 /// - steps of a bbolt commit. We use RocksDB.
-/// - the snapshot file that etcd writes to shorten its log. Our store makes it unnecessary.
+/// - the snapshot file that etcd writes to shorten its log. Our store does not need such a file.
 /// - the loop that sends watch events. Here each connection fetches its own events.
 /// - pauses of compactions. Here a compaction delays writers by one short step at most.
 const HISTOGRAMS: [(&str, &str); 11] = [

@@ -1,5 +1,5 @@
-//! gRPC calls. Every method has a counter for every code from the start, so that rates can be
-//! computed.
+//! Metrics of gRPC calls. From the start of the process, every method has a counter for every
+//! status code, so that rates can be computed.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -12,12 +12,12 @@ use crate::rights::{RPCS, Rpc};
 pub fn write(context: &Context, text: &mut MetricsText) {
     for rpc in RPCS.iter() {
         if let Some(counters) = context.calls.method(rpc.method as usize) {
-            method(rpc, counters, text);
+            write_method(rpc, counters, text);
         }
     }
 }
 
-fn method(rpc: &Rpc, counters: &MethodCounters, text: &mut MetricsText) {
+fn write_method(rpc: &Rpc, counters: &MethodCounters, text: &mut MetricsText) {
     let labels @ [name, service, kind] = [
         ("grpc_method", rpc.name),
         ("grpc_service", rpc.service),
@@ -62,10 +62,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn labels_name_method_service_and_type() {
+    fn the_labels_contain_the_method_the_service_and_the_type() {
         let rpc = crate::rights::find("/etcdserverpb.Watch/Watch").unwrap();
         let mut text = MetricsText::default();
-        method(rpc, &MethodCounters::default(), &mut text);
+        write_method(rpc, &MethodCounters::default(), &mut text);
         assert!(text.finish().contains(
             "grpc_server_handled_total{grpc_code=\"OK\",grpc_method=\"Watch\",\
              grpc_service=\"etcdserverpb.Watch\",grpc_type=\"bidi_stream\"} 0\n"

@@ -1,4 +1,4 @@
-//! Leases, and logins that were refused before their password was checked.
+//! Metrics about leases, and about logins that were refused before their password was checked.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -39,12 +39,12 @@ pub fn write(context: &Context, text: &mut MetricsText) {
     .snapshot(&[], &buckets, granted, seconds);
     text.gauge("mainstay_leases", "Leases that exist.")
         .value(context.leases.count());
-    let mut refused = text.counter(
+    let mut refusals = text.counter(
         "mainstay_log_ins_refused_total",
         "Logins refused before their password was checked, by reason.",
     );
     for reason in Reason::ALL {
         let count = context.logins.refusals.total_of(reason);
-        refused.labelled(&[("reason", reason.label())], count);
+        refusals.labelled(&[("reason", reason.label())], count);
     }
 }

@@ -32,23 +32,23 @@ pub fn write(context: &Context, text: &mut MetricsText) {
     for peer in context.node.metrics().peers {
         let remote = format!("{:x}", peer.id);
         let labels = [("Local", local.as_str()), ("Remote", remote.as_str())];
-        // etcd counts its streams to a peer. Here the value is 1 or 0.
-        let reached = !peer.is_unreachable && peer.traffic.received_bytes.load(Relaxed) > 0;
+        // etcd counts its streams to a peer. This server reports 1 for an active peer, and otherwise 0.
+        let is_active = !peer.is_unreachable && peer.traffic.received_bytes.load(Relaxed) > 0;
         text.gauge(
             "etcd_network_active_peers",
             "The current number of active peer connections.",
         )
-        .labelled(&labels, u8::from(reached));
+        .labelled(&labels, u8::from(is_active));
         text.counter(
             "etcd_network_disconnected_peers_total",
             "The total number of disconnected peers.",
         )
         .labelled(&labels, peer.outages);
-        peer_traffic(&remote, &peer.traffic, text);
+        write_peer_traffic(&remote, &peer.traffic, text);
     }
 }
 
-fn peer_traffic(peer: &str, traffic: &Traffic, text: &mut MetricsText) {
+fn write_peer_traffic(peer: &str, traffic: &Traffic, text: &mut MetricsText) {
     text.counter(
         "etcd_network_peer_sent_bytes_total",
         "The total number of bytes sent to peers.",
@@ -85,9 +85,9 @@ mod tests {
     fn round_trips_fall_into_etcds_buckets() {
         let (traffic, mut text) = (Traffic::default(), MetricsText::default());
         for micros in [100, 101, 3_276_800, 9_000_000] {
-            traffic.round_trip(Duration::from_micros(micros));
+            traffic.record_round_trip(Duration::from_micros(micros));
         }
-        peer_traffic("a", &traffic, &mut text);
+        write_peer_traffic("a", &traffic, &mut text);
         let page = text.finish();
         for (bound, count) in [("0.0001", 1), ("0.0002", 2), ("3.2768", 3), ("+Inf", 4)] {
             let sample = format!("_bucket{{To=\"a\",le=\"{bound}\"}} {count}\n");

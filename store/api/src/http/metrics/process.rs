@@ -10,7 +10,7 @@ use crate::metrics::MetricsText;
 /// Leaves out what the kernel does not report, for example without /proc.
 pub fn write(text: &mut MetricsText) {
     if let Some(stat) = stat() {
-        times(&stat, text);
+        write_times(&stat, text);
         text.gauge(
             "process_virtual_memory_bytes",
             "Virtual memory size in bytes.",
@@ -22,15 +22,15 @@ pub fn write(text: &mut MetricsText) {
         )
         .value(resident_bytes(&stat));
     }
-    if let Ok(open) = fs::read_dir("/proc/self/fd") {
-        let open = open.count();
+    if let Ok(fds) = fs::read_dir("/proc/self/fd") {
+        let open_fds = fds.count();
         text.gauge("process_open_fds", "Number of open file descriptors.")
-            .value(open);
+            .value(open_fds);
         text.gauge("os_fd_used", "The number of used file descriptors.")
-            .value(open);
+            .value(open_fds);
     }
     let netstat = fs::read_to_string("/proc/self/net/netstat");
-    network(&netstat.unwrap_or_default(), text);
+    write_network(&netstat.unwrap_or_default(), text);
     text.gauge(
         "process_virtual_memory_max_bytes",
         "Maximum amount of virtual memory available in bytes.",
@@ -48,7 +48,7 @@ pub fn write(text: &mut MetricsText) {
     }
 }
 
-fn times(stat: &Stat, text: &mut MetricsText) {
+fn write_times(stat: &Stat, text: &mut MetricsText) {
     let seconds = |ticks: u64| ticks as f64 / procfs::ticks_per_second() as f64;
     text.counter(
         "process_cpu_seconds_total",
@@ -64,8 +64,8 @@ fn times(stat: &Stat, text: &mut MetricsText) {
     }
 }
 
-/// The kernel counts these bytes per network namespace, not per process. A container has its own namespace.
-fn network(netstat: &str, text: &mut MetricsText) {
+/// The kernel counts received and sent bytes per network namespace, not per process. A container has its own namespace.
+fn write_network(netstat: &str, text: &mut MetricsText) {
     let mut lines = netstat.lines().filter(|line| line.starts_with("IpExt:"));
     let (Some(names), Some(counts)) = (lines.next(), lines.next()) else {
         return;
@@ -127,7 +127,7 @@ mod tests {
         ] {
             assert!(
                 page.lines().any(|line| line.starts_with(name)),
-                "{name} in {page}"
+                "{name} is not in {page}"
             );
         }
     }

@@ -8,7 +8,7 @@ pub fn write(context: &Context, text: &mut MetricsText) {
     leadership(context, text);
     proposals(context, text);
     pauses(context, text);
-    identity(context, text);
+    server_info_and_alarms(context, text);
 }
 
 fn leadership(context: &Context, text: &mut MetricsText) {
@@ -77,7 +77,7 @@ fn proposals(context: &Context, text: &mut MetricsText) {
     .value(context.node.status().last_index);
 }
 
-/// Delays of raft. The maximum values are those since the last request for this page.
+/// Delays of raft. Each maximum covers the time since the last request for the metrics page.
 fn pauses(context: &Context, text: &mut MetricsText) {
     let gaps = context.node.heartbeat_gaps();
     text.histogram(
@@ -103,7 +103,7 @@ fn pauses(context: &Context, text: &mut MetricsText) {
     .value(longest.raft_task.as_secs_f64());
 }
 
-fn identity(context: &Context, text: &mut MetricsText) {
+fn server_info_and_alarms(context: &Context, text: &mut MetricsText) {
     text.gauge(
         "etcd_server_version",
         "Which version is running. 1 for 'server_version' label with current version.",

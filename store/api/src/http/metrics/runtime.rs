@@ -7,7 +7,7 @@ use super::process;
 use crate::context::Context;
 use crate::metrics::MetricsText;
 
-/// Memory that Go manages itself, and its garbage collector.
+/// Gauges of Go's memory management and garbage collector. They are always zero.
 const GAUGES: [&str; 16] = [
     "go_gc_gogc_percent",
     "go_gc_gomemlimit_bytes",
@@ -41,14 +41,14 @@ const MEMORY: [&str; 5] = [
 ];
 
 pub fn write(text: &mut MetricsText, context: &Context) {
-    const NONE: &str = "Zero: this server has no Go runtime.";
+    const ZERO_HELP: &str = "Zero: this server has no Go runtime.";
     for name in GAUGES {
-        text.gauge(name, NONE).value(0);
+        text.gauge(name, ZERO_HELP).value(0);
     }
     for name in COUNTERS {
-        text.counter(name, NONE).value(0);
+        text.counter(name, ZERO_HELP).value(0);
     }
-    text.empty_summary("go_gc_duration_seconds", NONE);
+    text.empty_summary("go_gc_duration_seconds", ZERO_HELP);
     text.gauge("go_info", "Information about the Go environment.")
         .labelled(&[("version", "none")], 1);
     let memory = process::resident_bytes_of_process().unwrap_or_default();

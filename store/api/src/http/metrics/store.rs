@@ -1,4 +1,4 @@
-//! The disk, the keys and the watches.
+//! Metrics of the disk, the keys and the watches.
 
 use crate::context::Context;
 use crate::file_system::FileSystem;
@@ -31,7 +31,7 @@ fn disk(context: &Context, text: &mut MetricsText) {
     .value(size.logical_bytes);
 }
 
-/// Writes nothing if the system does not report the size.
+/// Writes nothing if the size of the file system cannot be read.
 fn file_system(context: &Context, text: &mut MetricsText) {
     let Ok(disk) = FileSystem::of(&context.scratch_dir) else {
         return;

@@ -10,14 +10,14 @@ pub fn write(context: &Context, text: &mut MetricsText) {
     for tls in &context.tls {
         let side = ("side", tls.side().label());
         for loaded in tls.loaded_certificates() {
-            let end = loaded.certificate.not_after.duration_since(UNIX_EPOCH);
+            let expiry = loaded.certificate.not_after.duration_since(UNIX_EPOCH);
             let fingerprint = ("fingerprint", loaded.certificate.fingerprint.as_str());
             let labels = [side, ("role", loaded.role.label()), fingerprint];
             text.gauge(
                 "mainstay_tls_certificate_expiry_timestamp_seconds",
                 "Expiry of a certificate in use, since unix epoch in seconds.",
             )
-            .labelled(&labels, end.unwrap_or_default().as_secs());
+            .labelled(&labels, expiry.unwrap_or_default().as_secs());
         }
         text.counter(
             "mainstay_tls_reloads_total",

@@ -14,7 +14,7 @@ pub struct Keys {
 }
 
 pub fn read(
-    name: &str,
+    method_name: &str,
     method: &Method,
     public_file: Option<&[u8]>,
     private_file: Option<&[u8]>,
@@ -24,9 +24,9 @@ pub fn read(
         let secret = secret.ok_or(JwtError::NoSecret)?;
         return pair(method, method.signing_key(secret)).ok_or(JwtError::NoSecret);
     }
-    let no_key = |which| move || JwtError::Key(which, name.to_owned());
+    let invalid_key = |option| move || JwtError::Key(option, method_name.to_owned());
     let public = public_file
-        .map(|pem| first_key(pem, |der| public_key(method, der)).ok_or_else(no_key("pub-key")))
+        .map(|pem| first_key(pem, |der| public_key(method, der)).ok_or_else(invalid_key("pub-key")))
         .transpose()?;
     let Some(private_file) = private_file else {
         let verifying_key = public.ok_or(JwtError::NoKey)?;
@@ -36,7 +36,7 @@ pub fn read(
         });
     };
     let signing_key = first_key(private_file, |der| method.signing_key(der));
-    let keys = pair(method, signing_key).ok_or_else(no_key("priv-key"))?;
+    let keys = pair(method, signing_key).ok_or_else(invalid_key("priv-key"))?;
     match public {
         Some(public) if !is_key_pair(&keys, &public) => Err(JwtError::Mismatch),
         _ => Ok(keys),
@@ -62,7 +62,7 @@ fn is_key_pair(keys: &Keys, public: &VerifyingKey) -> bool {
     signature.is_some_and(|signature| public.verifies(message, &signature))
 }
 
-/// Also reads the public key of a certificate, like the Go library that etcd uses.
+/// Reads a public key. `der` may also be a certificate, as in the Go library that etcd uses.
 fn public_key(method: &Method, der: &[u8]) -> Option<VerifyingKey> {
     let from_certificate = || method.verifying_key(&public_key_of(der)?);
     method.verifying_key(der).or_else(from_certificate)

@@ -122,7 +122,7 @@ impl Method {
         })
     }
 
-    /// Reads a public key: X.509 `SubjectPublicKeyInfo` or the older format of the algorithm.
+    /// Reads a public key: X.509 `SubjectPublicKeyInfo`, or the algorithm's own format, such as PKCS#1 for RSA.
     pub fn verifying_key(&self, der: &[u8]) -> Option<VerifyingKey> {
         let algorithm: &'static dyn VerificationAlgorithm = match self {
             Method::Hmac(algorithm) => {

@@ -52,16 +52,16 @@ pub async fn role_revoke_permission(
     Ok(AuthRoleRevokePermissionResponse { header })
 }
 
-/// Root can read every role, other users only their own.
+/// Root can read every role. Other users can read only their own roles.
 pub async fn role_get(
     context: Arc<Context>,
     metadata: RequestMetadata,
     request: AuthRoleGetRequest,
 ) -> Result<AuthRoleGetResponse, Status> {
     let registry = read_registry(&context, &metadata, |check| {
-        check.root().or_else(|refused| {
+        check.root().or_else(|refusal| {
             let has_role = check.registry.has_role(check.caller, &request.role);
-            has_role.then_some(()).ok_or(refused)
+            has_role.then_some(()).ok_or(refusal)
         })
     })
     .await?;

@@ -43,7 +43,7 @@ pub async fn user_add(
 }
 
 /// A request without a password can contain a hash instead, but only special tools send one. As in
-/// etcd, a request with neither of them means that the user can no longer log in with a password.
+/// etcd, if a request has no password and no hash, the user can no longer log in with a password.
 pub async fn user_change_password(
     context: Arc<Context>,
     metadata: RequestMetadata,
@@ -92,16 +92,16 @@ pub async fn user_revoke_role(
     Ok(AuthUserRevokeRoleResponse { header })
 }
 
-/// Root can read every user, other users only themselves.
+/// Root can read every user. Other users can read only themselves.
 pub async fn user_get(
     context: Arc<Context>,
     metadata: RequestMetadata,
     request: AuthUserGetRequest,
 ) -> Result<AuthUserGetResponse, Status> {
     let registry = read_registry(&context, &metadata, |check| {
-        check.root().or_else(|refused| {
+        check.root().or_else(|refusal| {
             let is_self = check.registry.is_self(check.caller, &request.name);
-            is_self.then_some(()).ok_or(refused)
+            is_self.then_some(()).ok_or(refusal)
         })
     })
     .await?;

@@ -1,4 +1,5 @@
-//! The keys of contenders and the requests for them, as in the etcd client library.
+//! The keys of the contenders for a lock or an election, and the requests that read and write these
+//! keys. Both are the same as in the etcd client library.
 
 use std::sync::Arc;
 
@@ -17,13 +18,14 @@ use crate::context::Context;
 use crate::metadata::RequestMetadata;
 use crate::services::kv;
 
-/// The prefix of the keys: the name and a slash, so that the prefix for `a` does not match the keys for `ab`.
+/// The prefix of the keys: the name of the lock or election, and a slash. With the slash, the prefix for
+/// `a` does not match the keys for `ab`.
 pub fn prefix(name: &[u8]) -> Bytes {
     [name, b"/"].concat().into()
 }
 
 /// The end of the key range of a prefix.
-fn end(prefix: &[u8]) -> Bytes {
+fn range_end(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     if let Some(last) = end.last_mut() {
         // The last byte is a slash, so adding 1 cannot overflow.
@@ -43,7 +45,7 @@ pub fn key(prefix: &[u8], lease: i64) -> Bytes {
 pub fn first_key_request(prefix: &Bytes) -> RangeRequest {
     RangeRequest {
         key: prefix.clone(),
-        range_end: end(prefix),
+        range_end: range_end(prefix),
         limit: 1,
         sort_order: SortOrder::Ascend as i32,
         sort_target: SortTarget::Create as i32,
@@ -116,7 +118,7 @@ mod tests {
     fn keys_are_those_of_etcd_clients() {
         assert_eq!(&key(&prefix(b"l"), 0x3513_a214)[..], b"l/3513a214");
         assert_eq!(&key(&prefix(b""), -1)[..], b"/-1");
-        assert_eq!(&end(&prefix(b"l"))[..], b"l0");
+        assert_eq!(&range_end(&prefix(b"l"))[..], b"l0");
         assert_eq!(&key(&prefix(b"l"), i64::MIN)[..], b"l/-8000000000000000");
     }
 

@@ -27,10 +27,10 @@ pub async fn observe<B: IncomingBody>(
     let request: LeaderRequest = messages.single().await?;
     let prefix = contest::prefix(&request.name);
     let auth_monitor = AuthMonitor::new(context.clone(), metadata.clone());
-    let follow = follow(context.clone(), metadata.clone(), prefix.clone());
+    let leaders = follow(context.clone(), metadata.clone(), prefix.clone());
     let first_key = contest::first_key_request(&prefix);
-    let follow = auth_monitor.guard(move |check| check.range(&first_key), Box::pin(follow));
-    let leaders = follow.map(|leader| leader.map_err(with_code_unknown));
+    let leaders = auth_monitor.guard(move |check| check.range(&first_key), Box::pin(leaders));
+    let leaders = leaders.map(|leader| leader.map_err(with_code_unknown));
     Ok(leader::guard(context, metadata, Box::pin(leaders)))
 }
 
@@ -67,9 +67,9 @@ async fn current_or_next_leader(
     metadata: &RequestMetadata,
     prefix: &Bytes,
 ) -> Result<Option<(ResponseHeader, KeyValue)>, Status> {
-    let first = contest::first_key_request(prefix);
-    let range_end = first.range_end.clone();
-    let (header, found) = contest::read(context, metadata, first).await?;
+    let request = contest::first_key_request(prefix);
+    let range_end = request.range_end.clone();
+    let (header, found) = contest::read(context, metadata, request).await?;
     let header = header.unwrap_or_default();
     if let Some(kv) = found.into_iter().next() {
         return Ok(Some((header, kv)));

@@ -13,8 +13,8 @@ use rustix::fs::MemfdFlags;
 use crate::file_system::FileSystem;
 use crate::limits::{BACKUP_MEMORY_BYTES, BACKUP_SPARE_BYTES};
 
-/// The size of the file in addition to the records: members, users, alarms and the roots of their
-/// tables.
+/// The space that a backup file needs in addition to the records: for members, users, alarms and the
+/// roots of their tables.
 const OTHER_BYTES: u64 = 256 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,8 +43,8 @@ impl ReservedSpace {
         }
     }
 
-    /// The part of the free space that earlier backups do not need. The result can be too low: bytes
-    /// that these backups have already written are missing from `free_bytes`, and are subtracted again.
+    /// The part of the free space that earlier backups do not need. The result can be too low, because
+    /// the bytes that earlier backups have already written count twice: as used space and as reserved space.
     pub fn available(&self, free_bytes: u64) -> u64 {
         free_bytes.saturating_sub(self.earlier_bytes)
     }

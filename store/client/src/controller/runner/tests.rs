@@ -33,14 +33,14 @@ struct TestRun {
     sources: Vec<mpsc::UnboundedSender<SourceMessage>>,
     started: mpsc::UnboundedReceiver<StartedReconcile>,
     stop: Option<oneshot::Sender<()>>,
-    ended: tokio::task::JoinHandle<Result<(), Error>>,
+    task: tokio::task::JoinHandle<Result<(), Error>>,
 }
 
 fn start(sources: usize, concurrency: usize, grace: Duration) -> TestRun {
     let (senders, receivers) = (0..sources).map(|_| mpsc::unbounded_channel()).unzip();
     let (report_start, started) = mpsc::unbounded_channel::<StartedReconcile>();
     let (stop, stopped) = oneshot::channel();
-    let ended = tokio::spawn(async move {
+    let task = tokio::spawn(async move {
         let metrics = Metrics::default();
         let runner = Runner {
             triggers: Script { sources: receivers },
@@ -49,9 +49,9 @@ fn start(sources: usize, concurrency: usize, grace: Duration) -> TestRun {
             grace,
             metrics: &metrics,
             reconcile: |name: String| {
-                let (end, ended) = oneshot::channel();
+                let (end, action) = oneshot::channel();
                 report_start.send((name, end)).unwrap();
-                async move { ended.await.unwrap() }
+                async move { action.await.unwrap() }
             },
         };
         let stop = Box::pin(async move { stopped.await.unwrap_or(()) });
@@ -61,7 +61,7 @@ fn start(sources: usize, concurrency: usize, grace: Duration) -> TestRun {
         sources: senders,
         started,
         stop: Some(stop),
-        ended,
+        task,
     }
 }
 
@@ -73,7 +73,7 @@ impl TestRun {
             .unwrap();
     }
 
-    fn synced(&self, source: usize) {
+    fn send_synced(&self, source: usize) {
         self.sources[source]
             .send(SourceMessage::Synced(source))
             .unwrap();
@@ -88,12 +88,12 @@ impl TestRun {
 async fn nothing_is_reconciled_before_all_sources_are_synced() {
     let mut run = start(2, 8, Duration::ZERO);
     run.trigger(0, &["a"]);
-    run.synced(0);
+    run.send_synced(0);
     // The second source is not synced, so "a" must not have started.
     tokio::task::yield_now().await;
     assert!(run.started.try_recv().is_err());
     run.trigger(1, &["b"]);
-    run.synced(1);
+    run.send_synced(1);
     let (first, _) = run.next_started().await;
     let (second, _) = run.next_started().await;
     let mut names = [first, second];
@@ -104,35 +104,35 @@ async fn nothing_is_reconciled_before_all_sources_are_synced() {
 #[tokio::test]
 async fn an_object_is_not_reconciled_twice_at_the_same_time() {
     let mut run = start(1, 8, Duration::ZERO);
-    run.synced(0);
+    run.send_synced(0);
     run.trigger(0, &["a"]);
-    let (_, first) = run.next_started().await;
+    let (_, end_first) = run.next_started().await;
     run.trigger(0, &["a", "b"]);
     let (other, _end) = run.next_started().await;
-    assert_eq!(other, "b", "a is running");
-    first.send(Action::AwaitChange).unwrap();
+    assert_eq!(other, "b", "\"a\" must not start again while it runs");
+    end_first.send(Action::AwaitChange).unwrap();
     assert_eq!(run.next_started().await.0, "a");
 }
 
 #[tokio::test]
-async fn the_concurrency_limits_running_reconciles() {
+async fn the_number_of_running_reconciles_is_limited() {
     let mut run = start(1, 2, Duration::ZERO);
-    run.synced(0);
+    run.send_synced(0);
     run.trigger(0, &["a", "b", "c"]);
-    let (_, first) = run.next_started().await;
-    let (_, _second) = run.next_started().await;
+    let (_, end_first) = run.next_started().await;
+    let (_, _end_second) = run.next_started().await;
     // Give the loop one more trigger, so that it runs again.
     run.trigger(0, &["a"]);
     tokio::task::yield_now().await;
     assert!(run.started.try_recv().is_err());
-    first.send(Action::AwaitChange).unwrap();
+    end_first.send(Action::AwaitChange).unwrap();
     assert_eq!(run.next_started().await.0, "c");
 }
 
 #[tokio::test]
 async fn a_failing_object_is_retried_and_does_not_block_others() {
     let mut run = start(1, 8, Duration::ZERO);
-    run.synced(0);
+    run.send_synced(0);
     run.trigger(0, &["bad"]);
     for _ in 0..3 {
         let (name, end) = run.next_started().await;
@@ -151,24 +151,28 @@ async fn a_failing_object_is_retried_and_does_not_block_others() {
 #[tokio::test]
 async fn a_shutdown_waits_for_running_reconciles_and_starts_no_new_ones() {
     let mut run = start(1, 1, Duration::from_secs(60));
-    run.synced(0);
+    run.send_synced(0);
     run.trigger(0, &["a", "b"]);
     let (_, end) = run.next_started().await;
     run.stop.take().unwrap().send(()).unwrap();
-    assert!(!run.ended.is_finished());
+    tokio::task::yield_now().await;
+    assert!(!run.task.is_finished());
     end.send(Action::AwaitChange).unwrap();
-    run.ended.await.unwrap().unwrap();
-    assert!(run.started.recv().await.is_none(), "b was started");
+    run.task.await.unwrap().unwrap();
+    assert!(
+        run.started.recv().await.is_none(),
+        "\"b\" must not start after the shutdown has begun"
+    );
 }
 
 #[tokio::test]
 async fn a_shutdown_cancels_a_reconcile_that_does_not_finish() {
     let mut run = start(1, 1, Duration::from_millis(1));
-    run.synced(0);
+    run.send_synced(0);
     run.trigger(0, &["a"]);
     let (_, _end) = run.next_started().await;
     run.stop.take().unwrap().send(()).unwrap();
-    run.ended.await.unwrap().unwrap();
+    run.task.await.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -207,6 +211,6 @@ async fn a_failed_source_ends_the_controller() {
         message: "permission denied".to_owned(),
     };
     run.sources[0].send(SourceMessage::Failed(denied)).unwrap();
-    let error = run.ended.await.unwrap().unwrap_err();
+    let error = run.task.await.unwrap().unwrap_err();
     assert_eq!(error.code(), Some(Code::PermissionDenied));
 }

@@ -10,8 +10,8 @@ use super::{Inner, Latest, Leaf, Node, Tree};
 type MakeTombstone<'a> = dyn FnMut(&[u8], &Latest) -> (Latest, ControlFlow<()>) + 'a;
 
 impl Tree {
-    /// Deletes the existing keys in `from..end` in order, at most `limit` of them.
-    /// `make_tombstone` creates the new state of each. Returns the last deleted key if the limit was reached.
+    /// Deletes the existing keys in `from..end` in order. Stops after `limit` keys. `make_tombstone`
+    /// creates the new state of each key. Returns the last deleted key if the limit was reached.
     pub fn delete_range(
         &mut self,
         from: &[u8],
@@ -66,8 +66,8 @@ fn leaf_delete(
         deleted += 1;
         let mut flow = ControlFlow::Continue(());
         leaf.change(at, |key, latest| {
-            let (tombstone, next) = make_tombstone(key, latest);
-            flow = next;
+            let (tombstone, next_flow) = make_tombstone(key, latest);
+            flow = next_flow;
             tombstone
         });
         if flow.is_break() {

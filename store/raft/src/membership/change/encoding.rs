@@ -53,7 +53,7 @@ pub(super) fn encode_outcome(outcome: ChangeOutcome) -> peer::change_response::K
     use peer::change_response::Kind;
     match outcome {
         ChangeOutcome::Done => Kind::Done,
-        ChangeOutcome::NotLeader => Kind::NotLeader,
+        ChangeOutcome::NotMade => Kind::NotLeader,
         ChangeOutcome::Unknown => Kind::Unknown,
         ChangeOutcome::Refused(refusal) => match refusal {
             MembershipRefusal::NotFound => Kind::NotFound,
@@ -76,7 +76,7 @@ pub(super) fn decode_outcome(kind: peer::change_response::Kind) -> ChangeOutcome
     use peer::change_response::Kind;
     ChangeOutcome::Refused(match kind {
         Kind::Done => return ChangeOutcome::Done,
-        Kind::NotLeader => return ChangeOutcome::NotLeader,
+        Kind::NotLeader => return ChangeOutcome::NotMade,
         Kind::Unknown => return ChangeOutcome::Unknown,
         Kind::NotFound => MembershipRefusal::NotFound,
         Kind::IdExists => MembershipRefusal::IdExists,
@@ -127,7 +127,7 @@ mod tests {
         }
         for original in [
             ChangeOutcome::Done,
-            ChangeOutcome::NotLeader,
+            ChangeOutcome::NotMade,
             ChangeOutcome::Unknown,
         ] {
             assert_eq!(decode_outcome(encode_outcome(original)), original);

@@ -1,4 +1,4 @@
-//! A new leader may send its snapshot while the one of the previous leader is still being
+//! A new leader may send its snapshot while the previous leader's snapshot is still being
 //! installed. If both were installed at the same time, openraft's issue 2116 would occur: the
 //! second snapshot removes entries from the log that openraft is about to apply, and openraft
 //! panics.
@@ -13,14 +13,14 @@ use openraft::async_runtime::WatchReceiver;
 use prost::Message;
 
 use super::super::receive::{ReceiveOptions, install, receive};
-use super::{TERM, fill, link_files, sent, source};
+use super::{TERM, fill, link_files, sent_bytes, source};
 use crate::codec;
 use crate::members::{NoopObserver, cluster, store_options};
 use crate::types::{AppendRequest, LogId, Membership, Snapshot, Vote};
 
-/// Term of the first leader; the second one has [`TERM`]. Both terms are high because the members may
-/// have elected several leaders before the test begins, and the last entry of a snapshot must not have
-/// an older term than the follower's log.
+/// Term of the first leader; the second one has [`TERM`]. The last entry of a snapshot must not have
+/// an older term than the follower's log. The members may have elected several leaders before the test
+/// begins, so both terms are high.
 const FIRST_TERM: u64 = TERM - 1;
 
 /// Stores an applied position and the members.
@@ -63,7 +63,7 @@ fn a_snapshot_waits_until_the_previous_one_is_installed() {
             let last = *entries.end();
             fill(&mut writer, entries);
             commit(&mut writer, term, last, &voters);
-            let bytes = sent(&link_files(source(dir.path(), &store)).await.unwrap()).await;
+            let bytes = sent_bytes(&link_files(source(dir.path(), &store)).await.unwrap()).await;
             snapshots.push(receive(&options, &mut &bytes[..]).await.unwrap().1);
         }
         let second = snapshots.pop().unwrap();
@@ -74,14 +74,14 @@ fn a_snapshot_waits_until_the_previous_one_is_installed() {
         let mut first = Box::pin(install(raft, vote, first));
         assert!(poll!(&mut first).is_pending());
         // The first leader sends two entries. The second leader sends them again, one at a time. The
-        // follower already has them, but for each append raft still records that the new leader has
-        // the same entry.
-        let before = LogId::new_term_index(FIRST_TERM, 500);
+        // follower already has them, but raft still handles each append: it records that the new leader
+        // has the same entry.
+        let snapshot_end = LogId::new_term_index(FIRST_TERM, 500);
         let [one, two] = [501, 502].map(|index| LogId::new_term_index(FIRST_TERM, index));
         let mut appends = Vec::new();
         for (vote, previous, entries) in [
-            (vote, before, vec![one, two]),
-            (next_vote, before, vec![one]),
+            (vote, snapshot_end, vec![one, two]),
+            (next_vote, snapshot_end, vec![one]),
             (next_vote, one, vec![two]),
         ] {
             let mut response = Box::pin(raft.append_entries(append(vote, previous, &entries)));

@@ -12,8 +12,8 @@ use flate2::write::GzEncoder;
 use crate::settings::Rotation;
 
 /// Format of the time in file names, as in lumberjack, so that log collectors for etcd work.
-const TIME: &str = "%Y-%m-%dT%H-%M-%S%.3f";
-const COMPRESSED: &str = ".gz";
+const TIME_FORMAT: &str = "%Y-%m-%dT%H-%M-%S%.3f";
+const GZIP_SUFFIX: &str = ".gz";
 
 /// The old files of one log.
 #[derive(Clone)]
@@ -47,18 +47,18 @@ impl Backups {
         }
     }
 
-    /// The new path for a log file that is rotated now.
-    pub fn name(&self, now: DateTime<Utc>) -> PathBuf {
+    /// The new path for a log file that is rotated at this time.
+    pub fn path_at(&self, now: DateTime<Utc>) -> PathBuf {
         let time = match self.rotation.local_time {
-            true => now.with_timezone(&Local).format(TIME).to_string(),
-            false => now.format(TIME).to_string(),
+            true => now.with_timezone(&Local).format(TIME_FORMAT).to_string(),
+            false => now.format(TIME_FORMAT).to_string(),
         };
         let (start, end) = (&self.name_start, &self.name_end);
         self.dir.join(format!("{start}{time}{end}"))
     }
 
-    /// Deletes files that are too old or too many, and compresses the others if this is enabled. It continues
-    /// after an error and returns the first one.
+    /// Deletes the files that exceed the limit for their age or number. Compresses the other files if compression is
+    /// enabled. Continues after an error, and returns the first error.
     pub fn clean(&self, now: DateTime<Utc>) -> io::Result<()> {
         let Rotation {
             max_age,
@@ -70,24 +70,24 @@ impl Backups {
             return Ok(());
         }
         let mut outcome = Ok(());
-        let mut note = |result: io::Result<()>| {
+        let mut keep_first_error = |result: io::Result<()>| {
             if outcome.is_ok() {
                 outcome = result;
             }
         };
         // A file and its compressed copy count as one.
-        let (mut count, mut last) = (0, None);
+        let (mut count, mut previous_time) = (0, None);
         for backup in self.list()? {
-            if last != Some(backup.at) {
+            if previous_time != Some(backup.at) {
                 count += 1;
-                last = Some(backup.at);
+                previous_time = Some(backup.at);
             }
             let age = (now - backup.at).to_std().unwrap_or_default();
             let too_many = max_backups.is_some_and(|max| count > max);
             if too_many || max_age.is_some_and(|max| age > max) {
-                note(fs::remove_file(&backup.path));
+                keep_first_error(fs::remove_file(&backup.path));
             } else if compress && !backup.compressed {
-                note(compress_file(&backup.path));
+                keep_first_error(compress_file(&backup.path));
             }
         }
         outcome
@@ -100,7 +100,7 @@ impl Backups {
             let entry = entry?;
             let name = entry.file_name();
             // Ignore files with other names.
-            if let Some((at, compressed)) = name.to_str().and_then(|name| self.time(name)) {
+            if let Some((at, compressed)) = name.to_str().and_then(|name| self.parse(name)) {
                 let path = entry.path();
                 found.push(Backup {
                     path,
@@ -114,15 +114,15 @@ impl Backups {
     }
 
     /// The time in a file name, and whether the file is compressed.
-    fn time(&self, name: &str) -> Option<(DateTime<Utc>, bool)> {
-        let (name, compressed) = match name.strip_suffix(COMPRESSED) {
+    fn parse(&self, name: &str) -> Option<(DateTime<Utc>, bool)> {
+        let (name, compressed) = match name.strip_suffix(GZIP_SUFFIX) {
             Some(name) => (name, true),
             None => (name, false),
         };
         let time = name
             .strip_prefix(&self.name_start)?
             .strip_suffix(&self.name_end)?;
-        let time = NaiveDateTime::parse_from_str(time, TIME).ok()?;
+        let time = NaiveDateTime::parse_from_str(time, TIME_FORMAT).ok()?;
         let time = match self.rotation.local_time {
             // When the clock is set back, an hour occurs twice. Use the first one.
             true => Local.from_local_datetime(&time).earliest()?.to_utc(),
@@ -135,20 +135,20 @@ impl Backups {
 /// Compresses a file, then deletes it. If a compressed copy already exists, an earlier attempt did not finish, so that copy
 /// is replaced.
 fn compress_file(path: &Path) -> io::Result<()> {
-    let mut compressed = path.as_os_str().to_owned();
-    compressed.push(COMPRESSED);
+    let mut compressed_path = path.as_os_str().to_owned();
+    compressed_path.push(GZIP_SUFFIX);
     let mut from = File::open(path)?;
     let to = OpenOptions::new()
         .create(true)
         .write(true)
         .truncate(true)
         .mode(from.metadata()?.mode() & 0o777)
-        .open(&compressed)?;
+        .open(&compressed_path)?;
     let mut encoder = GzEncoder::new(to, Compression::default());
     let written = io::copy(&mut from, &mut encoder).and_then(|_| encoder.finish());
     if let Err(error) = written {
         // The disk may be full, so delete the incomplete file.
-        let _ = fs::remove_file(&compressed);
+        let _ = fs::remove_file(&compressed_path);
         return Err(error);
     }
     fs::remove_file(path)
@@ -172,8 +172,8 @@ mod tests {
         let now = Utc::now();
         let backups = Backups::new(&dir.path().join("x.log"), rotation);
         for days in 0..4 {
-            let name = backups.name(now - TimeDelta::days(days) - TimeDelta::minutes(1));
-            fs::write(name, format!("{days} days old")).unwrap();
+            let path = backups.path_at(now - TimeDelta::days(days) - TimeDelta::minutes(1));
+            fs::write(path, format!("{days} days old")).unwrap();
         }
         // None of these is a backup of x.log.
         for other in ["x.log", "x-notes.log", "y-2001-01-01T00-00-00.000.log"] {
@@ -200,7 +200,7 @@ mod tests {
             ("a.b.log", "./a.b-1970-01-01T00-00-00.000.log"),
         ] {
             let backups = Backups::new(Path::new(log), Rotation::default());
-            assert_eq!(backups.name(DateTime::UNIX_EPOCH), Path::new(expected));
+            assert_eq!(backups.path_at(DateTime::UNIX_EPOCH), Path::new(expected));
         }
     }
 

@@ -9,7 +9,9 @@ use mainstay_lease::row as lease_row;
 use mainstay_mvcc::Inspector;
 use mainstay_raft::describe;
 
-use super::{Directory, Output, applied, lock_member, open_store, print_members, print_rows};
+use super::{
+    Directory, Output, applied_position, lock_member, open_store, print_members, print_rows,
+};
 
 #[derive(Debug, Args)]
 pub struct Db {
@@ -32,7 +34,7 @@ pub fn show<W: Write>(arguments: &Db, out: &mut Output<W>) -> Result<()> {
     let mut result = Ok(());
     store.records(last, |record| {
         if result.is_ok() {
-            result = count.record(record, arguments.records, out);
+            result = count.add(record, arguments.records, out);
         }
     });
     result?;
@@ -63,7 +65,7 @@ fn print_position<W: Write>(store: &Inspector, out: &mut Output<W>) -> Result<i6
             i64::MAX
         }
     };
-    match applied(store) {
+    match applied_position(store) {
         Ok(state) => out.line(format_args!(
             "applied up to entry {} of term {}",
             state.index(),
@@ -114,7 +116,7 @@ struct Count {
 }
 
 impl Count {
-    fn record<W: Write>(
+    fn add<W: Write>(
         &mut self,
         record: Result<mainstay_mvcc::RecordInfo, mainstay_mvcc::Error>,
         show: bool,

@@ -8,7 +8,7 @@ use clap::Args;
 use mainstay_raft::describe;
 use mainstay_wal::{LogItem, LogRecord};
 
-use super::{Log, Output, Store, applied, lock_member, open_store, print_members};
+use super::{Log, Output, Store, applied_position, lock_member, open_store, print_members};
 
 #[derive(Debug, Args)]
 pub struct Members {
@@ -17,8 +17,8 @@ pub struct Members {
 }
 
 pub fn show<W: Write>(arguments: &Members, out: &mut Output<W>) -> Result<()> {
-    let (member, _lock) = lock_member(&arguments.log.directory)?;
-    match mainstay_raft::identity::load(&member) {
+    let (member_dir, _lock) = lock_member(&arguments.log.directory)?;
+    match mainstay_raft::identity::load(&member_dir) {
         Ok(Some(saved)) => {
             let removed = if saved.removed {
                 ", and was removed from it"
@@ -34,14 +34,14 @@ pub fn show<W: Write>(arguments: &Members, out: &mut Output<W>) -> Result<()> {
         Err(error) => out.damage(error)?,
     }
     // Show the log even if the store cannot be read.
-    if let Some(store) = open_store(&member, out)? {
-        print_stored(&store, out)?;
+    if let Some(store) = open_store(&member_dir, out)? {
+        print_membership_from_store(&store, out)?;
     }
-    print_logged(&arguments.log.dir(&member), out)
+    print_membership_from_log(&arguments.log.dir(&member_dir), out)
 }
 
-fn print_stored<W: Write>(store: &Store, out: &mut Output<W>) -> Result<()> {
-    match applied(store).map(|state| state.membership) {
+fn print_membership_from_store<W: Write>(store: &Store, out: &mut Output<W>) -> Result<()> {
+    match applied_position(store).map(|state| state.membership) {
         Ok(Some((position, bytes))) => {
             let (index, text) = (position.index, describe::membership(bytes));
             out.line(format_args!("store, as of entry {index}: {text}"))?;
@@ -53,9 +53,9 @@ fn print_stored<W: Write>(store: &Store, out: &mut Output<W>) -> Result<()> {
 }
 
 /// Prints the last membership entry in the log. That entry is possibly not committed.
-fn print_logged<W: Write>(dir: &Path, out: &mut Output<W>) -> Result<()> {
+fn print_membership_from_log<W: Write>(dir: &Path, out: &mut Output<W>) -> Result<()> {
     let (mut last, mut damage) = (None, Vec::new());
-    let read = mainstay_wal::inspect(dir, |found| match found {
+    let read = mainstay_wal::inspect(dir, |item| match item {
         LogItem::Record {
             record: LogRecord::Entry { id, kind, payload },
             ..

@@ -25,16 +25,16 @@ pub fn show<W: Write>(arguments: &Wal, out: &mut Output<W>) -> Result<()> {
     let (member, _lock) = lock_member(&arguments.log.directory)?;
     let dir = arguments.log.dir(&member);
     let mut result = Ok(());
-    mainstay_wal::inspect(&dir, |found| {
+    mainstay_wal::inspect(&dir, |item| {
         if result.is_ok() {
-            result = print_item(found, arguments, out);
+            result = print_item(item, arguments, out);
         }
     })?;
     Ok(result?)
 }
 
-fn print_item<W: Write>(found: LogItem, arguments: &Wal, out: &mut Output<W>) -> io::Result<()> {
-    let (offset, record) = match found {
+fn print_item<W: Write>(item: LogItem, arguments: &Wal, out: &mut Output<W>) -> io::Result<()> {
+    let (offset, record) = match item {
         LogItem::Segment {
             file,
             sequence,
@@ -73,7 +73,7 @@ fn print_item<W: Write>(found: LogItem, arguments: &Wal, out: &mut Output<W>) ->
             )
         }
         LogRecord::Vote(vote) => describe::vote(vote),
-        LogRecord::Committed(hint) => describe::committed(hint),
+        LogRecord::Committed(position) => describe::committed(position),
         LogRecord::Truncate(Some(index)) => format!("remove the entries after {index}"),
         LogRecord::Truncate(None) => "remove all entries".to_owned(),
         LogRecord::Purge(upto) => format!("purge up to {} of term {}", upto.index, upto.term),

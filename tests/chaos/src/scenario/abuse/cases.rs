@@ -5,7 +5,7 @@ use futures::{FutureExt, future::BoxFuture};
 use super::{
     heavy::{
         bursts, cold_keys, deletes, json,
-        lists::{self, CONCURRENCY as LISTS},
+        lists::{self, CONCURRENCY as CONCURRENT_LISTS},
         puts, reconnects, watches,
     },
     test_cluster::Target,
@@ -61,8 +61,8 @@ where
 }
 
 /// A case of authenticated clients. `in_flight` is how many bytes they send or request at the same time
-/// through one member. The budget includes these bytes twice, because the member holds them once as received
-/// and once decoded.
+/// through one member. The budget includes these bytes twice, because the member holds both the encoded and
+/// the decoded form.
 fn heavy<F>(name: &'static str, in_flight: usize, run: fn(Target) -> F) -> Case
 where
     F: Future<Output = anyhow::Result<usize>> + Send + 'static,
@@ -85,7 +85,7 @@ impl Case {
         self
     }
 
-    fn after<F>(mut self, prepare: fn(Target) -> F) -> Case
+    fn prepared_by<F>(mut self, prepare: fn(Target) -> F) -> Case
     where
         F: Future<Output = anyhow::Result<()>> + Send + 'static,
     {
@@ -94,19 +94,19 @@ impl Case {
     }
 }
 
-/// The bytes of all concurrent puts of large values. Followers forward them, so all of them go through the
-/// leader. A list of all large values has the same size.
-const PUTS: usize = puts::CONCURRENCY * puts::VALUE_BYTES;
+/// The bytes of all concurrent puts of large values. Followers forward their puts, so all these bytes go
+/// through the leader. A list of all large values has the same size.
+const PUT_BYTES: usize = puts::CONCURRENCY * puts::VALUE_BYTES;
 
 /// The bytes of all lists that one of three members sends at the same time.
-const LISTED: usize = LISTS.div_ceil(3) * PUTS;
+const LIST_BYTES: usize = CONCURRENT_LISTS.div_ceil(3) * PUT_BYTES;
 
 /// The bytes of all concurrent puts as JSON.
-const JSON_PUTS: usize = 3 * json::CONCURRENCY * (2 << 20);
+const JSON_PUT_BYTES: usize = 3 * json::CONCURRENCY * (2 << 20);
 
 pub fn all() -> Vec<Case> {
     vec![
-        // The ordinary client runs alone. Compare the results of the other cases with this one.
+        // An ordinary client runs during every case. In this case it runs alone, as a baseline for the other cases.
         unauthenticated("no other client", idle::baseline).counting("clients"),
         unauthenticated("gzip bombs on open streams", bombs::send_on_open_streams)
             .counting("streams"),
@@ -146,24 +146,28 @@ pub fn all() -> Vec<Case> {
             .counting("batches"),
         heavy("simultaneous TLS reconnects", 0, reconnects::run).counting("clients"),
         heavy("bursts of 8,000 reads", 0, bursts::read),
-        heavy("100 concurrent puts of 1 MiB", PUTS, puts::run).counting("puts"),
-        heavy("puts of 1.5 MiB as JSON", JSON_PUTS, json::run).counting("puts"),
-        heavy("lists of 100 MiB", LISTED, lists::read)
+        heavy("100 concurrent puts of 1 MiB", PUT_BYTES, puts::run).counting("puts"),
+        heavy("puts of 1.5 MiB as JSON", JSON_PUT_BYTES, json::run).counting("puts"),
+        heavy("lists of 100 MiB", LIST_BYTES, lists::read)
             .counting("lists")
-            .after(puts::prepare),
-        heavy("lists of 100 MiB, not read", LISTED, lists::leave_unread)
-            .counting("lists")
-            .after(puts::prepare),
-        heavy("watches of 1 MiB values, not read", PUTS, watches::run).counting("watches"),
-        heavy("a delete that returns 100 MiB", PUTS, lists::delete)
+            .prepared_by(puts::prepare),
+        heavy(
+            "lists of 100 MiB, not read",
+            LIST_BYTES,
+            lists::leave_unread,
+        )
+        .counting("lists")
+        .prepared_by(puts::prepare),
+        heavy("watches of 1 MiB values, not read", PUT_BYTES, watches::run).counting("watches"),
+        heavy("a delete that returns 100 MiB", PUT_BYTES, lists::delete)
             .counting("keys")
-            .after(puts::prepare),
+            .prepared_by(puts::prepare),
         heavy("prev_kv watches of cold keys", 0, cold_keys::run)
             .counting("txns")
             .filling_rocksdb()
-            .after(cold_keys::prepare),
+            .prepared_by(cold_keys::prepare),
         heavy("one delete of very many keys", 0, deletes::run)
             .counting("keys")
-            .after(deletes::prepare),
+            .prepared_by(deletes::prepare),
     ]
 }

@@ -27,7 +27,7 @@ use crate::{connection::Connection, convert};
 /// The default limit of operations in a transaction.
 const TXN_OPERATIONS: usize = 128;
 
-/// Concurrent clients of [`fill`].
+/// How many requests [`fill`] sends at the same time.
 const FILLERS: usize = 8;
 
 /// Sends `count` requests, `concurrency` at a time, distributed over the members.
@@ -41,15 +41,15 @@ where
     F: Fn(Target, Connection, usize) -> R + Clone + Send + Sync + 'static,
     R: Future<Output = anyhow::Result<()>> + Send + 'static,
 {
-    let next = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::new(AtomicUsize::new(0));
     let connections = target.connect()?;
     let mut clients = JoinSet::new();
     for connection in connections.iter().cycle().take(concurrency) {
         let (target, connection) = (target.clone(), connection.clone());
-        let (next, request) = (Arc::clone(&next), request.clone());
+        let (counter, request) = (Arc::clone(&counter), request.clone());
         clients.spawn(async move {
             loop {
-                let number = next.fetch_add(1, Ordering::Relaxed);
+                let number = counter.fetch_add(1, Ordering::Relaxed);
                 if number >= count {
                     return anyhow::Ok(());
                 }
@@ -72,8 +72,8 @@ async fn fill(
     count: usize,
     value: Bytes,
 ) -> anyhow::Result<()> {
-    let txns = count.div_ceil(TXN_OPERATIONS);
-    let txn = move |target: Target, connection: Connection, number: usize| {
+    let txn_count = count.div_ceil(TXN_OPERATIONS);
+    let send_txn = move |target: Target, connection: Connection, number: usize| {
         let first = number * TXN_OPERATIONS;
         let keys = first..count.min(first + TXN_OPERATIONS);
         let puts = keys.map(|key| Some(Operation::RequestPut(put(prefix, key, &value))));
@@ -83,7 +83,9 @@ async fn fill(
             Ok(())
         }
     };
-    send_requests(target, FILLERS, txns, txn).await.map(drop)
+    send_requests(target, FILLERS, txn_count, send_txn)
+        .await
+        .map(drop)
 }
 
 fn put(prefix: &str, number: usize, value: &Bytes) -> pb::PutRequest {

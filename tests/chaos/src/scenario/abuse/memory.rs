@@ -2,13 +2,13 @@
 
 use mainstay_harness::process;
 
-/// A member that uses more is killed.
+/// A member that uses more memory than this is killed.
 const KILL_ABOVE_BYTES: u64 = 3 << 30;
 
 #[derive(Clone, Copy, Debug)]
 pub struct MemberMemory {
     pid: u32,
-    /// Before the case began.
+    /// The memory of the member before the case began.
     idle_bytes: u64,
     pub peak_bytes: u64,
     pub was_killed: bool,

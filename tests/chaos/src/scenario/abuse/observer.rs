@@ -1,5 +1,5 @@
-//! The observer measures the members while a case runs. It has its own thread, so that the clients of the
-//! case do not delay it.
+//! The observer measures the members while a test case runs. It has its own thread, so that the clients of
+//! the case do not delay the measurements.
 
 use std::{
     pin::pin,
@@ -43,17 +43,17 @@ pub struct Observed {
 impl Observer {
     /// Starts the ordinary client and measures the idle members before it returns.
     pub async fn start(target: Target, pids: Vec<u32>) -> anyhow::Result<Observer> {
-        let (stop, stopped) = watch::channel(false);
-        let (ready, measured) = oneshot::channel();
+        let (stop, stop_receiver) = watch::channel(false);
+        let (ready, ready_receiver) = oneshot::channel();
         let thread = thread::Builder::new().name("observer".into());
         let thread = thread.spawn(move || {
             let runtime = runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()?;
-            runtime.block_on(observe(target, pids, ready, stopped))
+            runtime.block_on(observe(target, pids, ready, stop_receiver))
         })?;
         let observer = Observer { stop, thread };
-        match measured.await {
+        match ready_receiver.await {
             Ok(()) => Ok(observer),
             Err(_) => {
                 observer.finish().await?;

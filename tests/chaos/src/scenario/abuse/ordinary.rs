@@ -37,6 +37,7 @@ pub struct ClientStats {
 }
 
 impl ClientStats {
+    /// The number of successful reads and writes, plus the number of all failures.
     pub fn count(&self) -> usize {
         self.latencies.len() + self.failed()
     }
@@ -94,8 +95,8 @@ pub async fn run(target: Target, mut stop: watch::Receiver<bool>) -> anyhow::Res
     Ok(stats)
 }
 
-/// Sends a put if `number` is even, otherwise a get. Returns the time since `due`, when the
-/// request should have started.
+/// Sends a put if `number` is even, otherwise a get. Returns the latency. It is measured from
+/// `due`, the time when the request should have started.
 async fn send_request(
     target: Target,
     connection: Connection,

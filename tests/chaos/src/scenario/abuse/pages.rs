@@ -16,7 +16,7 @@ pub async fn get(address: Ipv4Addr, port: u16, path: &str) -> anyhow::Result<Str
     let response = get_any(address, port, path).await?;
     match response.lines().next() {
         Some(line) if line.contains(" 200 ") => Ok(response),
-        line => bail!("{path}: {line:?}"),
+        line => bail!("{path}: expected status 200, got {line:?}"),
     }
 }
 

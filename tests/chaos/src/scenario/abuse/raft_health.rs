@@ -47,11 +47,10 @@ impl Heartbeats {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RaftHealth {
     /// The longest time without a heartbeat, from the member's metrics. If the server has no such
-    /// metric, this is the longest time of a status request: a member that does not respond cannot
-    /// handle heartbeats either.
+    /// metric, this is the longest duration of a status request: a member that does not respond
+    /// cannot handle heartbeats either.
     pub heartbeat_gap: Duration,
-    /// The longest time that other work blocked the consensus thread. Zero if the server has no such
-    /// metric.
+    /// The longest time that the consensus thread was blocked. Zero if the server has no such metric.
     pub thread_delay: Duration,
     /// How many new terms have begun.
     pub leader_changes: u64,

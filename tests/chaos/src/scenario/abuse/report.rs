@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use super::{cases::Case, observer::Observed};
 
-/// Returns the line of the case and all problems. `result` is what the clients of the case returned.
+/// Returns the report line for the case, and a list of all problems. `result` is what the clients of the case returned: a
+/// count in the unit `case.unit`, or an error.
 ///
 /// `cargo xtask bench goals` reads the heartbeat gap and the leader changes from this line.
 pub fn evaluate(
@@ -23,7 +24,9 @@ pub fn evaluate(
     problems.extend(check_raft(observed, max_gap));
     let client = &observed.client;
     for (reason, count) in &client.failures {
-        problems.push(format!("ordinary client, {count} times: {reason}"));
+        problems.push(format!(
+            "the ordinary client got this error {count} times: {reason}"
+        ));
     }
     let line = format!(
         "{:<36} {:>6} {:<11} {:>5} MiB (+{}), {:>5} ms without a heartbeat, {} leader changes, p99 {} ms, {} of {} failed",

@@ -35,8 +35,8 @@ const QUOTA_BYTES: u64 = 32 << 30;
 pub const TLS_ADDRESS: [u8; 4] = [127, 0, 0, 2];
 pub const METRICS_ADDRESS: [u8; 4] = [127, 0, 0, 3];
 
-/// The limit of a member's address space, to protect the machine. It is not set for etcd, which maps
-/// more than that when it starts.
+/// The limit of a member's address space, to protect the machine. The limit is not set for etcd,
+/// which maps more memory than this when it starts.
 const ADDRESS_SPACE_MAX: u64 = 8 << 30;
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -131,7 +131,7 @@ impl TestCluster {
         Ok(TestCluster {
             cluster,
             heartbeats,
-            tls: tls::trusting(&authority.pem())?,
+            tls: tls::client_config(&authority.pem())?,
             is_long: options.flags.long,
             is_etcd: options.is_etcd(),
             directory,
@@ -144,9 +144,9 @@ impl TestCluster {
         &mut self,
         check: impl FnOnce(&mut TestCluster) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let keeps_directory = mem::replace(&mut self.keeps_directory, true);
+        let previous_value = mem::replace(&mut self.keeps_directory, true);
         check(self)?;
-        self.keeps_directory = keeps_directory;
+        self.keeps_directory = previous_value;
         Ok(())
     }
 
@@ -167,7 +167,7 @@ impl TestCluster {
         }
         let mut token = String::new();
         for member in 0..self.cluster.members.len() {
-            token = self.wait_serving(member).await?;
+            token = self.log_in_with_retries(member).await?;
         }
         let members = self.cluster.members.iter();
         Ok(Target {
@@ -184,7 +184,7 @@ impl TestCluster {
         pids.context("a member is not running")
     }
 
-    async fn wait_serving(&mut self, index: usize) -> anyhow::Result<String> {
+    async fn log_in_with_retries(&mut self, index: usize) -> anyhow::Result<String> {
         let deadline = Instant::now() + HEAL_TIMEOUT;
         let connection = self.cluster.connect()?.swap_remove(index);
         loop {

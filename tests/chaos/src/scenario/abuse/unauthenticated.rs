@@ -61,24 +61,24 @@ pub fn hold_time(target: &Target) -> Duration {
     if target.is_long { LONG_HOLD } else { HOLD }
 }
 
-/// Opens `connections` connections to each member, with `streams` streams on each, and keeps them open. Each
-/// stream sends a request, or the beginning of one. Returns how many streams the members accepted.
+/// Opens connections to each member, opens streams on each connection, and keeps them all open. Each stream
+/// sends a request, or the beginning of one. Returns how many streams the members accepted.
 pub async fn hold_streams(
     target: &Target,
-    connections: usize,
-    streams: usize,
+    connections_per_member: usize,
+    streams_per_connection: usize,
     endpoint: Endpoint,
     request: Bytes,
 ) -> usize {
     let mut clients = JoinSet::new();
-    for port in ports(target, connections) {
+    for port in ports(target, connections_per_member) {
         let (Endpoint { path, headers }, request) = (endpoint.clone(), request.clone());
         clients.spawn(async move {
             let mut held = Vec::new();
             let Ok(client) = Http2::connect(port).await else {
                 return held;
             };
-            while held.len() < streams
+            while held.len() < streams_per_connection
                 && let Ok(stream) = client.post(&path, headers, request.clone(), false).await
             {
                 held.push(stream);
@@ -91,11 +91,15 @@ pub async fn hold_streams(
     held.iter().map(Vec::len).sum()
 }
 
-/// Opens `connections` connections to each member, sends `data` on each and keeps them open. Returns
-/// how many could be opened.
-pub async fn hold_connections(target: &Target, connections: usize, data: Bytes) -> usize {
+/// Opens connections to each member, sends `data` on each connection and keeps them all open. Returns
+/// how many connections could be opened.
+pub async fn hold_connections(
+    target: &Target,
+    connections_per_member: usize,
+    data: Bytes,
+) -> usize {
     let mut clients = JoinSet::new();
-    for port in ports(target, connections) {
+    for port in ports(target, connections_per_member) {
         let data = data.clone();
         clients.spawn(async move {
             let mut stream = dial(port).await.ok()?;
@@ -109,25 +113,24 @@ pub async fn hold_connections(target: &Target, connections: usize, data: Bytes) 
     held.iter().flatten().count()
 }
 
-/// Sends complete requests for a while, with `clients` clients for each member and at most
-/// `max_requests` from each client. `body` returns the body of a request by its number. Returns how many
-/// requests were sent.
+/// Sends complete requests for a while. `max_requests` is the limit for each client. `body` gets the number
+/// of a request and builds its body. Returns how many requests were sent.
 pub async fn repeat(
     target: &Target,
-    clients: usize,
+    clients_per_member: usize,
     max_requests: usize,
     endpoint: Endpoint,
     body: impl Fn(usize) -> Bytes + Send + Sync + 'static,
 ) -> usize {
     let deadline = Instant::now() + hold_time(target);
     let body = Arc::new(body);
-    let mut running = JoinSet::new();
-    for (number, port) in ports(target, clients).into_iter().enumerate() {
+    let mut clients = JoinSet::new();
+    for (number, port) in ports(target, clients_per_member).into_iter().enumerate() {
         let (Endpoint { path, headers }, body) = (endpoint.clone(), Arc::clone(&body));
-        running.spawn(async move {
-            let (mut connected, mut sent) = (None, 0);
+        clients.spawn(async move {
+            let (mut open_connection, mut sent) = (None, 0);
             while sent < max_requests && Instant::now() < deadline {
-                let client = match connected.take() {
+                let client = match open_connection.take() {
                     Some(client) => client,
                     None => match Http2::connect(port).await {
                         Ok(client) => client,
@@ -140,16 +143,16 @@ pub async fn repeat(
                 };
                 sent += 1;
                 if let Ok(Ok(_)) = timeout(RESPONSE_TIMEOUT, stream.response).await {
-                    connected = Some(client);
+                    open_connection = Some(client);
                 }
             }
             sent
         });
     }
-    running.join_all().await.into_iter().sum()
+    clients.join_all().await.into_iter().sum()
 }
 
-/// The client ports of the members, repeated `clients` times.
-fn ports(target: &Target, clients: usize) -> Vec<u16> {
-    target.ports.repeat(clients)
+/// The client ports of the members, with one entry for each client.
+fn ports(target: &Target, clients_per_member: usize) -> Vec<u16> {
+    target.ports.repeat(clients_per_member)
 }

@@ -74,7 +74,7 @@ impl Http2 {
         Http2::with_window(port, WINDOW_BYTES).await
     }
 
-    /// Connects with this flow-control window for each stream.
+    /// Connects to a member. `window` is the flow-control window of each stream.
     pub async fn with_window(port: u16, window: u32) -> anyhow::Result<Http2> {
         Http2::over(dial(port).await?, window).await
     }
@@ -90,7 +90,7 @@ impl Http2 {
             .initial_connection_window_size(window.max(u32::from(u16::MAX)))
             .max_header_list_size(1 << 20);
         let (sender, connection) = timeout(OPEN_TIMEOUT, builder.handshake(stream)).await??;
-        // Drives the connection. Ends when the member closes it.
+        // This task drives the connection. It ends when the member closes the connection.
         tokio::spawn(async move { drop(connection.await) });
         Ok(Http2 { sender })
     }

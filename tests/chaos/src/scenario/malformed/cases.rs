@@ -21,7 +21,7 @@ enum Expected {
     Success,
     /// An error with this code and this text in its message.
     Error(Code, &'static str),
-    /// Success or this code, because our own limit may be lower than etcd's.
+    /// Success, or an error with this code, because our own limit may be lower than etcd's.
     SuccessOr(Code),
     AnyError,
     /// Any response. The case only checks that the member survives.
@@ -53,9 +53,13 @@ const fn invalid(text: &'static str) -> Expected {
     Error(Code::InvalidArgument, text)
 }
 
-/// Runs all cases and returns a description of those with an unexpected response. Invalid metadata is
-/// sent last and over `for_metadata`, because a server may close that connection.
-pub async fn run(connection: &Connection, for_metadata: &Connection, is_etcd: bool) -> Vec<String> {
+/// Runs all cases and returns a description of those with an unexpected response. A server may close
+/// a connection after invalid metadata, so the metadata cases run last and use `metadata_connection`.
+pub async fn run(
+    connection: &Connection,
+    metadata_connection: &Connection,
+    is_etcd: bool,
+) -> Vec<String> {
     let mut cases = keys_and_revisions(connection);
     cases.extend(leases(connection));
     cases.extend(members(connection));
@@ -64,7 +68,7 @@ pub async fn run(connection: &Connection, for_metadata: &Connection, is_etcd: bo
         cases.push(unknown_alarm_action(connection));
     }
     cases.extend(transactions(connection));
-    cases.extend(metadata(for_metadata));
+    cases.extend(metadata(metadata_connection));
     let mut problems = Vec::new();
     for case in cases {
         let outcome = match tokio::time::timeout(TIMEOUT, case.call).await {
@@ -117,7 +121,7 @@ fn keys_and_revisions(connection: &Connection) -> Vec<Case> {
         case(name, expected, call)
     };
     let no_key = invalid("etcdserver: key is not provided");
-    let no_sort = invalid("etcdserver: invalid sort option");
+    let bad_sort = invalid("etcdserver: invalid sort option");
     vec![
         range("an empty key", no_key, |it| it.key = Bytes::new()),
         range("a key of invalid UTF-8", Success, |it| {
@@ -126,8 +130,8 @@ fn keys_and_revisions(connection: &Connection) -> Vec<Case> {
         range("the lowest limit", Success, |it| it.limit = MIN),
         range("the lowest revision", Success, |it| it.revision = MIN),
         range("the highest revision", FUTURE, |it| it.revision = MAX),
-        range("sort order 99", no_sort, |it| it.sort_order = 99),
-        range("sort target -7", no_sort, |it| it.sort_target = -7),
+        range("sort order 99", bad_sort, |it| it.sort_order = 99),
+        range("sort target -7", bad_sort, |it| it.sort_target = -7),
         range("an inverted range", Success, |it| {
             it.range_end = b"A"[..].into();
         }),
@@ -191,12 +195,12 @@ fn transactions(connection: &Connection) -> Vec<Case> {
         txn("an empty operation", AnyError, txn_of([None])),
         put("a request of 2 MiB", message_too_large, 2 << 20),
         put("a value above the limit", request_too_large, 1_600_000),
-        txn("129 operations", too_many, flat(129)),
-        txn("128 operations", Success, flat(128)),
-        txn("transactions 20 deep", may_fail, nested(20)),
+        txn("129 operations", too_many, flat_txn(129)),
+        txn("128 operations", Success, flat_txn(128)),
+        txn("transactions 20 deep", may_fail, nested_txn(20)),
         // The decoder of this test client cannot decode a response of this depth.
-        txn("transactions 95 deep", Anything, nested(95)),
-        txn("transactions 200 deep", AnyError, nested(200)),
+        txn("transactions 95 deep", Anything, nested_txn(95)),
+        txn("transactions 200 deep", AnyError, nested_txn(200)),
     ]
 }
 
@@ -204,11 +208,11 @@ fn put_operation(key: String) -> Option<Operation> {
     Some(Operation::RequestPut(convert::put_bytes(key, "")))
 }
 
-fn flat(operations: usize) -> pb::TxnRequest {
+fn flat_txn(operations: usize) -> pb::TxnRequest {
     txn_of((0..operations).map(|number| put_operation(format!("flat{number}"))))
 }
 
-fn nested(depth: usize) -> pb::TxnRequest {
+fn nested_txn(depth: usize) -> pb::TxnRequest {
     let mut txn = txn_of([put_operation("deep".into())]);
     for _ in 1..depth {
         txn = txn_of([Some(Operation::RequestTxn(txn))]);
@@ -223,8 +227,8 @@ fn leases(connection: &Connection) -> Vec<Case> {
         let call = async move { lease.lease_grant(request).await };
         case(name, expected, call)
     };
-    let (mut kv, mut revoke) = (connection.kv(), connection.lease());
-    let (mut renew, mut query) = (connection.lease(), connection.lease());
+    let (mut kv, mut revoke_client) = (connection.kv(), connection.lease());
+    let (mut renew_client, mut ttl_client) = (connection.lease(), connection.lease());
     let too_long = out_of_range("too large lease TTL");
     vec![
         grant("the longest lease", too_long, 1, MAX),
@@ -232,20 +236,20 @@ fn leases(connection: &Connection) -> Vec<Case> {
         grant("a lease with the lowest id", Success, MIN, 5),
         case("revoking an unknown lease", NO_LEASE, async move {
             let request = pb::LeaseRevokeRequest { id: MAX };
-            revoke.lease_revoke(request).await
+            revoke_client.lease_revoke(request).await
         }),
         case("a put with an unknown lease", NO_LEASE, async move {
             kv.put(convert::put("a", "", MAX - 1, false)).await
         }),
         case("renewing an unknown lease", Success, async move {
             let requests = tokio_stream::iter([pb::LeaseKeepAliveRequest { id: -1 }]);
-            let mut responses = renew.lease_keep_alive(requests).await?.into_inner();
+            let mut responses = renew_client.lease_keep_alive(requests).await?.into_inner();
             let ttl = responses.message().await?.map(|response| response.ttl);
             expect_ttl(ttl, 0)
         }),
         case("the TTL of an unknown lease", Success, async move {
             let request = pb::LeaseTimeToLiveRequest { id: -1, keys: true };
-            let response = query.lease_time_to_live(request).await?;
+            let response = ttl_client.lease_time_to_live(request).await?;
             expect_ttl(Some(response.into_inner().ttl), -1)
         }),
     ]
@@ -254,7 +258,9 @@ fn leases(connection: &Connection) -> Vec<Case> {
 fn expect_ttl(ttl: Option<i64>, expected: i64) -> Result<(), Status> {
     match ttl == Some(expected) {
         true => Ok(()),
-        false => Err(Status::internal(format!("time to live {ttl:?}"))),
+        false => Err(Status::internal(format!(
+            "expected TTL {expected}, got {ttl:?}"
+        ))),
     }
 }
 

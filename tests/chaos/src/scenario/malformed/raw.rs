@@ -82,8 +82,8 @@ pub async fn send_random_bytes(port: u16, connections: u32, random: &mut StdRng)
 
 /// Calls every method with random bytes as the message. Half of the messages begin with a valid field.
 pub async fn send_random_messages(port: u16, is_etcd: bool, messages: u32, random: &mut StdRng) {
-    let crashes_etcd = CRASHES_ETCD.iter().filter(|_| !is_etcd);
-    for method in METHODS.iter().chain(crashes_etcd) {
+    let extra_methods = CRASHES_ETCD.iter().filter(|_| !is_etcd);
+    for method in METHODS.iter().chain(extra_methods) {
         for number in 0..messages {
             let beginning: &[u8] = match number % 2 {
                 0 => b"",
@@ -95,7 +95,7 @@ pub async fn send_random_messages(port: u16, is_etcd: bool, messages: u32, rando
     }
 }
 
-/// Sends one gRPC request over a new connection, because a member may close it after an invalid message.
+/// Sends one gRPC request over a new connection, because a member may close a connection after an invalid message.
 async fn call(port: u16, method: &str, message: &[u8]) -> anyhow::Result<()> {
     let connection = Http2::connect(port).await?;
     let path = format!("/etcdserverpb.{method}");

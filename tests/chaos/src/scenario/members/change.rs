@@ -17,7 +17,7 @@ use crate::{
 /// How long a change is retried. Members accept changes only after they have been connected to each other for
 /// five seconds.
 const RETRY_MAX: Duration = Duration::from_secs(20);
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The time limit for one response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
 /// A removed member must exit within this time.
@@ -60,7 +60,9 @@ async fn retry<T>(mut attempt: impl AsyncFnMut() -> Result<T, Status>) -> anyhow
     loop {
         match timeout(RESPONSE_TIMEOUT, attempt()).await? {
             Ok(response) => return Ok(response),
-            Err(status) if Instant::now() < deadline && is_temporary(&status) => sleep(PAUSE).await,
+            Err(status) if Instant::now() < deadline && is_temporary(&status) => {
+                sleep(RETRY_PAUSE).await;
+            }
             Err(status) => bail!("the change was rejected: {}", status.message()),
         }
     }
@@ -131,7 +133,8 @@ pub async fn replace_by_learner(cluster: &mut Cluster, member: usize) -> anyhow:
     .map(drop)
 }
 
-/// Adds a removed member again as a voter, and kills the member `victim` at a random moment meanwhile.
+/// Adds a removed member again as a voter. While that member joins, the member `victim` is killed at a
+/// random moment and started again.
 pub async fn add_and_kill(
     cluster: &mut Cluster,
     member: usize,
@@ -220,13 +223,13 @@ pub async fn check_member_lists(cluster: &Cluster) -> anyhow::Result<()> {
     for member in 1..cluster.members.len() {
         let other = list(cluster, member).await?.0;
         if other != first {
-            bail!("member {member} lists {other:?}, member 0 {first:?}");
+            bail!("member {member} lists {other:?}, but member 0 lists {first:?}");
         }
     }
     Ok(())
 }
 
-/// Checks that a member that was already removed, and one that never existed, cannot be removed.
+/// Checks that a remove request fails for two ids: the id of a removed member, and an id that never existed.
 pub async fn check_unknown_ids(
     cluster: &Cluster,
     contact: usize,

@@ -14,7 +14,7 @@ use super::change::{self, list, remove, wait_exit_code};
 use crate::{cluster::Setup, load::LoadConfig, options::Options, session::Session, tally::Tally};
 
 /// At most this many rounds use the same cluster, because checking a long history takes long.
-const ROUNDS_OF_CLUSTER: u64 = 10;
+const MAX_ROUNDS_PER_CLUSTER: u64 = 10;
 /// The test fails if the time between two successful writes is longer than this.
 const WRITE_GAP_MAX: Duration = Duration::from_secs(2);
 /// A new member must serve requests within this time after its start.
@@ -24,10 +24,10 @@ const READY_MAX: Duration = Duration::from_secs(10);
 /// If the scenario cannot run on this machine.
 pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     let mut random = StdRng::seed_from_u64(options.seed);
-    let all_rounds = options.flags.rounds;
-    let clusters = all_rounds.div_ceil(ROUNDS_OF_CLUSTER).max(2);
+    let total_rounds = options.flags.rounds;
+    let clusters = total_rounds.div_ceil(MAX_ROUNDS_PER_CLUSTER).max(2);
     for number in 0..clusters {
-        let rounds = all_rounds / clusters + u64::from(number < all_rounds % clusters);
+        let rounds = total_rounds / clusters + u64::from(number < total_rounds % clusters);
         let uses_relays = number % 2 == 0;
         let name = match uses_relays {
             true => format!("{number}-relays"),
@@ -58,20 +58,20 @@ async fn run_on_cluster(
     let begin = session.recorder.now();
     for round in 0..rounds {
         let start = session.recorder.now();
-        let replaced = replace(&mut session, round, random).await;
+        let result = replace(&mut session, round, random).await;
         // A new leader restarts the time to live of all leases. The checker must know when that can happen.
         session.recorder.add_fault("replace", start);
-        if !tally.outcome(&format!("{name}: round {round}"), replaced) {
+        if !tally.outcome(&format!("{name}: round {round}"), result) {
             break;
         }
     }
     let end = session.recorder.now();
     let findings = session.finish(tally).await?;
     let gap = longest_write_gap(&findings.history, begin, end);
-    println!("{name}: at most {gap:.2?} without a successful write");
-    let too_long = (gap > WRITE_GAP_MAX).then(|| format!("{gap:.2?} without a successful write"));
+    println!("{name}: the longest time without a successful write was {gap:.2?}");
+    let failure = (gap > WRITE_GAP_MAX).then(|| format!("{gap:.2?} without a successful write"));
     let name = format!("{name}: writes continue all the time");
-    tally.check(&name, too_long.as_slice());
+    tally.check(&name, failure.as_slice());
     Ok(())
 }
 
@@ -84,20 +84,20 @@ async fn replace(session: &mut Session, round: u64, random: &mut StdRng) -> anyh
     };
     let contact = (member + random.random_range(1..3)) % 3;
     let id = list(cluster, contact).await?.id_of(cluster, member)?;
-    let sent = Instant::now();
+    let sent_at = Instant::now();
     remove(cluster, contact, id).await?;
-    let removed = sent.elapsed();
+    let removal_time = sent_at.elapsed();
     wait_exit_code(cluster, member, 0).await?;
     change::add_and_start(cluster, contact, member, false).await?;
     let started = Instant::now();
     cluster.wait_serving(&[member], 3 * READY_MAX).await?;
-    let ready = started.elapsed();
+    let startup_time = started.elapsed();
     println!(
-        "member {member}, leader {leader}: removed in {removed:.1?}; the new member serves requests \
-         after {ready:.1?}"
+        "member {member}, leader {leader}: removed in {removal_time:.1?}; the new member serves requests \
+         after {startup_time:.1?}"
     );
-    if ready > READY_MAX {
-        bail!("the new member {member} needed {ready:.1?} until it served requests");
+    if startup_time > READY_MAX {
+        bail!("the new member {member} needed {startup_time:.1?} until it served requests");
     }
     change::check_member_lists(cluster).await
 }
@@ -106,10 +106,10 @@ async fn replace(session: &mut Session, round: u64, random: &mut StdRng) -> anyh
 fn longest_write_gap(history: &History, begin: u64, end: u64) -> Duration {
     let answered = history.answered().map(|(operation, _)| operation);
     let writes = answered.filter(|operation| matches!(operation.request, Request::Put(_)));
-    let mut answered: Vec<u64> = writes.map(|operation| operation.ret).collect();
-    answered.retain(|at| (begin..end).contains(at));
-    answered.extend([begin, end]);
-    answered.sort_unstable();
-    let gaps = answered.windows(2).map(|pair| pair[1] - pair[0]);
+    let mut times: Vec<u64> = writes.map(|operation| operation.ret).collect();
+    times.retain(|at| (begin..end).contains(at));
+    times.extend([begin, end]);
+    times.sort_unstable();
+    let gaps = times.windows(2).map(|pair| pair[1] - pair[0]);
     Duration::from_nanos(gaps.max().unwrap_or(0))
 }

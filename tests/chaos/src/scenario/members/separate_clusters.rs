@@ -83,7 +83,8 @@ async fn check_never_started(options: &Options) -> anyhow::Result<()> {
     add_unstarted(&cluster, 2, false).await?;
     let third = add_unstarted(&cluster, 3, false).await;
     expect_error(third, "not enough started members")?;
-    // The two added members never started, so they must not count: two of three members are a quorum.
+    // The two added members never started, so they must not count for the quorum. Two of the three
+    // started members must be enough.
     cluster.members[2].kill()?;
     let written = put(&cluster).await;
     written.context("a put failed although two of three started members run")
@@ -112,7 +113,7 @@ async fn check_learner(options: &Options) -> anyhow::Result<()> {
     cluster.wait_serving(&[0, 1], HEAL_TIMEOUT).await
 }
 
-/// Sends the leader a request to transfer leadership, which must fail with this error.
+/// Asks the leader to transfer leadership to `target`. The request must fail with `error`.
 async fn expect_transfer_error(
     cluster: &Cluster,
     leader: usize,
@@ -137,7 +138,7 @@ async fn check_failed_transfer(options: &Options) -> anyhow::Result<()> {
         expect_transfer_error(&cluster, leader, target, "leader transfer took too long").await?;
         let put = convert::put("transfer", "yes", 0, false);
         let put = timeout(TRANSFER_RECOVERY_MAX, cluster.probe(leader).kv().put(put)).await;
-        put.with_context(|| format!("no put within {TRANSFER_RECOVERY_MAX:?}"))??;
+        put.with_context(|| format!("a put took more than {TRANSFER_RECOVERY_MAX:?}"))??;
         if cluster.leader().await != Some(leader) {
             bail!("round {round}: another member became leader");
         }
@@ -146,19 +147,19 @@ async fn check_failed_transfer(options: &Options) -> anyhow::Result<()> {
     change::check_member_lists(&cluster).await
 }
 
-/// The identity file of one member gets another cluster id. The member must not serve, another member must
-/// log the reason, and the others must continue.
+/// The identity file of member 2 gets another cluster id. Member 2 must not serve requests, and member 0 must
+/// log the reason. Members 0 and 1 must still accept writes.
 async fn check_foreign_data(options: &Options) -> anyhow::Result<()> {
     let mut cluster = start_cluster(options, "foreign").await?;
     cluster.members[2].kill()?;
     let file = cluster.members[2].data().join("member/identity");
     let identity = fs::read_to_string(&file)?;
-    let mut changed = Vec::new();
+    let mut new_lines = Vec::new();
     for line in identity.lines() {
         let is_id = line.starts_with("cluster ");
-        changed.push(if is_id { "cluster 1234567" } else { line });
+        new_lines.push(if is_id { "cluster 1234567" } else { line });
     }
-    fs::write(&file, changed.join("\n") + "\n")?;
+    fs::write(&file, new_lines.join("\n") + "\n")?;
     cluster.members[2].start()?;
     sleep(REFUSAL_WAIT).await;
     if cluster.is_serving(2).await {
@@ -166,7 +167,7 @@ async fn check_foreign_data(options: &Options) -> anyhow::Result<()> {
     }
     let reasons = cluster.members[0].log_lines(|line| line.contains("meant for another cluster"));
     if reasons.is_empty() {
-        bail!("member 0 does not log that the member belongs to another cluster");
+        bail!("member 0 does not log that member 2 belongs to another cluster");
     }
     put(&cluster).await
 }
@@ -206,7 +207,7 @@ async fn check_intent_file(options: &Options) -> anyhow::Result<()> {
     let id = added.member.context("no member in the response")?.id;
     cluster.wait_healthy(HEAL_TIMEOUT).await?;
     if change::list(&cluster, 2).await?.id_of(&cluster, 2)? != id {
-        bail!("the member has another id than the one that was added");
+        bail!("member 2 does not have the id from the response to MemberAdd");
     }
     fs::write(&file, r#"{"mode": "hold", "incarnation": 2}"#)?;
     wait_not_ready(&mut cluster, "hold").await?;
@@ -242,23 +243,23 @@ async fn add_cluster_id_to_intent(cluster: &Cluster, file: &Path) -> anyhow::Res
 /// Waits until member 2 is live but not ready, and its `/readyz` page contains `reason`.
 async fn wait_not_ready(cluster: &mut Cluster, reason: &str) -> anyhow::Result<()> {
     let what = format!("member 2 is not ready because of {reason:?}");
-    let mut ready = String::new();
+    let mut readyz_page = String::new();
     let waited = wait_async(&what, HEAL_TIMEOUT, sleep, async || {
         if let Some(status) = cluster.members[2].exit_status() {
             bail!("member 2 exited with {status}");
         }
-        ready = page(cluster, "/readyz").await.unwrap_or_default();
-        Ok(ready.starts_with("HTTP/1.1 503") && ready.contains(reason))
+        readyz_page = page(cluster, "/readyz").await.unwrap_or_default();
+        Ok(readyz_page.starts_with("HTTP/1.1 503") && readyz_page.contains(reason))
     });
     let waited = waited.await;
-    waited.with_context(|| format!("/readyz returned {ready:?}"))?;
-    let live = page(cluster, "/livez").await?;
-    let is_live = live.starts_with("HTTP/1.1 200");
-    ensure!(is_live, "/livez does not return 200: {live}");
+    waited.with_context(|| format!("/readyz returned {readyz_page:?}"))?;
+    let livez_page = page(cluster, "/livez").await?;
+    let is_live = livez_page.starts_with("HTTP/1.1 200");
+    ensure!(is_live, "/livez does not return 200: {livez_page}");
     Ok(())
 }
 
-/// Gets a page of member 2.
+/// Gets an HTTP page of member 2.
 async fn page(cluster: &Cluster, path: &str) -> anyhow::Result<String> {
     let port = cluster.members[2].client_port;
     pages::get_any(Ipv4Addr::LOCALHOST, port, path).await

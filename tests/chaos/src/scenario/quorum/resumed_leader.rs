@@ -1,7 +1,7 @@
 //! A leader is paused until there is a new one. When the former leader resumes, it immediately gets a
 //! keep-alive for a lease that the new leader has granted. The former leader must not answer that the lease
-//! does not exist: old responses of followers, received after the pause, do not prove that it is still the
-//! leader.
+//! does not exist. After the pause it receives old responses of followers, but these responses do not prove
+//! that it is still the leader.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::{
 const ROUNDS: usize = 12;
 /// Many writers, so that many old append responses wait for the paused leader.
 const WRITERS: usize = 24;
-/// How long keep-alives are repeated after the former leader resumes. That member hears of the new term
+/// How long keep-alives are repeated after the former leader resumes. That member learns of the new term
 /// after one or two heartbeats.
 const REPEAT_TIME: Duration = Duration::from_millis(300);
 /// The time to live in seconds, longer than one round.
@@ -31,7 +31,7 @@ const RESPONSE_MAX: Duration = Duration::from_secs(9);
 /// # Errors
 /// If an existing lease was reported as expired, or a member does not recover.
 pub async fn run(cluster: &mut Cluster, pool: &ValuePool) -> anyhow::Result<()> {
-    let mut received = 0;
+    let mut response_count = 0;
     for round in 0..ROUNDS {
         let leader = cluster.leader().await.context("no leader")?;
         let connections = cluster.connect()?;
@@ -53,17 +53,17 @@ pub async fn run(cluster: &mut Cluster, pool: &ValuePool) -> anyhow::Result<()> 
         // The former leader is still paused. When it resumes, it reads this request first.
         requests.send(pb::LeaseKeepAliveRequest { id }).await?;
         cluster.members[leader].resume()?;
-        let resumed = Instant::now();
+        let resumed_at = Instant::now();
         loop {
             let response = timeout(RESPONSE_MAX, responses.message()).await;
             let response = response.context("a keep-alive got no response")?;
             // The member may end the stream with an error, but it must not send a wrong time to live.
             let Ok(Some(response)) = response else { break };
-            received += 1;
+            response_count += 1;
             if response.ttl <= 0 {
                 bail!("round {round}: a former leader reported the existing lease {id} as expired");
             }
-            if resumed.elapsed() >= REPEAT_TIME {
+            if resumed_at.elapsed() >= REPEAT_TIME {
                 break;
             }
             requests.send(pb::LeaseKeepAliveRequest { id }).await?;
@@ -71,7 +71,7 @@ pub async fn run(cluster: &mut Cluster, pool: &ValuePool) -> anyhow::Result<()> 
         steady_writers.stop().await?;
         cluster.wait_healthy(HEAL_TIMEOUT).await?;
     }
-    ensure!(received > 0, "no keep-alive got a response");
+    ensure!(response_count > 0, "no keep-alive got a response");
     Ok(())
 }
 

@@ -14,30 +14,30 @@ use tokio::{task::JoinHandle, time::sleep};
 
 use super::Run;
 
-/// How much memory the leader may use to send a snapshot of any size.
+/// How much additional memory the leader may use to send a snapshot of any size.
 const SEND_MEMORY_MAX: u64 = 128 << 20;
 
-/// A task that records the highest memory of the leader.
-pub(super) struct MemoryWatch {
+/// A task that records the peak memory use of the leader.
+pub(super) struct MemoryMonitor {
     start_bytes: u64,
     peak_bytes: Arc<AtomicU64>,
     task: JoinHandle<()>,
 }
 
 impl Run {
-    pub(super) async fn watch_leader_memory(&self) -> anyhow::Result<MemoryWatch> {
+    pub(super) async fn monitor_leader_memory(&self) -> anyhow::Result<MemoryMonitor> {
         let leader = self.cluster.leader().await.context("no leader")?;
         let pid = self.cluster.members[leader].pid().context("no process")?;
         let start_bytes = process::resident(pid)?;
         let peak_bytes = Arc::new(AtomicU64::new(start_bytes));
-        let highest = Arc::clone(&peak_bytes);
+        let shared_peak = Arc::clone(&peak_bytes);
         let task = tokio::spawn(async move {
             while let Ok(bytes) = process::resident(pid) {
-                highest.fetch_max(bytes, Ordering::Relaxed);
+                shared_peak.fetch_max(bytes, Ordering::Relaxed);
                 sleep(Duration::from_millis(20)).await;
             }
         });
-        Ok(MemoryWatch {
+        Ok(MemoryMonitor {
             start_bytes,
             peak_bytes,
             task,
@@ -45,13 +45,13 @@ impl Run {
     }
 }
 
-impl MemoryWatch {
-    /// Ends the task and checks the growth.
+impl MemoryMonitor {
+    /// Ends the task. Fails if the leader's memory grew by more than [`SEND_MEMORY_MAX`].
     pub(super) fn finish(self) -> anyhow::Result<()> {
         self.task.abort();
         let (start, peak) = (self.start_bytes, self.peak_bytes.load(Ordering::Relaxed));
         let [before, highest] = [start, peak].map(|bytes| bytes >> 20);
-        println!("leader: {before} MiB before, {highest} MiB at most");
+        println!("memory of the leader: {before} MiB at the start, {highest} MiB at the peak");
         if peak > start + SEND_MEMORY_MAX {
             bail!("the leader's memory grew from {start} to {peak} bytes");
         }

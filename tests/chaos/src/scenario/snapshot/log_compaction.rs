@@ -31,34 +31,36 @@ impl Run {
 
     /// For each member, the index of the last entry that it has deleted from its raft log. The index is read
     /// from the messages that the member has logged.
-    fn compacted_entries(&self, members: &[usize]) -> Vec<u64> {
-        let index = |member: &usize| {
+    fn last_deleted_indexes(&self, members: &[usize]) -> Vec<u64> {
+        let index_of = |member: &usize| {
             let member = &self.cluster.members[*member];
             let lines = member.log_lines(|line| line.contains("compacted the raft log"));
             let (_, index) = lines.last()?.split_once("\"upto\":")?;
-            let end = index.find(|digit: char| !digit.is_ascii_digit());
+            let end = index.find(|c: char| !c.is_ascii_digit());
             index[..end.unwrap_or(index.len())].parse().ok()
         };
         let members = members.iter();
-        members.map(|member| index(member).unwrap_or(0)).collect()
+        members
+            .map(|member| index_of(member).unwrap_or(0))
+            .collect()
     }
 
     /// Waits until any member compacts its log.
     async fn wait_next_compaction(&self) -> anyhow::Result<()> {
-        let before = self.compacted_entries(&[0, 1, 2]);
+        let before = self.last_deleted_indexes(&[0, 1, 2]);
         let pause = |_| sleep(POLL);
         wait_async("a log compaction", HEAL_TIMEOUT, pause, async || {
-            Ok(self.compacted_entries(&[0, 1, 2]) != before)
+            Ok(self.last_deleted_indexes(&[0, 1, 2]) != before)
         })
         .await
         .map(drop)
     }
 
-    /// Waits until the two members other than the receiver have deleted the log entry `index`.
-    pub(super) async fn wait_compacted(&self, index: u64) -> anyhow::Result<()> {
-        let what = format!("all logs have deleted entry {index}");
+    /// Waits until the two members other than the snapshot receiver have deleted the log entry `index`.
+    pub(super) async fn wait_log_compacted(&self, index: u64) -> anyhow::Result<()> {
+        let what = format!("the other two members delete log entry {index}");
         wait_async(&what, HEAL_TIMEOUT, sleep, async || {
-            let deleted = self.compacted_entries(&self.others);
+            let deleted = self.last_deleted_indexes(&self.others);
             Ok(deleted.iter().all(|upto| *upto >= index))
         })
         .await

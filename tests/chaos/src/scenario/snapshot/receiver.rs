@@ -1,5 +1,5 @@
-//! Functions for the member that gets a snapshot. They read its log file, and kill it while it receives
-//! or installs the snapshot.
+//! Functions for the member that gets a snapshot. They read the member's log file, and kill the member while
+//! it receives or installs the snapshot.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::{POLL, Run};
 
 impl Run {
-    /// Counts in the receiver's log file how many times it began to install a snapshot.
+    /// How many times the receiver began to install a snapshot, according to its log file.
     pub(super) fn count_installs(&self) -> usize {
         let member = &self.cluster.members[self.receiver];
         let installs = member.log_lines(|line| line.contains("installing a snapshot"));
@@ -42,7 +42,7 @@ impl Run {
         Ok(true)
     }
 
-    /// Waits until the receiver has begun to install more than `before` snapshots.
+    /// Waits until the receiver begins to install another snapshot. `before` is an earlier result of `count_installs`.
     pub(super) async fn wait_install(&mut self, before: usize) -> anyhow::Result<()> {
         let deadline = Instant::now() + self.timeout;
         while self.count_installs() <= before {
@@ -57,8 +57,8 @@ impl Run {
 
     /// Kills the receiver twice while it receives files, and twice while it installs them.
     pub(super) async fn kill_while_receiving(&mut self, megabytes: u64) -> anyhow::Result<()> {
-        // Wait until the receiver has only a small part of `megabytes`: the snapshot contains the compacted
-        // store, which is much smaller than the data that was written.
+        // The snapshot contains the compacted store, which is much smaller than the data that was written. So
+        // kill the receiver as soon as it has a small fraction of that data.
         for divisor in [32, 8] {
             let min_bytes = (megabytes << 20) / divisor;
             self.cluster.members[self.receiver].start()?;
@@ -74,13 +74,13 @@ impl Run {
             self.cluster.members[self.receiver].kill()?;
             println!("killed the receiver after {} MiB", min_bytes >> 20);
         }
-        for is_second in [false, true] {
+        for is_second_start in [false, true] {
             let before = self.count_installs();
             self.cluster.members[self.receiver].start()?;
-            let installs = self.wait_install_or_serving(before).await?;
+            let is_installing = self.wait_install_or_serving(before).await?;
             // On a fast machine the first installation may finish before the kill. Then the receiver needs no
             // snapshot after its second start.
-            if !installs && !is_second {
+            if !is_installing && !is_second_start {
                 bail!("the receiver serves requests without a snapshot");
             }
             sleep(Duration::from_millis(self.random.random_range(0..50))).await;
@@ -89,6 +89,7 @@ impl Run {
         Ok(())
     }
 
+    /// Starts the receiver and waits until it serves requests. Fails if it has never begun to install a snapshot.
     pub(super) async fn catch_up(&mut self) -> anyhow::Result<()> {
         let started = Instant::now();
         self.cluster.members[self.receiver].start()?;

@@ -16,9 +16,9 @@ use crate::operator::etcdctl::Etcdctl;
 use crate::operator::install::Metrics;
 use crate::operator::times;
 
-/// The number of keys in the key set `many`. For the measurements, each is changed once and deleted once.
+/// The number of keys in the key set `many`. The measurements change each key once and delete it once.
 const KEYS: usize = 60;
-/// After this many corrections of a key within a minute, the operator pauses the correction of this key.
+/// After this many corrections of a key within a minute, the operator stops correcting this key for a while.
 const CORRECTIONS_BEFORE_PAUSE: usize = 11;
 
 /// A client with the administrator's certificate. It connects to the cluster through the TCP proxy that
@@ -69,18 +69,18 @@ async fn wait_value_restored(watch: &mut Watch, key: &str, revision: i64) -> Res
 }
 
 /// Changes or deletes each key, and measures how long the operator takes to correct it.
-async fn measure(client: &Client, delete: bool) -> Result<Vec<Duration>> {
+async fn measure(client: &Client, should_delete: bool) -> Result<Vec<Duration>> {
     let mut watch = client.watch("many/").prefix().await?;
     let mut durations = Vec::new();
     for index in 0..KEYS {
         let key = format!("many/k{index:02}");
-        let revision = match delete {
+        let revision = match should_delete {
             true => client.delete(&key).await?.revision,
             false => client.put(&key, "by another").await?.revision,
         };
-        let since = Instant::now();
+        let start = Instant::now();
         wait_value_restored(&mut watch, &key, revision).await?;
-        durations.push(since.elapsed());
+        durations.push(start.elapsed());
     }
     Ok(durations)
 }
@@ -89,8 +89,8 @@ async fn measure(client: &Client, delete: bool) -> Result<Vec<Duration>> {
 /// in the status and the metrics.
 pub fn check_corrections(cluster: &Cluster) -> Result<()> {
     let etcdctl = Etcdctl::open(cluster)?;
-    let many = cluster.key_set("many");
-    create_set(&many, KEYS)?;
+    let set = cluster.key_set("many");
+    create_set(&set, KEYS)?;
     let runtime = Runtime::new().context("cannot start the runtime of the client")?;
     let _guard = runtime.enter();
     let client = client(cluster, &etcdctl)?;
@@ -105,11 +105,11 @@ pub fn check_corrections(cluster: &Cluster) -> Result<()> {
         etcdctl.wait_value(key, Some("declared"))?;
     }
     let total = 3 * KEYS + 1;
-    many.wait_until("the status counts all corrections", |object| {
+    set.wait_until("the status counts all corrections", |object| {
         object["status"]["drifts"] == total && object["status"]["inSync"] == KEYS
     })?;
     check_metrics(cluster)?;
-    many.delete()
+    set.delete()
 }
 
 /// Checks the operator's metrics of corrections.
@@ -117,22 +117,28 @@ fn check_metrics(cluster: &Cluster) -> Result<()> {
     let metrics = Metrics::read(&Metrics::url(&cluster.kubectl)?)?;
     let count = metrics.value("mainstay_operator_keyset_correction_seconds_count")?;
     let sum = metrics.value("mainstay_operator_keyset_correction_seconds_sum")?;
-    ensure!(count >= (2 * KEYS) as f64, "only {count} corrections");
+    ensure!(
+        count >= (2 * KEYS) as f64,
+        "the metric counts only {count} corrections"
+    );
     times::add(format!(
         "metrics of the operator: {count} corrections, on average {:.1} ms after the change was seen",
         1000.0 * sum / count
     ));
-    let kind = "mainstay_operator_drifts_corrected_total{kind=\"MainstayKeySet\"}";
-    let drifts = metrics.value(kind)?;
-    ensure!(drifts >= (3 * KEYS) as f64, "only {drifts} drifts");
+    let series = "mainstay_operator_drifts_corrected_total{kind=\"MainstayKeySet\"}";
+    let drifts = metrics.value(series)?;
+    ensure!(
+        drifts >= (3 * KEYS) as f64,
+        "the metric counts only {drifts} drifts"
+    );
     Ok(())
 }
 
 /// If another client changes a key again and again, the operator stops correcting it for a while.
 pub fn check_contested_keys(cluster: &Cluster) -> Result<()> {
     let etcdctl = Etcdctl::open(cluster)?;
-    let contested = cluster.key_set("contested");
-    create_set(&contested, 2)?;
+    let set = cluster.key_set("contested");
+    create_set(&set, 2)?;
     let runtime = Runtime::new().context("cannot start the runtime of the client")?;
     let _guard = runtime.enter();
     let client = client(cluster, &etcdctl)?;
@@ -145,13 +151,13 @@ pub fn check_contested_keys(cluster: &Cluster) -> Result<()> {
         client.put("contested/k00", "by another").await?;
         anyhow::Ok(())
     })?;
-    let since = Instant::now();
-    contested.wait_not_ready("Contested", "1 keys")?;
+    let start = Instant::now();
+    set.wait_not_ready("Contested", "1 keys")?;
     // The operator still corrects other keys of the set.
     etcdctl.put("contested/k01", "by another")?;
     etcdctl.wait_value("contested/k01", Some("declared"))?;
     etcdctl.wait_value("contested/k00", Some("declared"))?;
-    times::record("contested key to corrected", since.elapsed());
-    contested.wait_ready()?;
-    contested.delete()
+    times::record("pause until a contested key is corrected", start.elapsed());
+    set.wait_ready()?;
+    set.delete()
 }

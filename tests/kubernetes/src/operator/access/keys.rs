@@ -13,10 +13,9 @@ use crate::operator::cluster::{Cluster, condition};
 use crate::operator::etcdctl::Etcdctl;
 use crate::tally::{Case, Tally, expect_error};
 
-/// `with_auth` is a cluster with authentication.
-pub fn run(tally: &mut Tally, with_auth: &Cluster) {
-    tally.cases(with_auth, CASES_WITH_AUTH);
-    let cluster = Cluster::new(&with_auth.kubectl, "kept");
+pub fn run(tally: &mut Tally, cluster_with_auth: &Cluster) {
+    tally.cases(cluster_with_auth, CASES_WITH_AUTH);
+    let cluster = Cluster::new(&cluster_with_auth.kubectl, "kept");
     let created = tally.case("create a cluster with three members for key sets", || {
         cluster.apply_and_wait(3, &json!({}))
     });
@@ -67,51 +66,51 @@ pub fn keys_spec(prefix: &str, keys: &[&str], value: &str) -> Value {
 
 /// The API server rejects invalid key sets with the message of the violated rule.
 fn check_invalid_specs(cluster: &Cluster) -> Result<()> {
-    let bad = cluster.key_set("bad");
-    bad.expect_rejected(json!([
+    let set = cluster.key_set("bad");
+    set.expect_rejected(json!([
         [{"keys": []}, "missing required field"],
         [{"prefix": ""}, "at least 1 char"],
-        [{"prefix": "bad/", "keys": [{"key": "a"}]}, "exactly one of value"],
+        [{"prefix": "bad/", "keys": [{"key": "a"}]}, "exactly one of the fields `value`"],
         [
             {"prefix": "bad/", "keys": [{"key": "a", "value": "1", "template": "x"}]},
-            "exactly one of value",
+            "exactly one of the fields `value`",
         ],
         [{"prefix": "bad/", "keys": [{"key": "a", "base64": "?"}]}, "should match"],
         [keys_spec("bad/", &["a", "a"], "1"), "duplicate"],
         [
             {"prefix": "bad/", "entries": [{"configMap": "m", "secret": "s"}]},
-            "exactly one of configMap and secret",
+            "exactly one of the fields `configMap` and `secret`",
         ],
         [{"prefix": "bad/", "variables": [{"name": "9", "value": ""}]}, "should match"],
         [{"prefix": "bad/", "prune": true}, "would delete every key"],
     ]))?;
-    bad.apply(json!({"prefix": "bad/", "suspend": true}))?;
-    let changed = bad.apply(json!({"prefix": "elsewhere/", "suspend": true}));
+    set.apply(json!({"prefix": "bad/", "suspend": true}))?;
+    let changed = set.apply(json!({"prefix": "elsewhere/", "suspend": true}));
     expect_error(changed, "cannot be changed")?;
-    bad.delete()
+    set.delete()
 }
 
 fn delete_sets(cluster: &Cluster) -> Result<()> {
     let etcdctl = Etcdctl::open(cluster)?;
     cluster.key_set("web").delete()?;
-    let left = etcdctl.run(&["get", "--prefix", "--keys-only", "apps/"])?;
-    let left: Vec<&str> = left.split_whitespace().collect();
-    ensure!(left == ["apps/other", "apps/web/foreign"], "{left:?}");
-    let stays = cluster.key_set("stays");
+    let keys = etcdctl.run(&["get", "--prefix", "--keys-only", "apps/"])?;
+    let keys: Vec<&str> = keys.split_whitespace().collect();
+    ensure!(keys == ["apps/other", "apps/web/foreign"], "{keys:?}");
+    let retaining_set = cluster.key_set("stays");
     let mut spec = keys_spec("stays/", &["a"], "1");
     spec["whenDeleted"] = json!("Retain");
-    stays.apply_and_wait(spec)?;
-    stays.delete()?;
+    retaining_set.apply_and_wait(spec)?;
+    retaining_set.delete()?;
     etcdctl.expect_value("stays/a", "1")?;
     cluster.kubectl.run("delete configmap,secret web")
 }
 
 fn delete_cluster_before_set(cluster: &Cluster) -> Result<()> {
-    let last = cluster.key_set("last");
-    last.apply_and_wait(keys_spec("last/", &["a"], "1"))?;
+    let set = cluster.key_set("last");
+    set.apply_and_wait(keys_spec("last/", &["a"], "1"))?;
     cluster.delete()?;
-    last.wait_not_ready("ClusterMissing", "kept")?;
-    let object = last.get()?;
+    set.wait_not_ready("ClusterMissing", "kept")?;
+    let object = set.get()?;
     ensure!(condition(&object, "Ready")["status"] == "False", "{object}");
-    last.delete()
+    set.delete()
 }

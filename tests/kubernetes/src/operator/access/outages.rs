@@ -45,7 +45,10 @@ pub fn stop_operator(cluster: &Cluster) -> Result<()> {
     etcdctl.wait_value("away/changed", Some("declared"))?;
     etcdctl.wait_value("away/deleted", Some("declared"))?;
     etcdctl.wait_value("away/dropped", None)?;
-    times::record("operator started to drift corrected", since.elapsed());
+    times::record(
+        "from the start of the operator to corrected drift",
+        since.elapsed(),
+    );
     set.wait_ready()?;
     // The operator also watches for later changes.
     etcdctl.put("away/changed", "once more")?;
@@ -65,7 +68,7 @@ pub fn kill_leader(cluster: &Cluster) -> Result<()> {
         Ok(etcdctl.try_put("led/a", "by another"))
     })?;
     etcdctl.wait_value("led/a", Some("declared"))?;
-    times::record("leader killed to drift corrected", since.elapsed());
+    times::record("from a killed leader to corrected drift", since.elapsed());
     cluster.wait_pod_replaced(&leader, &killed_uid, 3)?;
     set.wait_ready()?;
     set.delete()

@@ -78,7 +78,7 @@ impl Resource<'_> {
         self.wait_until(&format!("{} is ready", self.name), is_ready)
     }
 
-    /// Waits until `Ready` is false with this reason and a message that contains `expected`.
+    /// Waits until the condition `Ready` is false, has this reason, and has the text `expected` in its message.
     pub fn wait_not_ready(&self, reason: &str, expected: &str) -> Result<Duration> {
         let what = format!("{} has the reason {reason}", self.name);
         self.wait_until(&what, |object| {

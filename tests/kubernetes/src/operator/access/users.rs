@@ -18,7 +18,7 @@ const NO_USER: &str = "user name not found";
 const NO_ROLE: &str = "role name not found";
 
 pub fn run(tally: &mut Tally, cluster: &Cluster) {
-    tally.cases(cluster, CASES_WITHOUT_USERS);
+    tally.cases(cluster, INDEPENDENT_CASES);
     let created = tally.case("users log in with a certificate or a password", || {
         create_users(cluster)
     });
@@ -27,9 +27,13 @@ pub fn run(tally: &mut Tally, cluster: &Cluster) {
     }
 }
 
-const CASES_WITHOUT_USERS: &[(&str, Case<Cluster>)] = &[
+/// These cases do not need the objects of [`create_users`].
+const INDEPENDENT_CASES: &[(&str, Case<Cluster>)] = &[
     ("invalid users and roles are rejected", check_invalid_specs),
-    ("a user waits for its references", check_missing_references),
+    (
+        "a user waits for a Secret and a role",
+        check_missing_references,
+    ),
 ];
 
 /// These cases use the objects of [`create_users`].
@@ -44,7 +48,7 @@ const CASES: &[(&str, Case<Cluster>)] = &[
 ];
 
 /// The flag `--user` of etcdctl with the user's name and its current password from the Secret.
-fn login(cluster: &Cluster, name: &str) -> Result<String> {
+fn login_flag(cluster: &Cluster, name: &str) -> Result<String> {
     let mut data = cluster.secret(&format!("{name}-password"))?;
     let password = data.remove("password");
     let password = password.context("the Secret has no password")?;
@@ -52,17 +56,17 @@ fn login(cluster: &Cluster, name: &str) -> Result<String> {
 }
 
 /// The field `password` of a user. If `generate` is true, the operator creates the Secret.
-fn password(secret: &str, generate: bool) -> Value {
+fn password_spec(secret: &str, generate: bool) -> Value {
     json!({"secret": {"name": secret}, "generate": generate})
 }
 
-fn certificate(secret: &str) -> Value {
+fn certificate_spec(secret: &str) -> Value {
     json!({"secretName": secret})
 }
 
 fn shop_spec() -> Value {
-    let password = password("shop-password", true);
-    json!({"roles": ["orders"], "password": password, "certificate": certificate("shop-tls")})
+    let password = password_spec("shop-password", true);
+    json!({"roles": ["orders"], "password": password, "certificate": certificate_spec("shop-tls")})
 }
 
 fn orders_spec() -> Value {
@@ -72,12 +76,12 @@ fn orders_spec() -> Value {
     ]})
 }
 
-/// While authentication is disabled, the operator creates a user. The MainstayUser reports that it has no
-/// effect yet.
+/// While authentication is disabled, the operator creates a user. The MainstayUser reports that the user
+/// has no effect yet.
 pub fn create_user_before_auth(cluster: &Cluster) -> Result<()> {
     let first = cluster.user("first");
-    let password = password("first-password", true);
-    first.apply(json!({"password": password, "certificate": certificate("first-tls")}))?;
+    let password = password_spec("first-password", true);
+    first.apply(json!({"password": password, "certificate": certificate_spec("first-tls")}))?;
     first.wait_not_ready("AuthDisabled", "enable it in spec.auth")?;
     Etcdctl::open(cluster)?.run(&["user", "get", "first"])?;
     let etcdctl = Etcdctl::with_secret(cluster, "first-tls")?;
@@ -91,9 +95,9 @@ pub fn check_user_after_auth(cluster: &Cluster) -> Result<()> {
     first.wait_ready()?;
     let etcdctl = Etcdctl::with_secret(cluster, "first-tls")?;
     etcdctl.expect_error(&["get", "anything"], PERMISSION_DENIED)?;
-    let login = login(cluster, "first")?;
+    let login = login_flag(cluster, "first")?;
     etcdctl.run(&[&login, "user", "get", "first"])?;
-    ensure!(first.drifts()? == 0, "the operator counts a drift");
+    ensure!(first.drifts()? == 0, "unexpected drift in the status");
     first.delete()
 }
 
@@ -113,9 +117,9 @@ fn check_invalid_specs(cluster: &Cluster) -> Result<()> {
     let neither = permission(json!({"access": "Read"}));
     let reversed = permission(json!({"access": "Read", "from": "b", "to": "a"}));
     cluster.role("bad").expect_rejected(json!([
-        [both, "exactly one of key, prefix"],
-        [neither, "exactly one of key, prefix"],
-        [reversed, "to must be greater than from"],
+        [both, "exactly one of the fields `key`, `prefix`"],
+        [neither, "exactly one of the fields `key`, `prefix`"],
+        [reversed, "`to` must be greater than `from`"],
         [{"roleName": "root"}, "the role root always has all permissions"],
     ]))
 }
@@ -123,22 +127,22 @@ fn check_invalid_specs(cluster: &Cluster) -> Result<()> {
 /// The resources refer to a cluster, a Secret and a role that do not exist. The Secret and the role
 /// are created later.
 fn check_missing_references(cluster: &Cluster) -> Result<()> {
-    let lost = cluster.role("lost");
-    lost.apply(json!({"cluster": "nowhere"}))?;
-    lost.wait_not_ready("ClusterMissing", "nowhere")?;
-    let early = cluster.user("early");
-    early.apply(json!({"roles": ["late"], "password": password("early-password", false)}))?;
-    early.wait_not_ready("SecretMissing", "early-password")?;
+    let orphan_role = cluster.role("lost");
+    orphan_role.apply(json!({"cluster": "nowhere"}))?;
+    orphan_role.wait_not_ready("ClusterMissing", "nowhere")?;
+    let user = cluster.user("early");
+    user.apply(json!({"roles": ["late"], "password": password_spec("early-password", false)}))?;
+    user.wait_not_ready("SecretMissing", "early-password")?;
     let root = Etcdctl::open(cluster)?;
     root.expect_error(&["user", "get", "early"], NO_USER)?;
     cluster.set_password("early-password", "created later")?;
-    early.wait_not_ready("RoleMissing", "late")?;
-    let late = cluster.role("late");
-    late.apply_and_wait(orders_spec())?;
-    early.wait_ready()?;
+    user.wait_not_ready("RoleMissing", "late")?;
+    let role = cluster.role("late");
+    role.apply_and_wait(orders_spec())?;
+    user.wait_ready()?;
     let output = root.run(&["user", "get", "early"])?;
     ensure!(output.contains("late"), "{output}");
-    for resource in [lost, early, late] {
+    for resource in [orphan_role, user, role] {
         resource.delete()?;
     }
     root.expect_error(&["user", "get", "early"], NO_USER)?;
@@ -153,28 +157,29 @@ fn create_users(cluster: &Cluster) -> Result<()> {
     let (orders_role, shop_user) = (cluster.role("orders"), cluster.user("shop"));
     orders_role.apply(orders_spec())?;
     shop_user.apply(shop_spec())?;
-    let report = cluster.user("report");
-    report.apply(json!({"roles": ["orders"], "password": password("report-password", true)}))?;
-    for resource in [&orders_role, &shop_user, &report] {
+    let report_user = cluster.user("report");
+    report_user
+        .apply(json!({"roles": ["orders"], "password": password_spec("report-password", true)}))?;
+    for resource in [&orders_role, &shop_user, &report_user] {
         resource.wait_ready()?;
     }
-    times::record("create a role and two users to ready", since.elapsed());
+    times::record("create a role and two users until ready", since.elapsed());
 
-    let by_certificate = Etcdctl::with_secret(cluster, "shop-tls")?;
-    by_certificate.put("orders/1", "by a certificate")?;
-    by_certificate.run(&["get", "catalog"])?;
-    by_certificate.expect_error(&["put", "catalog", "x"], PERMISSION_DENIED)?;
-    by_certificate.expect_error(&["get", "other"], PERMISSION_DENIED)?;
-    by_certificate.expect_error(&["user", "get", "report"], PERMISSION_DENIED)?;
+    let etcdctl = Etcdctl::with_secret(cluster, "shop-tls")?;
+    etcdctl.put("orders/1", "by a certificate")?;
+    etcdctl.run(&["get", "catalog"])?;
+    etcdctl.expect_error(&["put", "catalog", "x"], PERMISSION_DENIED)?;
+    etcdctl.expect_error(&["get", "other"], PERMISSION_DENIED)?;
+    etcdctl.expect_error(&["user", "get", "report"], PERMISSION_DENIED)?;
     // Every client needs a certificate. If it also logs in with a password, the password decides
     // which user it is.
-    let report = login(cluster, "report")?;
-    by_certificate.run(&[&report, "user", "get", "report"])?;
-    by_certificate.run(&[&report, "put", "orders/2", "by a password"])?;
-    by_certificate.expect_error(&[&report, "get", "other"], PERMISSION_DENIED)?;
-    let shop = login(cluster, "shop")?;
-    by_certificate.run(&[&shop, "get", "orders/2"])?;
-    by_certificate.expect_error(&["--user=report:wrong", "get", "orders/2"], AUTH_FAILED)?;
+    let report_login = login_flag(cluster, "report")?;
+    etcdctl.run(&[&report_login, "user", "get", "report"])?;
+    etcdctl.run(&[&report_login, "put", "orders/2", "by a password"])?;
+    etcdctl.expect_error(&[&report_login, "get", "other"], PERMISSION_DENIED)?;
+    let shop_login = login_flag(cluster, "shop")?;
+    etcdctl.run(&[&shop_login, "get", "orders/2"])?;
+    etcdctl.expect_error(&["--user=report:wrong", "get", "orders/2"], AUTH_FAILED)?;
     let status = shop_user.get()?["status"].clone();
     ensure!(!status["certificateUntil"].is_null(), "{status:#}");
     Ok(())
@@ -192,12 +197,12 @@ fn change_permissions(cluster: &Cluster) -> Result<()> {
     shop.expect_error(&["get", "catalog"], PERMISSION_DENIED)?;
     shop.put("log/1", "x")?;
     orders_role.apply_and_wait(orders_spec())?;
-    ensure!(orders_role.drifts()? == 0, "the operator counts a drift");
+    ensure!(orders_role.drifts()? == 0, "unexpected drift in the status");
     shop.put("orders/1", "by a certificate")
 }
 
-/// etcdctl changes the permissions of a role and the roles of a user, and replaces a user with one
-/// that has another password. The operator corrects all these changes.
+/// The test uses etcdctl to change the permissions of a role and the roles of a user. It also deletes a
+/// second user and creates that user again with another password. The operator corrects all these changes.
 fn check_drift_corrected(cluster: &Cluster) -> Result<()> {
     let root = Etcdctl::open(cluster)?;
     let since = Instant::now();
@@ -210,23 +215,23 @@ fn check_drift_corrected(cluster: &Cluster) -> Result<()> {
     ] {
         root.run(&command.split(' ').collect::<Vec<_>>())?;
     }
-    let added = root.run(&["user", "add", "report:of-another"]);
+    let added = root.run(&["user", "add", "report:another-password"]);
     if added.is_err() {
         // The operator has already created the deleted user again.
         expect_error(added, "already exists")?;
     }
     let shop = Etcdctl::with_secret(cluster, "shop-tls")?;
-    let report = login(cluster, "report")?;
+    let report_login = login_flag(cluster, "report")?;
     wait_until("all changes are corrected", LIMIT, || {
         let output = root.run(&["role", "get", "orders"])?;
         Ok(!output.contains("secret/")
             && output.contains("catalog")
             && shop.run(&["user", "get", "report"]).is_err()
             && shop.run(&["put", "orders/3", "x"]).is_ok()
-            && shop.run(&[&report, "put", "orders/4", "x"]).is_ok())
+            && shop.run(&[&report_login, "put", "orders/4", "x"]).is_ok())
     })?;
-    times::record("changes by etcdctl to corrected", since.elapsed());
-    let other_login = "--user=report:of-another";
+    times::record("correction of changes by etcdctl", since.elapsed());
+    let other_login = "--user=report:another-password";
     shop.expect_error(&[other_login, "get", "orders/4"], AUTH_FAILED)?;
     for (resource, expected) in [
         (cluster.role("orders"), "was granted again"),
@@ -236,39 +241,39 @@ fn check_drift_corrected(cluster: &Cluster) -> Result<()> {
         resource.wait_until("the drift is counted", |object| {
             is_ready(object) && object["status"]["drifts"].as_u64() >= Some(1)
         })?;
-        let events = format!(
+        let get_events = format!(
             "get events -o=json --field-selector=reason=Drifted,\
              involvedObject.kind={},involvedObject.name={}",
             resource.kind, resource.name
         );
         let what = "an event reports the drift";
         let is_expected = |text: &str| text.contains(expected);
-        cluster.kubectl.wait_until(what, &events, is_expected)?;
+        cluster.kubectl.wait_until(what, &get_events, is_expected)?;
     }
     Ok(())
 }
 
 /// The password in the Secret changes. The old password becomes invalid, and the user stays ready.
 fn change_password(cluster: &Cluster) -> Result<()> {
-    let report = cluster.user("report");
-    let (old_login, before) = (login(cluster, "report")?, report.get()?);
+    let report_user = cluster.user("report");
+    let (old_login, before) = (login_flag(cluster, "report")?, report_user.get()?);
     cluster.set_password("report-password", "a new password")?;
     let since = Instant::now();
-    let new_login = login(cluster, "report")?;
+    let new_login = login_flag(cluster, "report")?;
     let shop = Etcdctl::with_secret(cluster, "shop-tls")?;
     wait_until("the old password is invalid", LIMIT, || {
         let read = [&*old_login, "get", "orders/1"];
         Ok(shop.expect_error(&read, AUTH_FAILED).is_ok())
     })?;
-    let what = "password changed in the Secret to old one invalid";
+    let what = "change the password in the Secret until the old one is invalid";
     times::record(what, since.elapsed());
     let read = [&*new_login, "get", "orders/1"];
     shop.run(&read)?;
     let version = &before["status"]["passwordVersion"];
-    report.wait_until("the status has the new version", |object| {
+    report_user.wait_until("the status has the new version", |object| {
         object["status"]["passwordVersion"] != *version
     })?;
-    let after = report.get()?;
+    let after = report_user.get()?;
     let ready_since = |object: &Value| condition(object, "Ready")["lastTransitionTime"].clone();
     ensure!(
         ready_since(&before) == ready_since(&after)
@@ -277,10 +282,10 @@ fn change_password(cluster: &Cluster) -> Result<()> {
     );
     // If the new password is too long, the user keeps the current one.
     cluster.set_password("report-password", &"x".repeat(73))?;
-    report.wait_not_ready("PasswordTooLong", "73 bytes")?;
+    report_user.wait_not_ready("PasswordTooLong", "73 bytes")?;
     shop.run(&read)?;
     cluster.set_password("report-password", "a new password")?;
-    report.wait_ready()?;
+    report_user.wait_ready()?;
     shop.run(&read).map(drop)
 }
 
@@ -301,7 +306,8 @@ fn rotate_ca(cluster: &Cluster) -> Result<()> {
 
 fn check_conflict(cluster: &Cluster) -> Result<()> {
     let second = cluster.user("second");
-    second.apply(json!({"userName": "shop", "password": password("second-password", true)}))?;
+    second
+        .apply(json!({"userName": "shop", "password": password_spec("second-password", true)}))?;
     second.wait_not_ready("Conflict", "MainstayUser shop is older")?;
     cluster.user("shop").wait_ready()?;
     second.delete()?;
@@ -310,7 +316,8 @@ fn check_conflict(cluster: &Cluster) -> Result<()> {
     ensure!(output.contains("orders"), "{output}");
     // When the older resource is deleted, the younger one takes over the user.
     let successor = cluster.user("successor");
-    successor.apply(json!({"userName": "report", "certificate": certificate("successor-tls")}))?;
+    successor
+        .apply(json!({"userName": "report", "certificate": certificate_spec("successor-tls")}))?;
     successor.wait_not_ready("Conflict", "MainstayUser report is older")?;
     cluster.user("report").delete()?;
     successor.wait_ready()?;
@@ -330,20 +337,20 @@ fn add_and_remove_password(cluster: &Cluster) -> Result<()> {
     shop.expect_error(&["--user=report:x", "user", "get", "report"], AUTH_FAILED)?;
     cluster.set_password("report-password", "a first password")?;
     let without_password = json!({
-        "userName": "report", "certificate": certificate("successor-tls"), "roles": ["orders"],
+        "userName": "report", "certificate": certificate_spec("successor-tls"), "roles": ["orders"],
     });
     let mut spec = without_password.clone();
-    spec["password"] = password("report-password", false);
+    spec["password"] = password_spec("report-password", false);
     successor.apply_and_wait(spec)?;
-    let login = login(cluster, "report")?;
+    let login = login_flag(cluster, "report")?;
     shop.run(&[&login, "put", "orders/1", "by a first password"])?;
     by_certificate.put("orders/1", "by a certificate")?;
     successor.apply_and_wait(without_password)?;
     shop.expect_error(&[&login, "get", "orders/1"], AUTH_FAILED)?;
     by_certificate.put("orders/1", "by a certificate")?;
-    ensure!(successor.drifts()? == 0, "the operator counts a drift");
+    ensure!(successor.drifts()? == 0, "unexpected drift in the status");
     // The operator does not overwrite a Secret that it did not create.
-    let certificate = certificate("report-password");
+    let certificate = certificate_spec("report-password");
     successor.apply(json!({"userName": "report", "certificate": certificate}))?;
     successor.wait_not_ready("SecretForeign", "report-password")?;
     successor.delete()?;
@@ -360,13 +367,13 @@ fn delete_users_and_roles(cluster: &Cluster) -> Result<()> {
     shop.apply_and_wait(spec)?;
     shop.delete()?;
     // The user remains, with its certificate and password.
-    let by_certificate = Etcdctl::with_secret(cluster, "shop-tls")?;
-    by_certificate.put("orders/1", "without a resource")?;
-    let login = login(cluster, "shop")?;
-    by_certificate.run(&[&login, "get", "orders/1"])?;
+    let etcdctl = Etcdctl::with_secret(cluster, "shop-tls")?;
+    etcdctl.put("orders/1", "without a resource")?;
+    let login = login_flag(cluster, "shop")?;
+    etcdctl.run(&[&login, "get", "orders/1"])?;
     cluster.role("orders").delete()?;
     root.expect_error(&["role", "get", "orders"], NO_ROLE)?;
-    by_certificate.expect_error(&["get", "orders/1"], PERMISSION_DENIED)?;
+    etcdctl.expect_error(&["get", "orders/1"], PERMISSION_DENIED)?;
     let delete = "delete secret shop-tls shop-password";
     cluster.kubectl.run(delete)
 }

@@ -7,8 +7,8 @@ use crate::operator::cluster::{Cluster, LIMIT};
 use crate::operator::etcdctl::Etcdctl;
 
 /// A client is root if it has the right password or a certificate for `root`. Other clients have no
-/// permissions. The certificate in `no_user_secret` belongs to no user, and the one in `root_secret` to
-/// root.
+/// permissions. The certificate in `no_user_secret` belongs to no user. The certificate in `root_secret`
+/// belongs to root.
 pub fn check_auth_enforced(
     cluster: &Cluster,
     no_user_secret: &str,
@@ -24,7 +24,7 @@ pub fn check_auth_enforced(
     let etcdctl = Etcdctl::with_secret(cluster, root_secret)?;
     etcdctl.expect_value("guarded", "by a password")?;
     let status = etcdctl.run(&["auth", "status"])?;
-    ensure!(status.contains("true"), "{status}");
+    ensure!(status.contains("true"), "auth is not enabled: {status}");
     Ok(())
 }
 

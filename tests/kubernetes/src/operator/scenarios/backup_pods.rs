@@ -12,7 +12,7 @@ use crate::operator::{backups, s3};
 const NAMESPACE: &str = "with-quota";
 const TAINT: &str = "dedicated=databases:NoSchedule";
 
-/// The node has a taint, and a ResourceQuota rejects pods without a memory limit.
+/// A backup succeeds although the node has a taint and a ResourceQuota rejects pods without a memory limit.
 pub fn check(kubectl: &Kubectl) -> Result<()> {
     kubectl.apply(&[restricted_namespace(NAMESPACE)])?;
     let cluster = Cluster::in_namespace(kubectl, NAMESPACE, "db");

@@ -32,7 +32,7 @@ const CRDS: &[&str] = &[
 
 /// The CAs in the sample. Like the other certificates, they are issued by cert-manager.
 const CAS: &[&str] = &["mainstay-client-ca", "mainstay-peer-ca"];
-/// This and [`OTHER_CERTIFICATES`] are the certificates that the operator requests for the cluster `issued`.
+/// For the cluster named `issued`, the operator requests this certificate and [`OTHER_CERTIFICATES`].
 const SERVER_CERTIFICATE: &str = "issued-server-issued";
 const OTHER_CERTIFICATES: &[&str] = &[
     "issued-peer-issued",
@@ -80,13 +80,13 @@ const SCENARIOS: &[(&str, Case<Cluster>)] = &[
 /// Members load renewed certificates of the same CA without a restart.
 fn check_renewal(cluster: &Cluster) -> Result<()> {
     let before = cluster.pods()?;
-    let mut trust = TrustMonitor::open(cluster)?;
+    let mut monitor = TrustMonitor::open(cluster)?;
     let since = Instant::now();
     renew(
         &cluster.kubectl,
         &[&[SERVER_CERTIFICATE], OTHER_CERTIFICATES].concat(),
     )?;
-    trust.wait_replaced(before.len())?;
+    monitor.wait_replaced(before.len())?;
     times::record("cert-manager renews four certificates", since.elapsed());
     cluster.wait_ready(3)?;
     expect_same_pods(&before, &cluster.pods()?)
@@ -96,11 +96,11 @@ fn check_renewal(cluster: &Cluster) -> Result<()> {
 /// certificates are from the old CA and some from the new one. A member that starts during this time must
 /// trust both CAs.
 fn change_ca(cluster: &Cluster) -> Result<()> {
-    let mut trust = TrustMonitor::open(cluster)?;
+    let mut monitor = TrustMonitor::open(cluster)?;
     let since = Instant::now();
     renew(&cluster.kubectl, CAS)?;
     renew(&cluster.kubectl, &[SERVER_CERTIFICATE])?;
-    trust.wait_replaced(3)?;
+    monitor.wait_replaced(3)?;
     let leader = cluster.leader()?;
     let uid = cluster.kill(&leader)?;
     cluster.wait_pod_replaced(&leader, &uid, 3)?;
@@ -108,8 +108,8 @@ fn change_ca(cluster: &Cluster) -> Result<()> {
     renew(&cluster.kubectl, OTHER_CERTIFICATES)?;
     // Without this annotation, members would trust the old client CA for another thirty days.
     cluster.annotate("rotate-ca", "now")?;
-    trust.wait_replaced(before.len())?;
-    if trust.is_old_ca_trusted() {
+    monitor.wait_replaced(before.len())?;
+    if monitor.is_old_ca_trusted() {
         bail!("the members still trust an old CA");
     }
     times::record("issuers of cert-manager use another CA", since.elapsed());

@@ -15,7 +15,7 @@ use crate::operator::members::{CertificatesByPod, Members};
 use crate::operator::times;
 use crate::{image, objects};
 
-/// The Secrets `<cluster>-<kind>` with leaf certificates, by kind.
+/// The kinds of the Secrets with leaf certificates. The name of such a Secret is `<cluster>-<kind>`.
 const LEAVES: &[&str] = &["server-tls", "peer-tls", "client-tls", "operator-tls"];
 const AUTHORITIES: &[&str] = &["ca", "peer-ca"];
 
@@ -31,11 +31,11 @@ pub fn rotate_authorities(cluster: &Cluster) -> Result<()> {
 }
 
 fn rotate(cluster: &Cluster, annotation: &str, kinds: &[&str]) -> Result<()> {
-    let before = cluster.pods()?;
+    let old_pods = cluster.pods()?;
     let read = |kind: &&str| read_pem(cluster, kind, "tls.crt");
     let old: Vec<Vec<u8>> = kinds.iter().map(read).collect::<Result<_>>()?;
     let members = Members::open(cluster)?;
-    let since = Instant::now();
+    let started = Instant::now();
     cluster.annotate(annotation, "suite")?;
     wait_until("members use the new certificates", LIMIT, || {
         for (kind, old) in kinds.iter().zip(&old) {
@@ -47,11 +47,11 @@ fn rotate(cluster: &Cluster, annotation: &str, kinds: &[&str]) -> Result<()> {
         // The client port and the peer port each have one certificate and trust one CA. During the rotation
         // each trusts two CAs.
         Ok(expected.len() == 4
-            && all_members_use(&members.loaded_certificates(), before.len(), &expected))
+            && all_members_use(&members.loaded_certificates(), old_pods.len(), &expected))
     })?;
-    times::record(annotation, since.elapsed());
-    cluster.wait_ready(u32::try_from(before.len())?)?;
-    expect_same_pods(&before, &cluster.pods()?)
+    times::record(annotation, started.elapsed());
+    cluster.wait_ready(u32::try_from(old_pods.len())?)?;
+    expect_same_pods(&old_pods, &cluster.pods()?)
 }
 
 /// Reads a PEM text from one of the cluster's Secrets.
@@ -70,14 +70,14 @@ fn certificates_in_secrets(
     let mut certificates = BTreeSet::new();
     for (kind, side) in kinds.into_iter().zip(["client", "peer"]) {
         for (key, role) in [("tls.crt", "listening"), ("ca.crt", "trusted")] {
-            let prints = fingerprints(&read_pem(cluster, kind, key)?)?.into_iter();
-            certificates.extend(prints.map(|print| loaded_certificate(side, role, print)));
+            let digests = fingerprints(&read_pem(cluster, kind, key)?)?.into_iter();
+            certificates.extend(digests.map(|digest| loaded_certificate(side, role, digest)));
         }
     }
     Ok(certificates)
 }
 
-/// A certificate as in the metrics of a member.
+/// Describes a certificate in the same way as the metrics of a member do.
 pub fn loaded_certificate(side: &str, role: &str, fingerprint: String) -> LoadedCertificate {
     LoadedCertificate {
         side: side.to_owned(),
@@ -103,20 +103,20 @@ pub fn all_members_use(
 /// Two certificate authorities of the user. They issue the certificates for a cluster whose
 /// `tls.source` is `Secrets`.
 pub struct Issuer {
-    clients: Authority,
-    members: Authority,
+    client_ca: Authority,
+    peer_ca: Authority,
 }
 
 impl Issuer {
     pub fn new(name: &str) -> Result<Self> {
         Ok(Self {
-            clients: Authority::new(&format!("{name} for clients"))?,
-            members: Authority::new(&format!("{name} for members"))?,
+            client_ca: Authority::new(&format!("{name} for clients"))?,
+            peer_ca: Authority::new(&format!("{name} for members"))?,
         })
     }
 
-    /// The three Secrets for a cluster, and a fourth with a certificate that belongs to no user. With
-    /// these Secrets, the cluster trusts this issuer and those in `trusted`.
+    /// The three Secrets for a cluster, and a fourth with a certificate that belongs to no user in
+    /// the store. With these Secrets, the cluster trusts this issuer and those in `trusted`.
     pub fn secrets(&self, cluster: &Cluster, days: i64, trusted: &[&Issuer]) -> Result<Vec<Value>> {
         let (name, namespace) = (cluster.name, &cluster.namespace);
         let peers = format!("*.{name}-peer.{namespace}.svc");
@@ -129,31 +129,32 @@ impl Issuer {
         };
         let service = format!("{name}-client.{namespace}.svc");
         let server_names = [peers.as_str(), &service, "localhost", "127.0.0.1"];
-        let bundle = |of: fn(&Issuer) -> &Authority| {
-            let all = trusted.iter().copied().chain([self]);
-            all.map(|issuer| of(issuer).pem()).collect::<String>()
+        let bundle = |ca: fn(&Issuer) -> &Authority| {
+            let issuers = trusted.iter().copied().chain([self]);
+            issuers.map(|issuer| ca(issuer).pem()).collect::<String>()
         };
-        let (clients, members) = (bundle(|all| &all.clients), bundle(|all| &all.members));
-        let server = self.clients.issue(&leaf("server", &server_names, true))?;
-        let peer = self.members.issue(&leaf("peer", &[&peers], true))?;
-        let root = self.clients.issue(&leaf("root", &[], false))?;
-        let nobody = self.clients.issue(&leaf("nobody", &[], false))?;
+        let client_bundle = bundle(|issuer| &issuer.client_ca);
+        let peer_bundle = bundle(|issuer| &issuer.peer_ca);
+        let server = self.client_ca.issue(&leaf("server", &server_names, true))?;
+        let peer = self.peer_ca.issue(&leaf("peer", &[&peers], true))?;
+        let root = self.client_ca.issue(&leaf("root", &[], false))?;
+        let nobody = self.client_ca.issue(&leaf("nobody", &[], false))?;
         Ok(vec![
-            secret(cluster, "server", &server, &clients),
-            secret(cluster, "peer", &peer, &members),
-            secret(cluster, "operator", &root, &clients),
+            secret(cluster, "server", &server, &client_bundle),
+            secret(cluster, "peer", &peer, &peer_bundle),
+            secret(cluster, "operator", &root, &client_bundle),
             // The cluster does not use this Secret. Its certificate is trusted, but has no user.
-            secret(cluster, "nobody", &nobody, &clients),
+            secret(cluster, "nobody", &nobody, &client_bundle),
         ])
     }
 
-    /// The Secret for the client port, but its certificate lacks the names of the members and of the Service.
+    /// A Secret for the client port whose certificate lacks the names of the members and of the Service.
     pub fn incomplete_server_secret(&self, cluster: &Cluster) -> Result<Value> {
-        let pair = self.clients.issue(&Leaf {
+        let pair = self.client_ca.issue(&Leaf {
             names: vec!["db.example.com".to_owned()],
             ..Leaf::default()
         })?;
-        Ok(secret(cluster, "server", &pair, &self.clients.pem()))
+        Ok(secret(cluster, "server", &pair, &self.client_ca.pem()))
     }
 }
 
@@ -176,10 +177,10 @@ fn secret(cluster: &Cluster, kind: &str, pair: &(String, String), bundle: &str) 
 /// Replaces the issuer of a cluster in three steps: trust both issuers, use the certificates of the
 /// new one, and stop trusting the old one. Members load each change without a restart.
 pub fn replace_issuer(cluster: &Cluster, old: &Issuer, new: &Issuer) -> Result<()> {
-    let before = cluster.pods()?;
-    let until = cluster.get()?["status"]["certificatesUntil"].clone();
+    let old_pods = cluster.pods()?;
+    let old_expiry = cluster.get()?["status"]["certificatesUntil"].clone();
     let members = Members::open(cluster)?;
-    let since = Instant::now();
+    let started = Instant::now();
     for (stage, secrets) in [
         ("trust-both", old.secrets(cluster, 30, &[new])?),
         ("use-new", new.secrets(cluster, 60, &[old])?),
@@ -191,15 +192,15 @@ pub fn replace_issuer(cluster: &Cluster, old: &Issuer, new: &Issuer) -> Result<(
         let expected = certificates_in_secrets(cluster, ["server", "peer"])?;
         wait_until("all members have loaded the Secrets", LIMIT, || {
             let loaded = members.loaded_certificates();
-            Ok(all_members_use(&loaded, before.len(), &expected))
+            Ok(all_members_use(&loaded, old_pods.len(), &expected))
         })?;
-        cluster.wait_ready(u32::try_from(before.len())?)?;
+        cluster.wait_ready(u32::try_from(old_pods.len())?)?;
     }
-    times::record("replace the certificate authorities", since.elapsed());
-    expect_same_pods(&before, &cluster.pods()?)?;
+    times::record("replace the certificate authorities", started.elapsed());
+    expect_same_pods(&old_pods, &cluster.pods()?)?;
     cluster.wait_until("the status has the new expiry date", |object| {
-        let now = &object["status"]["certificatesUntil"];
-        now.is_string() && *now != until
+        let expiry = &object["status"]["certificatesUntil"];
+        expiry.is_string() && *expiry != old_expiry
     })?;
     let path = "{.items[*].status.containerStatuses[*].restartCount}";
     let restarts = cluster.kubectl.field(&cluster.all("pods"), path)?;

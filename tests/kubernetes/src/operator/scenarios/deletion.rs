@@ -9,7 +9,7 @@ use crate::operator::content::{self, Content};
 use crate::operator::etcdctl::Etcdctl;
 use crate::operator::times;
 
-/// The kind of objects that remain after a cluster with `whenDeleted: Retain` was deleted.
+/// The Kubernetes kind of the objects that remain after a cluster with `whenDeleted: Retain` was deleted.
 const CLAIMS: &str = "persistentvolumeclaim";
 
 /// The field `storage` of a spec.
@@ -17,9 +17,9 @@ fn when_deleted(policy: &str) -> Value {
     json!({"storage": {"whenDeleted": policy}})
 }
 
-/// The volume of a deleted cluster is retained. A later cluster with the same name does not use it. With
-/// `whenDeleted: Delete`, the volume is deleted, even if Kubernetes deletes the objects of the cluster before the
-/// MainstayCluster itself (`--cascade=foreground`).
+/// With `whenDeleted: Retain`, the volume of a deleted cluster stays. A later cluster with the same name does not
+/// use this volume. With `whenDeleted: Delete`, the volume is deleted, even if Kubernetes deletes the objects of the
+/// cluster before the MainstayCluster itself (`--cascade=foreground`).
 pub fn retain_volume(kubectl: &Kubectl) -> Result<()> {
     let cluster = Cluster::new(kubectl, "kept");
     let spec = when_deleted("Retain");
@@ -49,7 +49,7 @@ pub fn retain_volume(kubectl: &Kubectl) -> Result<()> {
 
 /// A new cluster adopts the volumes of a deleted one and has the same keys and revisions.
 ///
-/// The old cluster starts with `whenDeleted: Delete`. One patch both pauses it and sets `Retain`. When the old
+/// The old cluster starts with `whenDeleted: Delete`. One patch both pauses the cluster and sets `Retain`. When the old
 /// cluster is then deleted, its volumes must stay. The test removes the operator's labels from two claims, so that
 /// they look like claims that a user has created for volumes from another Kubernetes cluster. After the adoption,
 /// the test deletes the operator's record, and the operator writes it again without restarting the members.
@@ -85,8 +85,8 @@ pub fn adopt_volumes(kubectl: &Kubectl) -> Result<()> {
     cluster.delete()
 }
 
-/// The objects of the cluster lose their owner, as after a restore of the namespace with Velero. A new cluster with the same
-/// name takes over these objects. Otherwise they would stay when the new cluster is deleted.
+/// The objects of the cluster lose their owner, as after a restore of the namespace with Velero. A new cluster with
+/// the same name must become their owner. Without an owner, the objects would stay when the new cluster is deleted.
 fn adopt_objects_without_owner(cluster: &Cluster, spec: &Value) -> Result<()> {
     let delete = "delete msc adopted --cascade=orphan --timeout=180s";
     cluster.kubectl.run(delete)?;
@@ -104,8 +104,11 @@ fn adopt_objects_without_owner(cluster: &Cluster, spec: &Value) -> Result<()> {
 
 /// Returns an error if the cluster id or the content has changed.
 fn expect_unchanged(cluster: &Cluster, id: &Value, before: &Content) -> Result<()> {
-    let now = cluster.get()?["status"]["clusterID"].clone();
-    ensure!(now == *id, "the cluster id has changed from {id} to {now}");
+    let new_id = cluster.get()?["status"]["clusterID"].clone();
+    ensure!(
+        new_id == *id,
+        "the cluster id has changed from {id} to {new_id}"
+    );
     let is_same = Content::read(cluster)? == *before;
     ensure!(is_same, "keys or revisions have changed");
     Ok(())

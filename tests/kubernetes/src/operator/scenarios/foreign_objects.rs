@@ -1,5 +1,6 @@
-//! Two things that the operator must not change. One is an object of another owner, even if a cluster
-//! needs its name. The other is the version of the members, after the operator has rejected a new version.
+//! Tests two things that the operator must not change:
+//! - An object of another owner, even if a cluster needs an object with the same name.
+//! - The version of the members, after the operator has rejected a new version.
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -74,7 +75,7 @@ pub fn check(kubectl: &Kubectl) -> Result<()> {
     expect_unchanged(0)?;
     kubectl.run("delete msc taken")?;
     expect_unchanged(0)?;
-    // A cluster with one member needs no PodDisruptionBudget.
+    // Use three members now, because a cluster with one member needs no PodDisruptionBudget.
     cluster.apply(3, &json!({}))?;
     cluster.wait_condition("Degraded", "ObjectForeign", &names)?;
     let [secret, service, budget] = OBJECTS;
@@ -106,7 +107,7 @@ pub fn reject_version(kubectl: &Kubectl) -> Result<()> {
         let path = "{.spec.replicas} {.status.readyReplicas}";
         kubectl.wait_field("statefulset taken", path, |found| found == expected)?;
         let now = kubectl.field("statefulset taken", image)?;
-        ensure!(now == before, "{change} has changed {before} to {now}");
+        ensure!(now == before, "image {before} became {now} after {change}");
     }
     cluster.delete()
 }

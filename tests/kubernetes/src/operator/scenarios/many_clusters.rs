@@ -15,20 +15,20 @@ use crate::{cgroup, objects, provisioner};
 
 const NAMESPACE: &str = "crowd";
 const CLUSTERS: usize = 50;
-/// How many clusters run. They have the lowest numbers, and one member each. The cluster with the next
-/// number is misconfigured, and all others are hibernated.
+/// How many clusters run, with one member each. The clusters are numbered from 0, and the running ones come
+/// first. The next cluster is misconfigured, and all others are hibernated.
 const RUNNING: usize = 4;
 /// How many bytes of memory the operator may use in this test. The limit of its container is 128 MiB.
 const MEMORY_LIMIT: u64 = 100 << 20;
-/// The queue counts as empty if nothing was reconciled for this time.
+/// The queue counts as empty if the operator was idle for this time.
 const IDLE_TIME: Duration = Duration::from_secs(3);
 
 pub fn run(kubectl: &Kubectl) -> Result<()> {
     let since = Instant::now();
     kubectl.apply(&[objects::namespace(NAMESPACE)])?;
     let namespaced = kubectl.in_namespace(NAMESPACE);
-    let all: Vec<Value> = (0..CLUSTERS).map(cluster).collect();
-    namespaced.apply(&all)?;
+    let clusters: Vec<Value> = (0..CLUSTERS).map(cluster).collect();
+    namespaced.apply(&clusters)?;
     namespaced.wait_json("all clusters have their expected state", "msc", |list| {
         let items = list["items"].as_array();
         items.is_some_and(|all| all.len() == CLUSTERS && all.iter().all(has_expected_state))
@@ -77,8 +77,8 @@ fn has_expected_state(object: &Value) -> bool {
         }
 }
 
-/// Waits until the operator reconciles nothing for a while. Running and misconfigured clusters are
-/// reconciled regularly, so the wait allows one reconcile for each of these clusters.
+/// Waits until the operator is idle for [`IDLE_TIME`]. The operator reconciles running and misconfigured clusters
+/// regularly. So it still counts as idle if it has done no more reconciles than there are such clusters.
 fn wait_queue_empty(kubectl: &Kubectl) -> Result<()> {
     let (mut idle_since, mut last_total) = (Instant::now(), 0.0);
     let regular_reconciles = (RUNNING + 1) as f64;

@@ -18,17 +18,17 @@ pub fn check_one_leader(cluster: &Cluster) -> Result<()> {
     result.map(drop)
 }
 
-pub fn scale(cluster: &Cluster, members: u32, name: &str) -> Result<()> {
+pub fn scale(cluster: &Cluster, members: u32, case_name: &str) -> Result<()> {
     // kubectl uses the scale subresource, like an autoscaler.
     let scale = format!("scale msc {} --replicas={members}", cluster.name);
     cluster.kubectl.run(&scale)?;
-    times::record(name, cluster.wait_ready(members)?);
+    times::record(case_name, cluster.wait_ready(members)?);
     // The default of `whenScaled` is Delete, so the volumes of removed members are deleted.
-    let removed = cluster.pod(members);
-    let objects = format!("pod/{removed} pvc/data-{removed}");
+    let removed_pod = cluster.pod(members);
+    let objects = format!("pod/{removed_pod} pvc/data-{removed_pod}");
     cluster.kubectl.wait_deleted(&objects)?;
-    let last = format!("get pod {}", cluster.pod(members - 1));
-    cluster.kubectl.run(&last)
+    let get_last_pod = format!("get pod {}", cluster.pod(members - 1));
+    cluster.kubectl.run(&get_last_pod)
 }
 
 pub fn kill_leader(cluster: &Cluster) -> Result<()> {
@@ -36,21 +36,21 @@ pub fn kill_leader(cluster: &Cluster) -> Result<()> {
     let since = Instant::now();
     let killed_uid = cluster.kill(&leader)?;
     cluster.wait_leader_label(|names| !names.is_empty() && names != leader)?;
-    let what = "leader's pod killed to next leader labelled";
+    let what = "from a killed leader pod to a label on the next leader";
     times::record(what, since.elapsed());
     cluster.wait_pod_replaced(&leader, &killed_uid, 3)?;
-    times::record("leader's pod killed to 3/3 ready", since.elapsed());
+    times::record("from a killed leader pod to 3/3 ready", since.elapsed());
     Ok(())
 }
 
-/// A follower loses its pod and its volume. The operator replaces it.
+/// A follower loses its pod and its volume. The operator replaces the member.
 pub fn lose_volume(cluster: &Cluster) -> Result<()> {
     let took = replace_follower(cluster, |pod, _| {
         let delete = format!("delete pvc data-{pod} --wait=false");
         cluster.kubectl.run(&delete)?;
         cluster.kill(pod).map(drop)
     })?;
-    times::record("volume lost to 3/3 ready", took);
+    times::record("from a lost volume to 3/3 ready", took);
     Ok(())
 }
 
@@ -68,12 +68,12 @@ pub fn lose_disk(cluster: &Cluster) -> Result<()> {
         cluster.kubectl.patch(&format!("pv {volume}"), &change)?;
         cluster.kill(pod).map(drop)
     })?;
-    times::record("disk lost with its node to 3/3 ready", took);
+    times::record("from a lost node and its disk to 3/3 ready", took);
     Ok(())
 }
 
-/// Calls `inject_fault` with the pod and the hexadecimal id of a follower, and waits until the operator has replaced this member.
-/// Returns how long it took.
+/// Calls `inject_fault` with the pod and the hexadecimal id of a follower, and waits until the operator has
+/// replaced this member. Returns how long it took.
 pub fn replace_follower(
     cluster: &Cluster,
     inject_fault: impl FnOnce(&str, &str) -> Result<()>,
@@ -131,10 +131,10 @@ pub fn hibernate(cluster: &Cluster) -> Result<()> {
     })?;
     let pods = cluster.pods()?;
     ensure!(pods.is_empty(), "a hibernated cluster has {pods:?}");
-    delete_stateful_set(cluster)?;
+    retain_volumes_and_delete_stateful_set(cluster)?;
     cluster.patch(&json!({"hibernated": false}))?;
     let took = cluster.wait_ready(3)?;
-    times::record("hibernated cluster resumed to 3/3 ready", took);
+    times::record("from the end of hibernation to 3/3 ready", took);
     let is_same = cluster.get()?["status"]["clusterID"] == id;
     ensure!(is_same, "the cluster id has changed");
     Ok(())
@@ -143,7 +143,7 @@ pub fn hibernate(cluster: &Cluster) -> Result<()> {
 /// Older versions of the operator let Kubernetes delete the volumes together with the StatefulSet. The test
 /// imitates this: it makes the StatefulSet the owner of the claims. When the user has set `Retain`, the volumes of
 /// a hibernated cluster must stay even if somebody deletes the StatefulSet.
-fn delete_stateful_set(cluster: &Cluster) -> Result<()> {
+fn retain_volumes_and_delete_stateful_set(cluster: &Cluster) -> Result<()> {
     let (kubectl, name) = (&cluster.kubectl, cluster.name);
     let owner = json!({
         "apiVersion": "apps/v1", "kind": "StatefulSet", "name": name,

@@ -60,11 +60,11 @@ struct Misconfiguration {
     reason: &'static str,
     /// Texts that the message of the condition must contain.
     expected: Vec<&'static str>,
-    correct: fn(&Cluster) -> Result<()>,
+    fix: fn(&Cluster) -> Result<()>,
 }
 
-/// Creates a namespace whose quota allows no pods, for a cluster that is created later.
-fn prepare_cluster_without_pod_quota(kubectl: &Kubectl) -> Result<Cluster> {
+/// Creates a namespace whose quota allows no pods. Returns a cluster in this namespace. The caller must create the cluster.
+fn prepare_cluster_with_zero_pod_quota(kubectl: &Kubectl) -> Result<Cluster> {
     const NAME: &str = "no-pod-quota";
     let quota = json!({"hard": {"pods": "0"}});
     let quota = objects::core_object("ResourceQuota", "pods", "spec", quota);
@@ -87,14 +87,14 @@ fn prepare_misconfigurations(kubectl: &Kubectl) -> Result<Vec<Misconfiguration>>
             spec: json!({"storage": {"storageClassName": CLASS}}),
             reason: "StorageClassUnknown",
             expected: vec![CLASS, "create it"],
-            correct: |cluster| cluster.kubectl.apply(&[storage_class()]),
+            fix: |cluster| cluster.kubectl.apply(&[storage_class()]),
         },
         Misconfiguration {
             cluster: cluster("missing-image"),
             spec: json!({"version": "0.9.9"}),
             reason: "ImageUnavailable",
             expected: vec!["mainstay:0.9.9", "correct spec.image or spec.version"],
-            correct: |cluster| cluster.patch(&json!({"version": NEXT_VERSION})),
+            fix: |cluster| cluster.patch(&json!({"version": NEXT_VERSION})),
         },
         Misconfiguration {
             cluster: cluster("unschedulable"),
@@ -104,23 +104,21 @@ fn prepare_misconfigurations(kubectl: &Kubectl) -> Result<Vec<Misconfiguration>>
                 "pod unschedulable-0 cannot be scheduled",
                 "Insufficient memory",
             ],
-            correct: |cluster| {
-                cluster.patch(&json!({"resources": {"requests": {"memory": "16Mi"}}}))
-            },
+            fix: |cluster| cluster.patch(&json!({"resources": {"requests": {"memory": "16Mi"}}})),
         },
         Misconfiguration {
-            cluster: prepare_cluster_without_pod_quota(kubectl)?,
+            cluster: prepare_cluster_with_zero_pod_quota(kubectl)?,
             spec: json!({}),
             reason: "PodsRefused",
             expected: vec!["exceeded quota"],
-            correct: |cluster| cluster.kubectl.run("delete resourcequota pods"),
+            fix: |cluster| cluster.kubectl.run("delete resourcequota pods"),
         },
         Misconfiguration {
             cluster: cluster("missing-secret"),
             spec: json!({"auth": {"rootSecret": {"name": "missing-secret-root"}}}),
             reason: "SecretMissing",
             expected: vec!["missing-secret-root", "create it with password"],
-            correct: |cluster| cluster.set_password("missing-secret-root", "secret"),
+            fix: |cluster| cluster.set_password("missing-secret-root", "secret"),
         },
     ])
 }
@@ -134,7 +132,7 @@ fn storage_class() -> Value {
     })
 }
 
-/// Each cluster reports its problem, and becomes ready after the problem is corrected. All of them
+/// Each cluster reports its problem, and becomes ready after the problem is corrected. All clusters
 /// exist at the same time, so that the test takes less time.
 pub fn correct_misconfigurations(kubectl: &Kubectl) -> Result<()> {
     kubectl.apply(&[objects::namespace(NAMESPACE)])?;
@@ -154,7 +152,7 @@ pub fn correct_misconfigurations(kubectl: &Kubectl) -> Result<()> {
     // A cluster that was never ready can be deleted.
     never_ready.delete()?;
     for case in &cases {
-        (case.correct)(&case.cluster)?;
+        (case.fix)(&case.cluster)?;
     }
     for case in &cases {
         let took = case.cluster.wait_ready(1)?;

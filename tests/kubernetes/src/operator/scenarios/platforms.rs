@@ -74,13 +74,13 @@ impl Platform {
     /// Runs the scenarios. Returns `None` if the cluster could not be created or clients could not write.
     pub(crate) fn run(self, tally: &mut Tally, cluster: &Cluster) -> Option<()> {
         let mut load = create_with_load(tally, cluster)?;
-        let own_case: (_, Case<Cluster>) = match self {
+        let platform_case: (_, Case<Cluster>) = match self {
             Self::Ipv6 => ("pods have only IPv6 addresses", check_ipv6_only),
             Self::DualStack => ("a Service has both IP families", check_both_families),
             Self::Openshift => ("pods have the assigned user", check_users),
             Self::Arm64 => ("rolling update to arm64", members::rolling_update),
         };
-        for case in [own_case, ("leader's pod killed", members::kill_leader)] {
+        for case in [platform_case, ("leader's pod killed", members::kill_leader)] {
             run_case_under_load(tally, cluster, &mut load, case);
         }
         tally.case("the client history is linearizable", || check_clients(load));
@@ -93,13 +93,13 @@ impl Platform {
     }
 }
 
-/// Makes the API server assign and check the ids of pods like OpenShift. This detects bugs like
-/// cloudnative-pg/cloudnative-pg#11245: there, pods had a fixed user id, which OpenShift rejects.
+/// Makes the API server assign and check the user and group ids of pods, as OpenShift does. This detects bugs
+/// like cloudnative-pg/cloudnative-pg#11245: there, pods had a fixed user id, which OpenShift rejects.
 fn imitate_openshift(kubectl: &Kubectl) -> Result<()> {
     let mut apply = kubectl.command("apply -f -");
     command::run(&mut apply, &format!("{OPENSHIFT}---{ASSIGN_USERS}"))?.into_stdout(&apply)?;
     kubectl.run("wait crd --all --for=condition=Established")?;
-    // The API server needs a moment before it uses a new policy, so wait until both policies take effect.
+    // The API server needs a moment before it uses a new policy, so wait until it assigns and checks the ids.
     let create_pod = |group: Value| {
         let mut spec = restricted_pod(json!({"name": "probe", "image": "none"}), json!([]));
         spec["securityContext"]["fsGroup"] = group;
@@ -137,7 +137,7 @@ fn check_ipv6_only(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// After a change of the spec, clients can use the Service with either family.
+/// After a change of the spec, clients can use the Service with IPv4 and with IPv6.
 fn check_both_families(cluster: &Cluster) -> Result<()> {
     cluster.patch(&json!({"services": {"client": {"ipFamilyPolicy": "PreferDualStack"}}}))?;
     let (service, path) = (

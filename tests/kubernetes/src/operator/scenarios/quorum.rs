@@ -13,7 +13,7 @@ use crate::operator::cluster::{Cluster, LIMIT, condition};
 use crate::operator::etcdctl::Etcdctl;
 use crate::operator::times;
 
-/// How long the state must stay unchanged. The operator reconciles several times during it.
+/// How long the state must stay unchanged. During this time, the operator reconciles the cluster several times.
 const UNCHANGED_FOR: Duration = Duration::from_secs(10);
 
 /// The state that the operator must not change while the cluster has no quorum: its record of the
@@ -55,16 +55,19 @@ pub fn lose_pods(cluster: &Cluster) -> Result<()> {
     let since = Instant::now();
     let expected = ["2 are needed", "The operator changes nothing"];
     cluster.wait_condition("QuorumLost", "PodsDown", &expected)?;
-    let what = "two of three pods killed to QuorumLost reported";
+    let what = "from killing two of three pods to the condition QuorumLost";
     times::record(what, since.elapsed());
     cluster.patch(&json!({"replicas": 5, "storage": {"size": "1Gi"}}))?;
     let since = Instant::now();
     while since.elapsed() < UNCHANGED_FOR {
         let now = read_state(cluster)?;
-        ensure!(now == before, "{before:?} have changed to {now:?}");
+        ensure!(now == before, "state changed from {before:?} to {now:?}");
         let object = cluster.get()?;
-        let lost = condition(&object, "QuorumLost");
-        ensure!(lost["status"] == "True", "QuorumLost is {lost}");
+        let quorum_lost = condition(&object, "QuorumLost");
+        ensure!(
+            quorum_lost["status"] == "True",
+            "QuorumLost is {quorum_lost}"
+        );
     }
     cluster.patch(&json!({"replicas": 3}))?;
     cluster.kubectl.run(&format!("uncordon {NAME}"))?;
@@ -82,14 +85,14 @@ pub fn lose_volumes(cluster: &Cluster) -> Result<()> {
     let recoveries = cluster.get()?["status"]["recoveries"].to_string();
     let leader = cluster.leader()?;
     let survivor = other_pods(cluster, &leader).pop();
-    let lost = other_pods(cluster, &survivor.context("there is no follower")?);
-    for pod in &lost {
+    let lost_pods = other_pods(cluster, &survivor.context("there is no follower")?);
+    for pod in &lost_pods {
         let delete = format!("delete pvc data-{pod} --wait=false");
         cluster.kubectl.run(&delete)?;
     }
-    kill(cluster, &lost)?;
+    kill(cluster, &lost_pods)?;
     let annotation = format!("mainstay.dev/recover-quorum: \"{recoveries}\"");
-    let expected = [&*lost.join(", "), "1 of 3 voters", &annotation];
+    let expected = [&*lost_pods.join(", "), "1 of 3 voters", &annotation];
     cluster.wait_condition("QuorumLost", "VolumesLost", &expected)?;
     let since = Instant::now();
     cluster.annotate("recover-quorum", &recoveries)?;
@@ -101,7 +104,7 @@ pub fn lose_volumes(cluster: &Cluster) -> Result<()> {
     times::record("recovery requested to 3/3 ready", since.elapsed());
     etcdctl.expect_value("kept", "by the survivor")?;
     // The operator counts the recovery, so the same annotation does not start another one.
-    let now = cluster.get()?["status"]["recoveries"].to_string();
-    ensure!(now != recoveries, "the recovery was not counted");
+    let new_count = cluster.get()?["status"]["recoveries"].to_string();
+    ensure!(new_count != recoveries, "the recovery was not counted");
     Ok(())
 }

@@ -1,5 +1,5 @@
 //! The API server refuses the StatefulSet that a spec describes. The cluster keeps its former pod template, and
-//! the operator still does its other work for this cluster.
+//! the operator still manages the cluster: for example, it can stop the pods.
 
 use anyhow::Result;
 use serde_json::json;

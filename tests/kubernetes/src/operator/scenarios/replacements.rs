@@ -1,5 +1,5 @@
-//! Members that the operator replaces although they still have their volumes: one that somebody has removed from the
-//! cluster, and one with the alarm CORRUPT.
+//! The operator replaces two members that still have their volumes. Somebody has removed the first member from the
+//! cluster. The second member has the alarm CORRUPT.
 
 use anyhow::Result;
 use mainstay_harness::process::wait_until;
@@ -30,14 +30,15 @@ pub fn run(kubectl: &Kubectl) -> Result<()> {
     cluster.delete()
 }
 
-/// Members refuse to remove a member until all members have been connected for some seconds.
+/// Removes a member. Repeats the request, because the cluster refuses it until all members have been connected for
+/// some seconds.
 fn remove(etcdctl: &Etcdctl, id: &str) -> Result<()> {
-    let is_removed = || match etcdctl.run(&["member", "remove", id]) {
+    let try_remove = || match etcdctl.run(&["member", "remove", id]) {
         Ok(_) => Ok(true),
         Err(error) if format!("{error:#}").contains(UNHEALTHY_CLUSTER) => Ok(false),
         Err(error) => Err(error),
     };
-    wait_until("etcdctl can remove the member", LIMIT, is_removed).map(drop)
+    wait_until("etcdctl can remove the member", LIMIT, try_remove).map(drop)
 }
 
 fn raise_corrupt_alarm(cluster: &Cluster, member_id: u64) -> Result<()> {

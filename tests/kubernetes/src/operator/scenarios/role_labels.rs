@@ -31,10 +31,10 @@ fn transfer(cluster: &Cluster, count: usize) -> Result<Vec<LeaderChange>> {
         let infos = members.infos()?;
         let (from, leader) = leader(&infos, 0).context("there is no leader")?;
         let others: Vec<_> = infos.iter().filter(|(name, _)| *name != from).collect();
-        let next = others.get(number % others.len().max(1));
-        let (_, next) = next.context("there is no other member")?;
+        let target = others.get(number % others.len().max(1));
+        let (_, target) = target.context("there is no other member")?;
         let since = Instant::now();
-        members.move_leader(from, next.id)?;
+        members.move_leader(from, target.id)?;
         changes.push(members.wait_labels(since, leader.term, TRANSFER_LIMIT)?);
     }
     Ok(changes)
@@ -55,21 +55,21 @@ pub fn measure_kills(cluster: &Cluster, count: usize) -> Result<()> {
     Ok(())
 }
 
-/// Records how long it took until all labels were correct: since the cause of each change, and since
-/// a member reported that it is the new leader.
+/// Records how long it took until all labels were correct. One measurement starts at the cause of each change.
+/// The other starts when a member reports that it is the new leader.
 fn record(cause: &str, changes: &[LeaderChange]) {
     let since_cause = changes.iter().map(|change| change.labelled);
     let since_report = changes
         .iter()
         .map(|change| change.labelled.saturating_sub(change.reported));
-    let what = format!("{cause} to labels correct");
+    let what = format!("{cause}: time until the labels are correct");
     times::record_percentiles(&what, since_cause.collect());
-    let what = format!("{cause}: new leader reported to labels correct");
+    let what = format!("{cause}: time from the new leader's report until the labels are correct");
     times::record_percentiles(&what, since_report.collect());
 }
 
-/// The leader of a deleted cluster had a high term. A new cluster with the same name starts in a low term, and its leader also
-/// gets the label.
+/// The leader of a deleted cluster had a high term. A new cluster with the same name starts in a low term. The new
+/// leader must get the label although its term is lower.
 pub fn check_new_cluster(kubectl: &Kubectl) -> Result<()> {
     let cluster = Cluster::new(kubectl, "again");
     cluster.apply_and_wait(3, &json!({}))?;

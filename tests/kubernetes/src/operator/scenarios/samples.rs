@@ -1,4 +1,4 @@
-//! The clusters in `deploy/samples` become ready. The sample for cert-manager is in `cert_manager.rs`.
+//! The clusters in `deploy/samples` become ready. The sample for cert-manager is tested in `cert_manager.rs`.
 
 use std::path::Path;
 
@@ -36,10 +36,10 @@ pub fn check_ready(kubectl: &Kubectl, checkout: &Path) -> Result<()> {
     namespaced.apply(&objects(&namespaced, checkout, "minimal")?)?;
     namespaced.apply(&objects(&namespaced, checkout, "network-policy")?)?;
     let mut production = objects(&namespaced, checkout, "production")?;
-    let mut samples = production.iter_mut();
-    let cluster = samples.find(|object| object["kind"] == "MainstayCluster");
+    let mut items = production.iter_mut();
+    let cluster = items.find(|object| object["kind"] == "MainstayCluster");
     let spec = &mut cluster.context("the sample has no MainstayCluster")?["spec"];
-    ensure!(spec["resources"].is_object(), "no resources are requested");
+    ensure!(spec["resources"].is_object(), "the sample has no resources");
     spec["resources"] = json!({
         "requests": {"cpu": "20m", "memory": "64Mi"}, "limits": {"memory": "1Gi"},
     });

@@ -13,8 +13,8 @@ use crate::tally::expect_error;
 const NAMESPACE: &str = "tenant";
 /// A namespace in which the tenant has no permissions.
 const OTHER_NAMESPACE: &str = "neighbour";
-/// The user name of the tenant, as a flag of kubectl.
-const ACCOUNT: &str = "--as=system:serviceaccount:tenant:dev";
+/// The flag that makes kubectl act as the tenant.
+const AS_TENANT: &str = "--as=system:serviceaccount:tenant:dev";
 
 /// Clusters of the tenant. Each of them needs an object name that one of [`objects_of_others`] already has.
 /// Each pair has the name of the cluster, and a part of the condition message that reports the conflict.
@@ -32,7 +32,7 @@ pub fn check_isolation(kubectl: &Kubectl) -> Result<()> {
     let tenant_kubectl = kubectl.in_namespace(NAMESPACE);
     kubectl.apply(&[restricted_namespace(NAMESPACE)])?;
     tenant_kubectl.apply(&permissions())?;
-    let before = restarts(kubectl)?;
+    let restarts_before = restarts(kubectl)?;
     let cluster = Cluster::in_namespace(kubectl, NAMESPACE, "mine");
     let storage = json!({"size": "256Mi", "whenDeleted": "Delete"});
     let spec = json!({"replicas": 1, "storage": storage});
@@ -40,8 +40,8 @@ pub fn check_isolation(kubectl: &Kubectl) -> Result<()> {
 
     let entry = json!({"name": "theirs", "key": "password"});
     let copy = json!({"cluster": "mine", "prefix": "a/", "keys": [{"key": "a", "from": {"secret": entry}}]});
-    let copied = create(&tenant_kubectl, "MainstayKeySet", "copy", &copy);
-    expect_error(copied, "permission to get secrets")?;
+    let result = create(&tenant_kubectl, "MainstayKeySet", "copy", &copy);
+    expect_error(result, "permission to get secrets")?;
 
     // Each key set expands to 100 MB of values. The operator has 128 MiB of memory.
     let keys = (0..1000).map(|number| json!({"key": number.to_string(), "template": "{{ big }}"}));
@@ -56,8 +56,11 @@ pub fn check_isolation(kubectl: &Kubectl) -> Result<()> {
     }
     cluster.wait_ready(1)?;
     check_foreign_objects_unchanged(kubectl, &tenant_kubectl)?;
-    let after = restarts(kubectl)?;
-    ensure!(after == before, "the operator has restarted: {after}");
+    let restarts_after = restarts(kubectl)?;
+    ensure!(
+        restarts_after == restarts_before,
+        "the operator has restarted: {restarts_after}"
+    );
     tenant_kubectl.run("delete mainstaykeysets --all")?;
     cluster.delete()?;
     let delete = format!("delete namespace {NAMESPACE} {OTHER_NAMESPACE} --wait=false");
@@ -81,12 +84,12 @@ fn check_foreign_objects_unchanged(kubectl: &Kubectl, tenant_kubectl: &Kubectl) 
         Ok(())
     };
 
-    let created = create(&other_kubectl, "MainstayCluster", "a", &json!({}));
-    expect_error(created, "cannot create resource")?;
-    refer_to_objects(tenant_kubectl)?;
+    let result = create(&other_kubectl, "MainstayCluster", "a", &json!({}));
+    expect_error(result, "cannot create resource")?;
+    check_foreign_references(tenant_kubectl)?;
     create_clusters(tenant_kubectl)?;
     expect_unchanged()?;
-    let delete = format!("delete {ACCOUNT} --timeout=180s");
+    let delete = format!("delete {AS_TENANT} --timeout=180s");
     tenant_kubectl.run(&format!("{delete} mainstayusers --all"))?;
     let names = CLUSTERS.map(|(name, _)| name).join(" ");
     tenant_kubectl.run(&format!("{delete} mainstayclusters {names}"))?;
@@ -95,7 +98,7 @@ fn check_foreign_objects_unchanged(kubectl: &Kubectl, tenant_kubectl: &Kubectl) 
 
 /// The API server rejects references to objects that the tenant may not use. The tenant may choose any
 /// Secret name for a user's certificate, but the operator does not overwrite a Secret of others.
-fn refer_to_objects(tenant_kubectl: &Kubectl) -> Result<()> {
+fn check_foreign_references(tenant_kubectl: &Kubectl) -> Result<()> {
     let password = json!({"secret": {"name": "a-ca"}, "generate": true});
     let with_password = json!({"cluster": "mine", "password": password});
     let with_certificate =
@@ -122,7 +125,7 @@ fn refer_to_objects(tenant_kubectl: &Kubectl) -> Result<()> {
     found.map(drop)
 }
 
-/// Creates [`CLUSTERS`] and waits until each of them reports which object has a name that it needs.
+/// Creates [`CLUSTERS`] and waits until each cluster reports its name conflict.
 fn create_clusters(tenant_kubectl: &Kubectl) -> Result<()> {
     let spec = json!({
         // A cluster with one member needs no PodDisruptionBudget.
@@ -142,15 +145,15 @@ fn create_clusters(tenant_kubectl: &Kubectl) -> Result<()> {
     Ok(())
 }
 
-/// One object for each of [`CLUSTERS`]. Like the objects of a former cluster, they have the labels of the
-/// operator. So only the missing owner shows that they do not belong to the new cluster.
+/// Returns one object for each of [`CLUSTERS`]. These objects have the operator's labels, like the objects of a former
+/// cluster. So only the missing owner reference shows that they do not belong to the new cluster.
 fn objects_of_others() -> [Value; 5] {
     let data = json!({"key": "theirs"});
     let service = json!({"ports": [{"port": 80}]});
     let claim = json!({
         "accessModes": ["ReadWriteOnce"],
         "resources": {"requests": {"storage": "1Mi"}},
-        // Without a class, no controller changes the claim.
+        // Without a storage class, no controller changes the claim.
         "storageClassName": "",
     });
     let claim = core_object("PersistentVolumeClaim", "data-d-0", "spec", claim);
@@ -181,7 +184,7 @@ fn read_objects(kubectl: &Kubectl) -> Result<Vec<Value>> {
 }
 
 /// A Role and a RoleBinding for the tenant. Like the chart's role for editors, the Role does not allow changes of the
-/// status: see `SECURITY.md`. Unlike the chart's role, it allows the tenant to create MainstayUsers.
+/// status: see `SECURITY.md`. Unlike the chart's role, this Role allows the tenant to create MainstayUsers.
 fn permissions() -> [Value; 2] {
     let resources = json!([
         "mainstayclusters",
@@ -208,7 +211,7 @@ fn permissions() -> [Value; 2] {
 /// Creates a resource as the tenant. kubectl skips its own validation, because the tenant may not read the
 /// CRDs.
 fn create(tenant_kubectl: &Kubectl, kind: &str, name: &str, spec: &Value) -> Result<()> {
-    let command = format!("create {ACCOUNT} --validate=false -f -");
+    let command = format!("create {AS_TENANT} --validate=false -f -");
     let object = custom_resource(kind, name, spec);
     tenant_kubectl.send(&command, &object).map(drop)
 }

@@ -17,7 +17,7 @@ use crate::provisioner;
 const LARGER: &str = "512Mi";
 const LARGER_BYTES: u64 = 512 << 20;
 /// How many MiB the test tries to write: more than the default volume size of `Cluster::apply`.
-const MEBIBYTES: u32 = 300;
+const MIB_TO_WRITE: u32 = 300;
 
 /// All claims grow while the pods run, and members that are added later get volumes of the new size.
 pub fn grow(cluster: &Cluster) -> Result<()> {
@@ -38,18 +38,18 @@ pub fn fill_volume(kubectl: &Kubectl) -> Result<()> {
     cluster.apply_and_wait(1, &json!({"storage": storage}))?;
     plugin::check_healthy(&cluster)?;
     content::put(&cluster, "first", "written before the disk was full")?;
-    // The value is random, because the database compresses repetitive text. With such text, the quota
-    // would be exceeded before the volume is full.
+    // The value is random, because the database compresses repetitive text. Such text would need little space
+    // on the volume, so the quota would be exceeded before the volume is full.
     let value = Alphanumeric.sample_string(&mut rand::rng(), 1 << 20);
-    let written = content::with_connection(&cluster, async |connection| {
-        for number in 0..MEBIBYTES {
+    let result = content::with_connection(&cluster, async |connection| {
+        for number in 0..MIB_TO_WRITE {
             let put = convert::put(&format!("more/{number}"), &value, 0, false);
             connection.kv().put(put).await?;
         }
         Ok(())
     });
-    let Err(error) = written else {
-        bail!("writing {MEBIBYTES} MiB to a volume of 256 MiB succeeded");
+    let Err(error) = result else {
+        bail!("writing {MIB_TO_WRITE} MiB to a volume of 256 MiB succeeded");
     };
     cluster
         .wait_condition("Degraded", "VolumeFull", &["full-0", "storage.maxSize"])

@@ -1,7 +1,7 @@
 //! Certificates as people create them: with openssl and instructions from the internet.
 //!
-//! Each line of a table has a name and shell commands, which create the certificate `$c.crt` and
-//! its key `$c.key`. `$c` is the name.
+//! The recipes are in three tables: `CLIENTS`, `SERVERS` and `BUNDLES`. Each line of a table has a name
+//! and shell commands. The commands create the certificate `$c.crt` and its key `$c.key`. `$c` is the name.
 
 use std::path::Path;
 
@@ -38,9 +38,9 @@ CA='basicConstraints=CA:TRUE\n'
 request() { openssl req -new -newkey rsa:2048 -nodes -keyout $1.key -out $1.csr -subj "/CN=$1"; }
 with_key() { n=$1; shift; openssl "$@" -out $n.key; openssl req -new -key $n.key -out $n.csr -subj "/CN=$n"; }
 sign() { n=$1; ca=$2; shift 2; openssl x509 -req -in $n.csr -CA $ca.crt -CAkey $ca.key -CAcreateserial -days 30 -out $n.crt "$@"; }
-signed() { n=$1; ca=$2; printf "$3" > $n.ext; shift 3; sign $n $ca -extfile $n.ext "$@"; }
+sign_v3() { n=$1; ca=$2; printf "$3" > $n.ext; shift 3; sign $n $ca -extfile $n.ext "$@"; }
 v1() { request $1; sign "$@"; }
-v3() { request $1; signed "$@"; }
+v3() { request $1; sign_v3 "$@"; }
 root() { request $1; n=$1; shift; openssl x509 -req -in $n.csr -signkey $n.key -out $n.crt "$@"; }
 self() { n=$1; shift; openssl req -x509 -newkey rsa:2048 -nodes -keyout $n.key -out $n.crt -days 30 -subj "/CN=$n" "$@"; }
 trust() { cat $1.crt >> bundle.crt; }
@@ -88,7 +88,7 @@ rsa-4096: with_key $c genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:4096; sign
 p256: with_key $c ecparam -name prime256v1 -genkey; sign $c ca
 p384: with_key $c ecparam -name secp384r1 -genkey; sign $c ca
 p521: with_key $c ecparam -name secp521r1 -genkey; sign $c ca
-p521-v3: with_key $c ecparam -name secp521r1 -genkey; signed $c ca $SAN
+p521-v3: with_key $c ecparam -name secp521r1 -genkey; sign_v3 $c ca $SAN
 of-p521-root: with_key p521-root ecparam -name secp521r1 -genkey; openssl req -x509 -key p521-root.key -subj /CN=p521-root -out p521-root.crt; trust p521-root; v3 $c p521-root $SAN
 p224: with_key $c ecparam -name secp224r1 -genkey; sign $c ca
 ed25519: with_key $c genpkey -algorithm ED25519; sign $c ca
@@ -105,10 +105,10 @@ expired: v3 $c ca $SAN -days -1
 chain: v3 middle ca $CA; v3 $c middle $SAN; cat middle.crt >> $c.crt
 chain-missing: v3 $c middle $SAN
 rsa-pkcs1: v3 $c ca $SAN; openssl rsa -in $c.key -traditional -out new.key; mv new.key $c.key
-rsa-4096: with_key $c genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:4096; signed $c ca $SAN
-p384-sec1: with_key $c ecparam -name secp384r1 -genkey; signed $c ca $SAN
-p521-pkcs8: with_key $c genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-521; signed $c ca $SAN
-ed25519: with_key $c genpkey -algorithm ED25519; signed $c ca $SAN
+rsa-4096: with_key $c genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:4096; sign_v3 $c ca $SAN
+p384-sec1: with_key $c ecparam -name secp384r1 -genkey; sign_v3 $c ca $SAN
+p521-pkcs8: with_key $c genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-521; sign_v3 $c ca $SAN
+ed25519: with_key $c genpkey -algorithm ED25519; sign_v3 $c ca $SAN
 text-around: v3 $c ca $SAN; openssl x509 -text -in $c.crt -out new.crt; mv new.crt $c.crt
 key-of-another: v3 $c ca $SAN; openssl genrsa -out $c.key 2048
 "#;

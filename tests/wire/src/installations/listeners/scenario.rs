@@ -32,7 +32,7 @@ pub struct Scenario {
     label: &'static str,
     members: Vec<Member>,
     record: Vec<String>,
-    starts: usize,
+    start_count: usize,
     /// Maximum number of open files of a member. `None`: the limit of this process.
     pub open_files: Option<usize>,
     dir: TempDir,
@@ -46,7 +46,7 @@ impl Scenario {
             label,
             members: Vec::new(),
             record: Vec::new(),
-            starts: 0,
+            start_count: 0,
             open_files: None,
             dir: tempfile::Builder::new().prefix("wire-").tempdir()?,
         })
@@ -60,14 +60,14 @@ impl Scenario {
         self.record.push(text.to_owned());
     }
 
-    pub fn record(self) -> Vec<String> {
+    pub fn into_record(self) -> Vec<String> {
         self.record
     }
 
-    /// Starts a member with a new data directory. Relative paths are relative to `dir`.
+    /// Starts a member with a new data directory. Relative paths in the flags are relative to [`Scenario::dir`].
     pub fn start(&mut self, name: &str, mut flags: Vec<String>) -> Result<()> {
-        self.starts += 1;
-        flags.push(format!("--data-dir=data-{}", self.starts));
+        self.start_count += 1;
+        flags.push(format!("--data-dir=data-{}", self.start_count));
         flags.push("--log-level=warn".to_owned());
         let dir = self.dir.path();
         let mut peer = Member::new(&self.binary, name.to_owned(), (0, 0), flags, dir);
@@ -143,11 +143,11 @@ impl Scenario {
             .arg(format!("--endpoints={url}"))
             .args(line.split(' '))
             .current_dir(self.dir.path());
-        finish(command).await
+        run_to_exit(command).await
     }
 
     /// Records the status line of an HTTP response.
-    pub async fn record_page(&mut self, host: &str, port: u16, path: &str) -> Result<()> {
+    pub async fn record_http_status(&mut self, host: &str, port: u16, path: &str) -> Result<()> {
         let exchange = async {
             let mut socket = TcpStream::connect(format!("{host}:{port}")).await?;
             let request = format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
@@ -188,10 +188,10 @@ impl Scenario {
     }
 
     /// Whether this user may create network namespaces.
-    pub async fn can_isolate(&self) -> bool {
+    pub async fn can_create_network_namespace(&self) -> bool {
         let mut command = Command::new("unshare");
         command.args(["--net", "true"]);
-        matches!(finish(command).await, Ok((true, _)))
+        matches!(run_to_exit(command).await, Ok((true, _)))
     }
 
     /// Starts a member in a network without IPv6 and records the output of a put over IPv4.
@@ -214,17 +214,17 @@ impl Scenario {
         command
             .arg("--data-dir=isolated")
             .current_dir(self.dir.path());
-        let (_, text) = finish(command).await?;
+        let (_, text) = run_to_exit(command).await?;
         self.record.push(text);
         Ok(())
     }
 }
 
-/// Whether the command succeeded, and its output.
-async fn finish(mut command: Command) -> Result<(bool, String)> {
-    let done = command::run(&mut command, "", COMMAND_WAIT).await?;
-    Ok(match done.success() {
-        true => (true, done.stdout),
-        false => (false, done.stdout + &done.stderr),
+/// Returns whether the command succeeded, and its output.
+async fn run_to_exit(mut command: Command) -> Result<(bool, String)> {
+    let output = command::run(&mut command, "", COMMAND_WAIT).await?;
+    Ok(match output.success() {
+        true => (true, output.stdout),
+        false => (false, output.stdout + &output.stderr),
     })
 }

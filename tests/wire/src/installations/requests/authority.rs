@@ -51,7 +51,10 @@ pub async fn frames(options: &Options) -> Result<()> {
     });
     let mut codes = codes.await?;
     codes.retain(|(_, codes)| *codes != [0; 4]);
-    ensure!(codes.is_empty(), "refused: {codes:?}");
+    ensure!(
+        codes.is_empty(),
+        "the server reset streams with these values of :authority: {codes:?}"
+    );
     Ok(())
 }
 
@@ -59,42 +62,47 @@ async fn reset_codes(cluster: &Cluster, authority: &str) -> Result<[ResetCode; 4
     let mut client = Client::connect(cluster.members[0].client_port).await?;
     let headers = header_block(RANGE, authority)?;
     client.send(HEADERS, END_HEADERS, 1, &headers).await?;
-    let whole = response_to(&mut client, 1).await?;
+    let whole_code = send_message_and_wait(&mut client, 1).await?;
 
     const PADDED_WITH_PRIORITY: u8 = 0x28;
-    let padded = [&[3, 0, 0, 0, 0, 9][..], &headers[..], &[0; 3][..]].concat();
+    let payload = [&[3, 0, 0, 0, 0, 9][..], &headers[..], &[0; 3][..]].concat();
     let flags = END_HEADERS | PADDED_WITH_PRIORITY;
-    client.send(HEADERS, flags, 3, &padded).await?;
-    let padded = response_to(&mut client, 3).await?;
+    client.send(HEADERS, flags, 3, &payload).await?;
+    let padded_code = send_message_and_wait(&mut client, 3).await?;
 
     let at = headers.len() / 2;
     client.send(HEADERS, 0, 5, &headers[..at]).await?;
     let (middle, rest) = headers[at..].split_at(9);
     client.send(CONTINUATION, 0, 5, middle).await?;
     client.send(CONTINUATION, END_HEADERS, 5, rest).await?;
-    let split = response_to(&mut client, 5).await?;
+    let split_code = send_message_and_wait(&mut client, 5).await?;
 
     // The first request adds the value to the dynamic table, the second one refers to it.
     let length = u8::try_from(authority.len())?;
-    let indexed = [&[INDEXED_AUTHORITY, length][..], authority.as_bytes()].concat();
-    let first = request(&indexed)?;
-    client.send(HEADERS, END_HEADERS, 7, &first).await?;
-    let first = response_to(&mut client, 7).await?;
-    let second = request(&[DYNAMIC_INDEX])?;
-    client.send(HEADERS, END_HEADERS, 9, &second).await?;
-    let second = response_to(&mut client, 9).await?;
-    Ok([whole, padded, split, first.max(second)])
+    let indexed_field = [&[INDEXED_AUTHORITY, length][..], authority.as_bytes()].concat();
+    let block = headers_with_authority(&indexed_field)?;
+    client.send(HEADERS, END_HEADERS, 7, &block).await?;
+    let first_code = send_message_and_wait(&mut client, 7).await?;
+    let block = headers_with_authority(&[DYNAMIC_INDEX])?;
+    client.send(HEADERS, END_HEADERS, 9, &block).await?;
+    let second_code = send_message_and_wait(&mut client, 9).await?;
+    Ok([
+        whole_code,
+        padded_code,
+        split_code,
+        first_code.max(second_code),
+    ])
 }
 
 /// The headers of a call, in the order of grpc-go.
-fn request(authority: &[u8]) -> Result<Vec<u8>> {
+fn headers_with_authority(authority: &[u8]) -> Result<Vec<u8>> {
     let path = literal(":path", RANGE)?;
     let content = literal("content-type", "application/grpc")?;
     Ok([&METHOD_AND_SCHEME[..], &path[..], authority, &content[..]].concat())
 }
 
-/// Sends the message after the headers and waits for the response.
-async fn response_to(client: &mut Client, stream: u32) -> Result<ResetCode> {
+/// Sends a range request on a stream whose headers are already sent, and waits for the response.
+async fn send_message_and_wait(client: &mut Client, stream: u32) -> Result<ResetCode> {
     let message = prefixed(&range())?;
     client.send(DATA, END_STREAM, stream, &message).await?;
     loop {
@@ -111,13 +119,13 @@ async fn response_to(client: &mut Client, stream: u32) -> Result<ResetCode> {
 /// Like [`frames`], but with etcd's Go client. Its values of `:authority` are in `clients/go/authority.go`.
 pub async fn go_client(options: &Options) -> Result<()> {
     let program = options.clients.join("go/clients");
-    let read = compare_members(options, &[], async |cluster| {
+    let stdout = compare_members(options, &[], async |cluster| {
         let mut command = Command::new(&program);
         command.env("CLIENT_ENDPOINTS", cluster.endpoints());
-        let done = command::output(command.arg("authority")).await;
-        done.context("`cargo xtask clients` installs the program")
+        let output = command::output(command.arg("authority")).await;
+        output.context("`cargo xtask clients` installs the program")
     });
-    let read = read.await?;
-    ensure!(read.lines().count() > 5, "{read:?}");
+    let stdout = stdout.await?;
+    ensure!(stdout.lines().count() > 5, "{stdout:?}");
     Ok(())
 }

@@ -137,9 +137,12 @@ pub async fn deadline(options: &Options) -> Result<()> {
             Err(reset) => format!("{reset:#}").contains("stream no longer needed"),
         };
         let elapsed = since.elapsed().as_millis();
-        ensure!((600..5000).contains(&elapsed), "{elapsed} ms");
+        ensure!(
+            (600..5000).contains(&elapsed),
+            "the call with a timeout of 700 ms ended after {elapsed} ms"
+        );
         // The cancelled call must leave no key behind.
-        let all = pb::RangeRequest {
+        let lock_keys = pb::RangeRequest {
             key: "name/".into(),
             range_end: "name0".into(),
             ..Default::default()
@@ -147,12 +150,12 @@ pub async fn deadline(options: &Options) -> Result<()> {
         let mut kv = cluster.connect(0).await?.kv;
         let what = "only the key of the lock's owner remains";
         wait_async(what, Duration::from_secs(5), sleep, async || {
-            Ok(kv.range(all.clone()).await?.into_inner().kvs.len() == 1)
+            Ok(kv.range(lock_keys.clone()).await?.into_inner().kvs.len() == 1)
         })
         .await?;
         Ok((first, expired))
     })
     .await?;
-    ensure!(results.1, "{results:?}");
+    ensure!(results.1, "the call did not time out: {results:?}");
     Ok(())
 }

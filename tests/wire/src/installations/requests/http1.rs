@@ -32,14 +32,14 @@ pub async fn no_grpc(options: &Options) -> Result<()> {
         });
         let codes = codes.await?;
         let are_refused = codes.iter().all(|code| (400..500).contains(code));
-        ensure!(are_refused, "{flags:?}: {codes:?}");
+        ensure!(are_refused, "{flags:?}: expected 4xx, got {codes:?}");
     }
     Ok(())
 }
 
 /// Mainstay must refuse a write from an HTML form on a site that `--cors` does not allow. etcd accepts
-/// such writes, so only Mainstay gets them. Both servers must accept writes from an allowed site, and
-/// from programs, which send no `Origin` header.
+/// such writes, so the test sends them only to Mainstay. Both servers must accept writes from an allowed
+/// site, and from programs, which send no `Origin` header.
 pub async fn cross_site(options: &Options) -> Result<()> {
     let flags = ["--cors=http://a.example:80"];
     let results = compare_members(options, &flags, async |cluster| {
@@ -51,24 +51,24 @@ pub async fn cross_site(options: &Options) -> Result<()> {
             for content in ["text/plain", FORM.1, "multipart/form-data; boundary=x"] {
                 let headers = [("Content-Type", content), ("Origin", "http://evil.example")];
                 let status = post(cluster, &headers).await?;
-                ensure!(status == 403, "{content}: {status}");
+                ensure!(status == 403, "{content}: expected 403, got {status}");
             }
-            let refused = "mainstay_refused_total{limit=\"cross_site_write\"}";
-            let counted = metric(cluster.http_endpoint(0), refused).await?;
-            ensure!(counted == Some(3.0), "{refused} is {counted:?}");
+            let counter = "mainstay_refused_total{limit=\"cross_site_write\"}";
+            let value = metric(cluster.http_endpoint(0), counter).await?;
+            ensure!(value == Some(3.0), "{counter} is {value:?}");
         }
         Ok(results)
     })
     .await?;
-    ensure!(results == [200, 200], "{results:?}");
+    ensure!(results == [200, 200], "allowed writes got {results:?}");
     Ok(())
 }
 
 async fn post(cluster: &Cluster, headers: &[(&str, &str)]) -> Result<u16> {
     let length = PUT.len().to_string();
-    let mut all = vec![("Host", "a.example"), ("Content-Length", length.as_str())];
-    all.extend(headers.iter().filter(|(_, value)| !value.is_empty()));
+    let mut fields = vec![("Host", "a.example"), ("Content-Length", length.as_str())];
+    fields.extend(headers.iter().filter(|(_, value)| !value.is_empty()));
     let response =
-        send_with_exact_headers(cluster.http_endpoint(0), "POST", "/v3/kv/put", &all, PUT);
+        send_with_exact_headers(cluster.http_endpoint(0), "POST", "/v3/kv/put", &fields, PUT);
     Ok(response.await?.status)
 }

@@ -1,5 +1,5 @@
-//! A server may refuse a request before it has received the whole request. The rest of the request
-//! must not end the connection, because other calls use it.
+//! A server may refuse a request before it has received the whole request. When the rest of the request
+//! arrives, the server must not close the connection, because other calls use that connection.
 
 use anyhow::{Result, bail, ensure};
 
@@ -13,8 +13,8 @@ use crate::options::Options;
 /// An unknown method, which is refused before the message arrives.
 const UNKNOWN: &str = "/etcdserverpb.KV/Unknown";
 
-/// The number of concurrent refused requests, and of rounds on one connection. They exceed the
-/// default limits of the `h2` crate: 50 concurrent refused requests, and 1,024 in total.
+/// The number of concurrent refused requests, and of rounds on one connection. With these numbers, the test
+/// exceeds the default limits of the `h2` crate: 50 concurrent refused requests, and 1,024 in total.
 const CONCURRENT: u32 = 100;
 const ROUNDS: u32 = 25;
 
@@ -34,13 +34,13 @@ pub async fn refused_early(options: &Options) -> Result<()> {
                 client.send(DATA, END_STREAM, stream, &message).await?;
             }
         }
-        let last = ROUNDS * CONCURRENT * 2 + 1;
-        client.call(last, RANGE, &range()).await?;
-        client.send(DATA, END_STREAM, last, &[]).await?;
+        let last_stream = ROUNDS * CONCURRENT * 2 + 1;
+        client.call(last_stream, RANGE, &range()).await?;
+        client.send(DATA, END_STREAM, last_stream, &[]).await?;
         loop {
             let frame = client.receive().await?;
-            ensure!(frame.kind != GOAWAY, "{frame:?}");
-            if frame.kind == DATA && frame.stream == last {
+            ensure!(frame.kind != GOAWAY, "the connection ended: {frame:?}");
+            if frame.kind == DATA && frame.stream == last_stream {
                 return Ok(());
             }
         }

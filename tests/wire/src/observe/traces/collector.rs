@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 #[derive(Debug, Default)]
 pub struct Exported {
     pub spans: Vec<Span>,
-    /// The attributes of each resource; all must be equal.
+    /// The attributes of each resource. The test expects the same values in all resources.
     pub resources: Vec<BTreeMap<String, String>>,
 }
 
@@ -31,7 +31,7 @@ pub struct Exported {
 pub struct Collector {
     pub address: String,
     pub exported: Arc<Mutex<Exported>>,
-    serving: JoinHandle<()>,
+    server_task: JoinHandle<()>,
 }
 
 impl Collector {
@@ -40,24 +40,24 @@ impl Collector {
         let address = listener.local_addr()?.to_string();
         let exported = Arc::<Mutex<Exported>>::default();
         let service = TraceServiceServer::new(Service(exported.clone()));
-        let serving = tonic::transport::Server::builder()
+        let server = tonic::transport::Server::builder()
             .add_service(service)
             .serve_with_incoming(TcpListenerStream::new(listener));
-        let serving = tokio::spawn(async move {
+        let server_task = tokio::spawn(async move {
             // If the server fails, no spans arrive and the test reports that.
-            let _ = serving.await;
+            let _ = server.await;
         });
         Ok(Collector {
             address,
             exported,
-            serving,
+            server_task,
         })
     }
 }
 
 impl Drop for Collector {
     fn drop(&mut self) {
-        self.serving.abort();
+        self.server_task.abort();
     }
 }
 

@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::agent::bucket::connector::Connector;
 use crate::agent::bucket::{Access, connect};
 
-/// A text to look for in the first line of a request, and the body of the response to a request that has this text.
+/// A pattern and a response body. If the first line of a request contains the pattern, the server responds with the body.
 type Answer = (&'static str, &'static str);
 
 pub struct Cloud {
@@ -45,7 +45,7 @@ impl Cloud {
         self.requests.lock().clone()
     }
 
-    /// Stores an object. All requests go to this server.
+    /// Stores an object. All requests go to this server. Returns all requests that the server has received.
     pub async fn put(&self, destination: &Destination, access: &Access<'_>) -> Vec<String> {
         let redirect = Redirect {
             to: self.address,
@@ -64,8 +64,8 @@ pub async fn put(store: &dyn ObjectStore) {
 async fn respond(mut stream: TcpStream, answers: &[Answer], log: &Mutex<Vec<String>>) {
     let request = read(&mut stream).await;
     let line = request.lines().next().unwrap_or_default();
-    let known = answers.iter().find(|(part, _)| line.contains(part));
-    let body = known.map_or("", |(_, body)| body);
+    let answer = answers.iter().find(|(pattern, _)| line.contains(pattern));
+    let body = answer.map_or("", |(_, body)| body);
     let head = "HTTP/1.1 200 OK\r\nETag: \"a\"\r\nConnection: close";
     let response = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     log.lock().push(request);

@@ -1,4 +1,4 @@
-//! Deletes a backup whose file must be deleted too.
+//! Tests the deletion of a backup whose file must be deleted too.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -30,8 +30,8 @@ struct Jobs {
     erase: Option<&'static str>,
 }
 
-/// Reconciles the backup once, and returns the requests that change something. Each job has one pod with the status `pod`.
-async fn reconcile_once(jobs: Jobs, pod: Value) -> Vec<String> {
+/// Reconciles the backup once, and returns the requests that change something. Each job has one pod, which has the given status.
+async fn reconcile_once(jobs: Jobs, pod_status: Value) -> Vec<String> {
     let job = |name: &str, condition: Option<&str>| match condition {
         None => fake_api::failure(404, "NotFound", ""),
         Some(condition) => {
@@ -48,7 +48,9 @@ async fn reconcile_once(jobs: Jobs, pod: Value) -> Vec<String> {
             Some("jobs") if *method == Method::POST => (201, json!({"metadata": {}})),
             Some(name @ "nightly-take") => job(name, jobs.take),
             Some(name @ "nightly-erase") => job(name, jobs.erase),
-            Some("pods") => fake_api::list(vec![json!({"metadata": {"name": "p"}, "status": pod})]),
+            Some("pods") => fake_api::list(vec![
+                json!({"metadata": {"name": "p"}, "status": pod_status}),
+            ]),
             _ if path.contains("/mainstayclusters/") => fake_api::failure(404, "NotFound", ""),
             _ => (200, backup()),
         }
@@ -59,20 +61,20 @@ async fn reconcile_once(jobs: Jobs, pod: Value) -> Vec<String> {
         namespace: "n".to_owned(),
         name: "nightly".to_owned(),
     };
-    let after = reconcile(&context, &object_name).await.unwrap();
-    assert!(after.is_some());
+    let requeue_after = reconcile(&context, &object_name).await.unwrap();
+    assert!(requeue_after.is_some());
     requests.changes()
 }
 
 #[tokio::test]
 async fn the_status_says_why_the_file_still_exists() {
     let unscheduled = json!({"type": "PodScheduled", "status": "False", "message": "taint"});
-    let pod = json!({"conditions": [unscheduled]});
+    let pod_status = json!({"conditions": [unscheduled]});
     let jobs = Jobs {
         take: Some("Complete"),
         erase: Some("Suspended"),
     };
-    let changes = reconcile_once(jobs, pod).await;
+    let changes = reconcile_once(jobs, pod_status).await;
     let [status] = &changes[..] else {
         panic!("{changes:?}");
     };
@@ -88,9 +90,9 @@ async fn the_status_says_why_the_file_still_exists() {
 
 #[tokio::test]
 async fn a_failed_job_is_reported_and_repeated() {
-    let ended = json!({"terminated": {"exitCode": 1, "message": "access denied"}});
+    let exit_state = json!({"terminated": {"exitCode": 1, "message": "access denied"}});
     let agent = json!({
-        "name": "agent", "image": "i", "imageID": "", "ready": false, "restartCount": 0, "state": ended,
+        "name": "agent", "image": "i", "imageID": "", "ready": false, "restartCount": 0, "state": exit_state,
     });
     let jobs = Jobs {
         take: None,
@@ -101,7 +103,7 @@ async fn a_failed_job_is_reported_and_repeated() {
         panic!("{changes:?}");
     };
     assert!(
-        status.contains("agent ended with 1: access denied"),
+        status.contains("agent ended with exit code 1: access denied"),
         "{status}"
     );
     assert!(deletion.starts_with("DELETE "), "{deletion}");
@@ -111,11 +113,11 @@ async fn a_failed_job_is_reported_and_repeated() {
 /// The running job could store the file again after the file was deleted.
 #[tokio::test]
 async fn a_running_backup_is_stopped_before_its_file_is_deleted() {
-    let running = Jobs {
+    let jobs = Jobs {
         take: Some("Suspended"),
         erase: None,
     };
-    let changes = reconcile_once(running, json!({})).await;
+    let changes = reconcile_once(jobs, json!({})).await;
     let deletion = &changes[0];
     assert!(
         deletion.contains("/jobs/nightly-take") && deletion.contains("Foreground"),
@@ -126,6 +128,7 @@ async fn a_running_backup_is_stopped_before_its_file_is_deleted() {
         !changes.iter().any(|change| change.starts_with("POST ")),
         "{changes:?}"
     );
+    // When the job that takes the backup is gone, the operator creates the job that deletes the file.
     let changes = reconcile_once(Jobs::default(), json!({})).await;
     assert!(changes[0].starts_with("POST "), "{changes:?}");
 }

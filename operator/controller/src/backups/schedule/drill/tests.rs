@@ -1,4 +1,4 @@
-//! Tests when drills start, and how their results are compared.
+//! Tests when drills start, and how their results are compared with the backup.
 
 use serde_json::{Value, json};
 
@@ -29,22 +29,22 @@ fn drills_have_their_own_schedule_and_failed_ones_are_repeated() {
             "lastTransitionTime": "2026-02-01T00:30:00Z",
         }])
     };
-    let last = "2026-02-01T00:30:00Z";
+    let last_drill = "2026-02-01T00:30:00Z";
     let monthly = Calendar::parse("@monthly").unwrap();
-    for (status, next) in [
+    for (status, next_drill) in [
         (json!({}), "2026-02-01T00:00:00Z"),
-        (json!({"lastDrillAt": last}), "2026-03-01T00:00:00Z"),
+        (json!({"lastDrillAt": last_drill}), "2026-03-01T00:00:00Z"),
         (
-            json!({"lastDrillAt": last, "conditions": condition("True")}),
+            json!({"lastDrillAt": last_drill, "conditions": condition("True")}),
             "2026-03-01T00:00:00Z",
         ),
         (
-            json!({"lastDrillAt": last, "conditions": condition("False")}),
+            json!({"lastDrillAt": last_drill, "conditions": condition("False")}),
             "2026-02-01T06:30:00Z",
         ),
     ] {
         let due = due(&monthly, &schedule(status.clone()));
-        assert_eq!(due, Some(next.parse().unwrap()), "{status}");
+        assert_eq!(due, Some(next_drill.parse().unwrap()), "{status}");
     }
 }
 
@@ -70,7 +70,7 @@ async fn the_status_says_why_a_drill_does_not_start() {
     };
     let mut status = MainstayBackupScheduleStatus::default();
     let outcome = drills.reconcile(&mut status, Timestamp::now()).await;
-    let reason = outcome.unwrap().waits_for.unwrap();
+    let reason = outcome.unwrap().waiting_reason.unwrap();
     assert!(
         reason.contains("pod p cannot be scheduled: taint"),
         "{reason}"
@@ -79,13 +79,13 @@ async fn the_status_says_why_a_drill_does_not_start() {
 
 #[test]
 fn a_difference_from_the_backup_is_a_failed_drill() {
-    let known = |sha256: &str, revision, keys| MainstayBackupStatus {
+    let backup = |sha256: &str, revision, keys| MainstayBackupStatus {
         sha256: Some(sha256.to_owned()),
         revision,
         keys,
         ..MainstayBackupStatus::default()
     };
-    let mut found = RestoredSnapshot {
+    let mut snapshot = RestoredSnapshot {
         stored: StoredSnapshot {
             bytes: 100,
             sha256: "ab".to_owned(),
@@ -95,17 +95,17 @@ fn a_difference_from_the_backup_is_a_failed_drill() {
             revision: 7,
         }),
     };
-    assert_eq!(compare(&known("ab", Some(7), Some(3)), &found), Ok(()));
-    for (known, part) in [
-        (known("cd", Some(7), Some(3)), "SHA-256"),
-        (known("ab", Some(8), Some(3)), "revision"),
-        (known("ab", Some(7), Some(4)), "number of keys"),
+    assert_eq!(compare(&backup("ab", Some(7), Some(3)), &snapshot), Ok(()));
+    for (status, reason_part) in [
+        (backup("cd", Some(7), Some(3)), "SHA-256"),
+        (backup("ab", Some(8), Some(3)), "revision"),
+        (backup("ab", Some(7), Some(4)), "number of keys"),
     ] {
-        let reason = compare(&known, &found).unwrap_err();
-        assert!(reason.contains(part), "{reason}");
+        let reason = compare(&status, &snapshot).unwrap_err();
+        assert!(reason.contains(reason_part), "{reason}");
     }
-    // If the log of the container that restores cannot be read, only the checksum is compared.
-    found.restored = None;
-    assert_eq!(compare(&known("ab", Some(8), None), &found), Ok(()));
-    assert!(compare(&known("cd", None, None), &found).is_err());
+    // If the log of the restore cannot be read, only the checksum is compared.
+    snapshot.restored = None;
+    assert_eq!(compare(&backup("ab", Some(8), None), &snapshot), Ok(()));
+    assert!(compare(&backup("cd", None, None), &snapshot).is_err());
 }

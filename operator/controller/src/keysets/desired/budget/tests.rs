@@ -31,11 +31,11 @@ fn render(
     budget: &Arc<Budget>,
     namespace: &str,
     keys: &Value,
-    size: usize,
+    source_size: usize,
 ) -> Result<Arc<RenderedValues>, BudgetExceeded> {
     let mut reservation = budget.reserve(namespace);
-    reservation.add_source(size)?;
-    let desired = desired::render(&spec(keys), &sources(size), &mut reservation)?;
+    reservation.add_source(source_size)?;
+    let desired = desired::render(&spec(keys), &sources(source_size), &mut reservation)?;
     assert!(desired.is_complete(), "{desired:?}");
     Ok(reservation.finish(Arc::new(desired)))
 }
@@ -45,9 +45,10 @@ fn render_small_set(budget: &Arc<Budget>, namespace: &str) -> Arc<RenderedValues
     render(budget, namespace, &keys, 100).unwrap()
 }
 
-fn many(count: usize, template: &Value) -> Value {
+/// Returns `count` keys that differ only in their names.
+fn many_keys(count: usize, fields: &Value) -> Value {
     let keys = (0..count).map(|at| {
-        let mut key = template.clone();
+        let mut key = fields.clone();
         key["key"] = json!(format!("k{at}"));
         key
     });
@@ -56,7 +57,7 @@ fn many(count: usize, template: &Value) -> Value {
 
 #[test]
 fn a_set_over_its_limit_is_refused_and_others_are_not_affected() {
-    let multiplied = "{{ large }}".repeat(50);
+    let long_template = "{{ large }}".repeat(50);
     let cases = [
         (
             "one huge value",
@@ -65,12 +66,12 @@ fn a_set_over_its_limit_is_refused_and_others_are_not_affected() {
         ),
         (
             "many values of medium size",
-            many(1000, &json!({ "value": "x".repeat(8 * 1024) })),
+            many_keys(1000, &json!({ "value": "x".repeat(8 * 1024) })),
             1,
         ),
         (
             "an entry that many keys repeat",
-            many(
+            many_keys(
                 1000,
                 &json!({ "from": { "configMap": { "name": "m", "key": "large" } } }),
             ),
@@ -78,22 +79,22 @@ fn a_set_over_its_limit_is_refused_and_others_are_not_affected() {
         ),
         (
             "a template that repeats a large entry",
-            json!([{ "key": "a", "template": multiplied }]),
+            json!([{ "key": "a", "template": long_template }]),
             MIB / 10,
         ),
         (
             "many templates that repeat an entry",
-            many(1000, &json!({ "template": multiplied })),
+            many_keys(1000, &json!({ "template": long_template })),
             1000,
         ),
-        ("large objects", json!([]), 5 * MIB),
+        ("a ConfigMap that is too large", json!([]), 5 * MIB),
     ];
     let budget = Arc::new(Budget::default());
-    let before = render_small_set(&budget, "other");
-    for (what, keys, size) in cases {
-        let refused = render(&budget, "greedy", &keys, size).err();
-        assert_eq!(refused, Some(BudgetExceeded::Set(SET_BYTES_MAX)), "{what}");
-        assert!(before.values().is_some(), "{what}");
+    let other_set = render_small_set(&budget, "other");
+    for (what, keys, source_size) in cases {
+        let error = render(&budget, "greedy", &keys, source_size).err();
+        assert_eq!(error, Some(BudgetExceeded::Set(SET_BYTES_MAX)), "{what}");
+        assert!(other_set.values().is_some(), "{what}");
         render_small_set(&budget, "other");
         // The refused set uses no memory now, so the same namespace can have a smaller one.
         render_small_set(&budget, "greedy");
@@ -105,13 +106,13 @@ fn a_namespace_over_its_limit_is_refused_and_others_are_not_affected() {
     let budget = Arc::new(Budget::default());
     let keys = json!([{ "key": "a", "value": "x".repeat(MIB) }]);
     let mut rendered = Vec::new();
-    let refused = loop {
+    let error = loop {
         match render(&budget, "greedy", &keys, 1) {
-            Ok(more) => rendered.push(more),
-            Err(excess) => break excess,
+            Ok(values) => rendered.push(values),
+            Err(error) => break error,
         }
     };
-    assert_eq!(refused, BudgetExceeded::Namespace(NAMESPACE_BYTES_MAX));
+    assert_eq!(error, BudgetExceeded::Namespace(NAMESPACE_BYTES_MAX));
     // Each set needs a little more than 1 MiB, and the limit is 8 MiB.
     assert_eq!(rendered.len(), 7);
     render(&budget, "other", &keys, 1).unwrap();
@@ -131,7 +132,7 @@ fn unused_values_are_dropped_if_other_sets_need_the_memory() {
     let in_memory = |rendered: &Arc<RenderedValues>| rendered.cache.lock().values.is_some();
     assert!(!in_memory(&rendered[0]) && in_memory(&rendered[19]));
     // Values in use are never dropped, so there is no memory for another set.
-    let used: Vec<_> = rendered
+    let values_in_use: Vec<_> = rendered
         .iter()
         .filter_map(|rendered| rendered.values())
         .collect();
@@ -139,7 +140,7 @@ fn unused_values_are_dropped_if_other_sets_need_the_memory() {
         render(&budget, "late", &keys, 1).err(),
         Some(BudgetExceeded::All)
     );
-    drop(used);
+    drop(values_in_use);
     render(&budget, "late", &keys, 1).unwrap();
     drop(rendered);
     let usage = budget.usage.lock();

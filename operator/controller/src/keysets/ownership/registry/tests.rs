@@ -25,18 +25,20 @@ fn set(name: &str, prune: bool, managed: &[&str]) -> MainstayKeySet {
 }
 
 fn managed(registry: &Registry) -> Vec<Vec<String>> {
-    let sets = registry.namespace("n");
+    let sets = registry.sets_in_namespace("n");
     let managed = sets
         .iter()
         .map(|set| set.status.clone().unwrap_or_default().managed);
     managed.collect()
 }
 
-fn watch(registry: &mut Registry, set: &MainstayKeySet) -> bool {
+/// Returns whether the claims of the set have changed.
+fn record_watched(registry: &mut Registry, set: &MainstayKeySet) -> bool {
     registry.record_watched(object_name(set), Arc::new(set.clone()))
 }
 
-fn write(registry: &mut Registry, set: &MainstayKeySet) -> bool {
+/// Returns whether the claims of the set have changed.
+fn record_written(registry: &mut Registry, set: &MainstayKeySet) -> bool {
     registry.record_written(
         object_name(set),
         set,
@@ -48,23 +50,23 @@ fn write(registry: &mut Registry, set: &MainstayKeySet) -> bool {
 fn a_written_status_is_not_replaced_by_an_older_one_from_the_watch() {
     let mut registry = Registry::default();
     let (before, after) = (set("a", false, &[]), set("a", false, &["x"]));
-    assert!(watch(&mut registry, &before));
-    assert!(write(&mut registry, &after));
+    assert!(record_watched(&mut registry, &before));
+    assert!(record_written(&mut registry, &after));
     assert_eq!(managed(&registry), [["x"]]);
     // The watch delivers an older state.
-    assert!(!watch(&mut registry, &before));
+    assert!(!record_watched(&mut registry, &before));
     assert_eq!(managed(&registry), [["x"]]);
-    assert!(!watch(&mut registry, &after));
-    assert!(!write(&mut registry, &after));
+    assert!(!record_watched(&mut registry, &after));
+    assert!(!record_written(&mut registry, &after));
     // A newer spec is used even if the status is older.
     let mut newer = before.clone();
     newer.metadata.generation = Some(2);
     newer.spec.prune = true;
-    assert!(watch(&mut registry, &newer));
-    let sets = registry.namespace("n");
+    assert!(record_watched(&mut registry, &newer));
+    let sets = registry.sets_in_namespace("n");
     assert!(sets[0].spec.prune);
     assert_eq!(managed(&registry), [["x"]]);
-    assert!(registry.namespace("other").is_empty());
+    assert!(registry.sets_in_namespace("other").is_empty());
 }
 
 #[test]
@@ -72,8 +74,8 @@ fn removing_a_set_keeps_the_claims_of_a_new_set_with_the_same_name() {
     let mut registry = Registry::default();
     let (old, mut new) = (set("a", false, &["x"]), set("a", false, &["y"]));
     new.metadata.uid = Some("new".to_owned());
-    watch(&mut registry, &old);
-    assert!(write(&mut registry, &new));
+    record_watched(&mut registry, &old);
+    assert!(record_written(&mut registry, &new));
     assert_eq!(
         managed(&registry).len(),
         2,
@@ -93,16 +95,16 @@ fn a_set_written_during_a_list_request_is_not_reported_as_missing() {
         set("new", false, &["y"]),
         set("kept", false, &[]),
     );
-    write(&mut registry, &old);
-    watch(&mut registry, &kept);
+    record_written(&mut registry, &old);
+    record_watched(&mut registry, &kept);
     registry.begin_list();
-    write(&mut registry, &new);
+    record_written(&mut registry, &new);
     let missing = registry.missing(&[object_name(&kept)].into());
     let missing: Vec<String> = missing.iter().map(|set| object_name(&**set).name).collect();
     assert_eq!(
         missing,
         ["old"],
-        "the new set was written after the list began"
+        "the new set was written after the list request began"
     );
 }
 
@@ -123,8 +125,8 @@ enum Step {
     Write(usize),
     /// The watch delivers one event.
     Deliver,
-    /// Another client writes or deletes a key.
-    Other(usize, bool),
+    /// Another client writes (`true`) or deletes (`false`) a key.
+    OtherClient(usize, bool),
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -135,7 +137,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         set().prop_map(Step::Decide),
         set().prop_map(Step::Write),
         Just(Step::Deliver),
-        (0..KEYS.len(), any::<bool>()).prop_map(|(key, put)| Step::Other(key, put)),
+        (0..KEYS.len(), any::<bool>()).prop_map(|(key, put)| Step::OtherClient(key, put)),
     ];
     prop::collection::vec(step, 1..80)
 }
@@ -189,7 +191,7 @@ impl Simulation {
         let object = &mut self.objects[at];
         object.status.get_or_insert_default().managed = managed.into_iter().collect();
         self.events.push_back(object.clone());
-        write(&mut self.registry, &self.objects[at]);
+        record_written(&mut self.registry, &self.objects[at]);
     }
 
     fn put(&mut self, key: Bytes) {
@@ -206,7 +208,7 @@ impl Simulation {
         let desired = self.desired[at].clone();
         let before = self.managed(at);
         let difference = loop {
-            let sets = self.registry.namespace("n");
+            let sets = self.registry.sets_in_namespace("n");
             let difference = compare::compare(&Comparison {
                 prefix: "p/",
                 desired: &desired,
@@ -239,8 +241,8 @@ impl Simulation {
     ) -> bool {
         let mut done = BTreeSet::new();
         for change in &difference.changes {
-            let now = self.store.get(&change.key);
-            if now.map_or(0, |stored| stored.mod_revision) != change.expected_revision {
+            let current = self.store.get(&change.key);
+            if current.map_or(0, |stored| stored.mod_revision) != change.expected_revision {
                 continue;
             }
             done.insert(change.key.clone());
@@ -278,6 +280,7 @@ impl Simulation {
         true
     }
 
+    /// Returns `false` if the step deletes a key of an older set.
     fn step(&mut self, step: &Step) -> bool {
         match step {
             Step::Entries(at, keys) => {
@@ -291,7 +294,7 @@ impl Simulation {
                     .retain(|key, owner| owner != at || is_declared(key));
             }
             Step::Read(at) => {
-                write(&mut self.registry, &self.objects[*at]);
+                record_written(&mut self.registry, &self.objects[*at]);
                 self.phases[*at] = Phase::Read(self.store.clone());
             }
             Step::Decide(at) => match std::mem::take(&mut self.phases[*at]) {
@@ -306,15 +309,15 @@ impl Simulation {
             },
             Step::Deliver => {
                 if let Some(set) = self.events.pop_front() {
-                    watch(&mut self.registry, &set);
+                    record_watched(&mut self.registry, &set);
                 }
             }
-            Step::Other(key, true) => {
+            Step::OtherClient(key, true) => {
                 let key = Bytes::from_static(KEYS[*key].as_bytes());
                 self.owners.remove(&key);
                 self.put(key);
             }
-            Step::Other(key, false) => {
+            Step::OtherClient(key, false) => {
                 self.store.remove(KEYS[*key].as_bytes());
                 self.owners.remove(KEYS[*key].as_bytes());
             }
@@ -348,7 +351,7 @@ proptest! {
     }
 }
 
-/// A former bug: the younger set saw a key that the older set had just written, and the younger set deleted it.
+/// A former bug: the younger set deleted a key that the older set had just written.
 #[test]
 fn a_younger_set_does_not_delete_a_new_key_of_an_older_one() {
     let mut simulation = Simulation::new();
@@ -357,10 +360,10 @@ fn a_younger_set_does_not_delete_a_new_key_of_an_older_one() {
         simulation.step(&Step::Deliver);
         simulation.step(&Step::Read(set));
         simulation.step(&Step::Decide(set));
-        assert!(simulation.step(&Step::Write(set)), "{set}");
+        assert!(simulation.step(&Step::Write(set)), "set {set}");
     }
     assert!(simulation.store.contains_key(&b"a"[..]));
-    let sets = simulation.registry.namespace("n");
+    let sets = simulation.registry.sets_in_namespace("n");
     let claims = Claims::of(&simulation.objects[1], sets.iter().map(|set| &**set));
     assert_eq!(claims.of_key(b"p/a"), Claim::Older("s0"));
 }
@@ -372,7 +375,7 @@ fn an_announced_key_is_written_by_the_next_reconcile() {
     let mut simulation = Simulation::new();
     let mut steps = vec![Step::Deliver; SETS.len()];
     steps.extend([
-        Step::Other(0, true),
+        Step::OtherClient(0, true),
         Step::Read(1),
         Step::Decide(1),
         Step::Entries(0, [true, false, false]),

@@ -145,8 +145,8 @@ fn a_refused_key_stays_managed_only_if_it_was_managed_before() {
         &["old", "same", "gone"],
         &[("old", "x"), ("same", "3"), ("gone", "4")],
     );
-    let all = ["new", "old", "same", "gone"].map(bytes);
-    case.refused = all.into();
+    let all_keys = ["new", "old", "same", "gone"].map(bytes);
+    case.refused = all_keys.into();
     let difference = case.compare();
     assert_eq!(describe(&difference), [""; 0]);
     assert_eq!(difference.refused, ["gone", "new", "old"].map(bytes).into());
@@ -165,7 +165,7 @@ const SETS: usize = 3;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// A set declares those of `KEYS` for which `keys` is true. Each value contains `version` and the index of the set.
+    /// A set declares `KEYS[i]` if `keys[i]` is true. Each value contains `version` and the index of the set.
     Declare {
         set: usize,
         keys: Vec<bool>,
@@ -174,8 +174,8 @@ enum Step {
     /// A source of a set's values, such as a ConfigMap, disappears (`complete` is false) or appears again.
     Complete { set: usize, complete: bool },
     /// Another client writes or deletes a key.
-    Other { key: usize, put: bool },
-    /// A reconcile of a set, in which the operator crashes after it has written `changes` changes.
+    ForeignWrite { key: usize, put: bool },
+    /// A reconcile of a set. `changes` is the number of changes that the operator can write before it crashes.
     Reconcile { set: usize, changes: usize },
 }
 
@@ -190,7 +190,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
             .prop_map(|(set, keys, version)| Step::Declare { set, keys, version }),
         (set.clone(), any::<bool>()).prop_map(|(set, complete)| Step::Complete { set, complete }),
         (0..KEYS.len() + UNDECLARED_KEYS.len(), any::<bool>())
-            .prop_map(|(key, put)| Step::Other { key, put }),
+            .prop_map(|(key, put)| Step::ForeignWrite { key, put }),
         (set, 0..8_usize).prop_map(|(set, changes)| Step::Reconcile { set, changes }),
     ];
     prop::collection::vec(step, 1..60)
@@ -265,11 +265,11 @@ impl Simulation {
         self.sets[at].managed = difference.managed.clone();
         let mut done = BTreeSet::new();
         for change in difference.changes.iter().take(limit) {
-            let now = self
+            let current_revision = self
                 .store
                 .get(&change.key)
                 .map_or(0, |stored| stored.mod_revision);
-            assert_eq!(now, change.expected_revision);
+            assert_eq!(current_revision, change.expected_revision);
             let key = String::from_utf8(change.key.to_vec()).unwrap();
             match &change.value {
                 Some(value) => {
@@ -308,7 +308,7 @@ impl Simulation {
                     .collect();
             }
             Step::Complete { set, complete } => self.sets[*set].incomplete = !complete,
-            Step::Other { key, put } => {
+            Step::ForeignWrite { key, put } => {
                 let key = KEYS.iter().chain(&UNDECLARED_KEYS).nth(*key).unwrap();
                 match put {
                     true => self.put(key, bytes("foreign")),
@@ -328,13 +328,13 @@ proptest! {
     #[test]
     fn the_keys_converge_to_the_declared_ones(steps in steps(), pruning_set in prop::option::of(0..SETS)) {
         let mut simulation = Simulation::new(pruning_set);
-        let mut foreign = BTreeMap::new();
+        let mut foreign_keys = BTreeMap::new();
         for step in &steps {
             simulation.step(step);
-            if let Step::Other { key, put } = step
+            if let Step::ForeignWrite { key, put } = step
                 && let Some(key) = key.checked_sub(KEYS.len())
             {
-                foreign.insert(UNDECLARED_KEYS[key], *put);
+                foreign_keys.insert(UNDECLARED_KEYS[key], *put);
             }
         }
         simulation.sets.iter_mut().for_each(|set| set.incomplete = false);
@@ -354,7 +354,7 @@ proptest! {
                 (value, _) => prop_assert_eq!(found, value, "{}", key),
             }
         }
-        for (key, put) in foreign {
+        for (key, put) in foreign_keys {
             let found = simulation.store.contains_key(key.as_bytes());
             prop_assert_eq!(found, put && pruning_set.is_none(), "{}", key);
         }

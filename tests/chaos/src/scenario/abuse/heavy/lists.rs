@@ -1,4 +1,4 @@
-//! Requests with responses of 100 MiB. Some clients read them, others do not.
+//! Requests with responses of 100 MiB. Some clients read the responses, others do not.
 
 use anyhow::{Context, bail};
 use mainstay_proto::etcdserverpb as pb;
@@ -14,7 +14,7 @@ use crate::scenario::abuse::{
     wire::{DEFAULT_WINDOW_BYTES, Http2, read_all},
 };
 
-/// Concurrent lists, over all members.
+/// How many clients request a list of keys at the same time. The clients are spread over all members.
 pub const CONCURRENCY: usize = 6;
 
 fn request() -> pb::RangeRequest {

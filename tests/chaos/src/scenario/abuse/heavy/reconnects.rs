@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Each client must get its response within this time.
-const RESPONSE_MAX: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Each client opens a connection with a full TLS handshake and reads a key.
 pub async fn run(target: Target) -> anyhow::Result<usize> {
@@ -22,8 +22,8 @@ pub async fn run(target: Target) -> anyhow::Result<usize> {
     for client in 0..target.scale(1000, 5000) {
         let target = target.clone();
         clients.spawn(async move {
-            let read = timeout(RESPONSE_MAX, connect_and_read(&target, client)).await;
-            read.with_context(|| format!("no response within {RESPONSE_MAX:?}"))?
+            let read = timeout(RESPONSE_TIMEOUT, connect_and_read(&target, client)).await;
+            read.with_context(|| format!("no response within {RESPONSE_TIMEOUT:?}"))?
         });
     }
     let mut served = 0;

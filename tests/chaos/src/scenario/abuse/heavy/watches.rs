@@ -20,20 +20,20 @@ use crate::{
 
 /// Half of the watches start at the first revision, half at the current one.
 pub async fn run(target: Target) -> anyhow::Result<usize> {
-    let mut held = Vec::new();
+    let mut streams = Vec::new();
     for client in 0..target.scale(60, 600) {
         let connection = Http2::with_window(target.port(client), DEFAULT_WINDOW_BYTES).await?;
         let headers = [GRPC, TRAILERS, ("token", target.token.to_str()?)];
-        let message = create(i64::from(client.is_multiple_of(2)));
+        let message = create_watch_message(i64::from(client.is_multiple_of(2)));
         let path = "/etcdserverpb.Watch/Watch";
-        held.push(connection.post(path, &headers, message, false).await?);
+        streams.push(connection.post(path, &headers, message, false).await?);
     }
     puts::write(&target, CONCURRENCY, KEYS).await?;
     sleep(hold_time(&target)).await;
-    Ok(held.len())
+    Ok(streams.len())
 }
 
-fn create(start_revision: i64) -> Bytes {
+fn create_watch_message(start_revision: i64) -> Bytes {
     let (key, range_end) = range_of(PREFIX);
     let create = pb::WatchCreateRequest {
         key,

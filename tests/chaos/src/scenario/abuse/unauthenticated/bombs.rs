@@ -28,13 +28,13 @@ const NAME_BYTES: usize = (2 << 20) - 64;
 
 const HEADERS: &[(&str, &str)] = &[GRPC, TRAILERS, GZIP];
 
-fn txn() -> anyhow::Result<(Endpoint, Bytes)> {
+fn txn_bomb() -> anyhow::Result<(Endpoint, Bytes)> {
     compressed("KV/Txn", &EMPTY_OPERATION.repeat(OPERATIONS))
 }
 
 /// A compressed login with a huge user name. A login is the only request that a member must decode for
 /// unauthenticated clients.
-fn log_in() -> anyhow::Result<(Endpoint, Bytes)> {
+fn login_bomb() -> anyhow::Result<(Endpoint, Bytes)> {
     let (name, password) = ("a".repeat(NAME_BYTES), "wrong".into());
     let request = pb::AuthenticateRequest { name, password };
     compressed("Auth/Authenticate", &request.encode_to_vec())
@@ -51,9 +51,9 @@ fn compressed(method: &str, content: &[u8]) -> anyhow::Result<(Endpoint, Bytes)>
 /// Each stream sends its message and stays open.
 pub async fn send_on_open_streams(target: Target) -> anyhow::Result<usize> {
     let (connections, streams) = (target.scale(3, 20), target.scale(30, 200));
-    let (endpoint, request) = txn()?;
+    let (endpoint, request) = txn_bomb()?;
     let txns = hold_streams(&target, connections, streams, endpoint, request);
-    let (endpoint, request) = log_in()?;
+    let (endpoint, request) = login_bomb()?;
     let logins = hold_streams(&target, connections, streams, endpoint, request);
     let (txns, logins) = tokio::join!(txns, logins);
     Ok(txns + logins)
@@ -61,10 +61,10 @@ pub async fn send_on_open_streams(target: Target) -> anyhow::Result<usize> {
 
 /// Sends complete requests, one after the other.
 pub async fn send_complete(target: Target) -> anyhow::Result<usize> {
-    let (endpoint, request) = txn()?;
+    let (endpoint, request) = txn_bomb()?;
     let txns = repeat(&target, 8, 10_000, endpoint, move |_| request.clone());
     // Only a few logins, because each may add a line to the member's log.
-    let (endpoint, request) = log_in()?;
+    let (endpoint, request) = login_bomb()?;
     let logins = repeat(&target, 4, 10, endpoint, move |_| request.clone());
     let (txns, logins) = tokio::join!(txns, logins);
     Ok(txns + logins)

@@ -14,7 +14,7 @@ use crate::scenario::abuse::{
     wire::dial_at,
 };
 
-/// More connections than a member keeps open.
+/// This number is above a member's limit of open connections.
 const CONNECTIONS: usize = 21_000;
 
 /// File descriptors that this process keeps for other purposes.
@@ -35,19 +35,19 @@ pub async fn baseline(target: Target) -> anyhow::Result<usize> {
 /// Opens many idle connections, all to the same member. They are divided equally between its client port, its
 /// TLS port and its metrics port.
 pub async fn run(target: Target) -> anyhow::Result<usize> {
-    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let files = usize::try_from(files.saturating_sub(SPARE_FILES))?;
+    let file_limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let usable_files = usize::try_from(file_limit.saturating_sub(SPARE_FILES))?;
     let port = target.ports[0];
     let addresses = [[127, 0, 0, 1], TLS_ADDRESS, METRICS_ADDRESS].map(Ipv4Addr::from);
-    let (mut opening, mut held) = (JoinSet::new(), Vec::new());
+    let (mut attempts, mut held) = (JoinSet::new(), Vec::new());
     let open = async {
-        for number in 0..CONNECTIONS.min(files) {
-            opening.spawn(dial_at(addresses[number % addresses.len()], port));
-            if opening.len() >= CONCURRENCY {
-                held.extend(opening.join_next().await);
+        for number in 0..CONNECTIONS.min(usable_files) {
+            attempts.spawn(dial_at(addresses[number % addresses.len()], port));
+            if attempts.len() >= CONCURRENCY {
+                held.extend(attempts.join_next().await);
             }
         }
-        while let Some(opened) = opening.join_next().await {
+        while let Some(opened) = attempts.join_next().await {
             held.push(opened);
         }
     };

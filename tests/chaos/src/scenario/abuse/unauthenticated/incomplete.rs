@@ -52,7 +52,7 @@ pub async fn send_json(target: Target) -> anyhow::Result<usize> {
     Ok(http1 + http2)
 }
 
-/// As many short requests on each connection as a member accepts.
+/// Starts short requests on each connection until the member accepts no more.
 pub async fn send_short_json(target: Target) -> anyhow::Result<usize> {
     let text = Bytes::from([&b"{\"name\":\""[..], &vec![b'a'; SHORT_JSON_PART]].concat());
     let connections = target.scale(2, 10);
@@ -67,11 +67,11 @@ pub async fn send_http1(target: Target) -> anyhow::Result<usize> {
     let head = head.freeze();
     let complete = b"GET /health HTTP/1.1\r\nHost: member\r\n\r\n";
     let after_complete = Bytes::from([&complete[..], &head].concat());
-    let (first, later) = tokio::join!(
+    let (in_first_request, in_second_request) = tokio::join!(
         hold_connections(&target, target.scale(500, 2500), head),
         hold_connections(&target, target.scale(1000, 5000), after_complete),
     );
-    Ok(first + later)
+    Ok(in_first_request + in_second_request)
 }
 
 /// HTTP/2 headers without the last CONTINUATION frame.
@@ -87,11 +87,11 @@ pub async fn send_http2(target: Target) -> anyhow::Result<usize> {
 
 /// Websockets that send a part of their first message.
 pub async fn send_websockets(target: Target) -> anyhow::Result<usize> {
-    let mut first = BytesMut::from(OPEN_WEBSOCKET);
+    let mut bytes = BytesMut::from(OPEN_WEBSOCKET);
     // A text frame with a 16-bit length and a mask of zeros.
-    first.put_slice(&[0x81, 0x80 | 126]);
-    first.put_u16(16_000);
-    first.put_bytes(0, 4);
-    first.put_bytes(b'a', 15_000);
-    Ok(hold_connections(&target, target.scale(1000, 5000), first.freeze()).await)
+    bytes.put_slice(&[0x81, 0x80 | 126]);
+    bytes.put_u16(16_000);
+    bytes.put_bytes(0, 4);
+    bytes.put_bytes(b'a', 15_000);
+    Ok(hold_connections(&target, target.scale(1000, 5000), bytes.freeze()).await)
 }

@@ -1,4 +1,4 @@
-//! Logins with wrong passwords. To verify one password costs a member about 100 ms of CPU time.
+//! Logins with wrong passwords. A member needs about 100 ms of CPU time to verify one password.
 
 use mainstay_proto::etcdserverpb as pb;
 use prost::Message;

@@ -13,13 +13,13 @@ use crate::scenario::abuse::test_cluster::{Target, log_in};
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The time limit of a login.
-const LOGIN_MAX: Duration = Duration::from_secs(5);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub async fn run(target: Target) -> anyhow::Result<usize> {
     let (connections, watch) = (target.scale(20, 200), grpc("Watch/Watch"));
     tokio::select! {
-        held = hold_streams(&target, connections, 600, watch, Bytes::new()) => Ok(held),
-        failed = log_in_repeatedly(&target) => failed,
+        stream_count = hold_streams(&target, connections, 600, watch, Bytes::new()) => Ok(stream_count),
+        failure = log_in_repeatedly(&target) => failure,
     }
 }
 
@@ -27,7 +27,7 @@ pub async fn run(target: Target) -> anyhow::Result<usize> {
 async fn log_in_repeatedly(target: &Target) -> anyhow::Result<usize> {
     loop {
         for connection in target.connect()? {
-            let logged_in = timeout(LOGIN_MAX, log_in(&connection)).await;
+            let logged_in = timeout(LOGIN_TIMEOUT, log_in(&connection)).await;
             logged_in
                 .context("a login timed out")?
                 .context("a login failed")?;

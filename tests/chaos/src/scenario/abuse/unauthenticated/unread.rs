@@ -1,4 +1,4 @@
-//! Requests that need no authentication, by clients that do not read the responses.
+//! Clients send requests that need no authentication, and do not read the responses.
 
 use bytes::BytesMut;
 use tokio::{task::JoinSet, time::sleep};
@@ -19,7 +19,7 @@ const PAGES: [&str; 4] = ["/metrics", "/debug/vars", "/member?watch=true", "/hea
 /// gRPC reflection requests: list all services, and describe `etcdserverpb.KV`.
 const REFLECTION_REQUESTS: [&[u8]; 2] = [b"\x3a\x01*", b"\x22\x0fetcdserverpb.KV"];
 
-/// Requests pages on streams with a flow-control window of zero, so that the member cannot send the pages.
+/// Asks for pages on streams with a flow-control window of zero, so that the member cannot send the pages.
 pub async fn request_pages(target: Target) -> anyhow::Result<usize> {
     let streams = target.scale(200, 1000);
     let mut clients = JoinSet::new();
@@ -42,8 +42,8 @@ pub async fn request_pages(target: Target) -> anyhow::Result<usize> {
     Ok(held.iter().map(Vec::len).sum())
 }
 
-/// Requests for unknown methods. The error response contains text from the request. It consists of
-/// headers only, so flow control does not limit it.
+/// Calls an unknown method. The error response contains text from the request. Flow control does not
+/// limit this response, because it consists of headers only.
 pub async fn request_errors(target: Target) -> anyhow::Result<usize> {
     let header = header_block_for(&format!("/etcdserverpb.KV/{}", "a".repeat(1000)));
     let mut requests = BytesMut::from(PREFACE);

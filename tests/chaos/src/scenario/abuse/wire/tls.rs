@@ -11,11 +11,11 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::{super::test_cluster::TLS_ADDRESS, dial_at};
 
-/// A client configuration that trusts one authority. Session resumption is disabled, so that every
+/// A client configuration that trusts one CA. Session resumption is disabled, so that every
 /// connection needs a full handshake.
-pub fn trusting(authority: &str) -> anyhow::Result<Arc<ClientConfig>> {
+pub fn client_config(ca_pem: &str) -> anyhow::Result<Arc<ClientConfig>> {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_slice(authority.as_bytes())?)?;
+    roots.add(CertificateDer::from_pem_slice(ca_pem.as_bytes())?)?;
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?

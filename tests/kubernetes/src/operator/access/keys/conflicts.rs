@@ -8,7 +8,7 @@ use crate::objects::core_object;
 use crate::operator::cluster::Cluster;
 use crate::operator::etcdctl::Etcdctl;
 
-/// With `prune`, the operator deletes all keys under the prefix that the set does not declare.
+/// With `prune`, the operator deletes every key under the set's prefix, except the keys that the set declares.
 pub fn check_prune(cluster: &Cluster) -> Result<()> {
     let etcdctl = Etcdctl::open(cluster)?;
     etcdctl.put("prune/before", "1")?;

@@ -25,30 +25,30 @@ pub fn check(cluster: &Cluster) -> Result<()> {
         let rules = prefixes.map(|prefix| json!({"access": "ReadWrite", "prefix": prefix}));
         role.apply(json!({"permissions": rules.collect::<Vec<_>>()}))
     };
-    let scoped = cluster.key_set("scoped");
-    scoped.apply(spec_with_user("tenant/a/", &["x"]))?;
-    scoped.wait_not_ready("UserMissing", "tenant")?;
+    let allowed_set = cluster.key_set("scoped");
+    allowed_set.apply(spec_with_user("tenant/a/", &["x"]))?;
+    allowed_set.wait_not_ready("UserMissing", "tenant")?;
     allow(&["tenant/a/"])?;
     user.apply(json!({"roles": ["tenant"], "certificate": {"secretName": "tenant-tls"}}))?;
-    scoped.wait_ready()?;
+    allowed_set.wait_ready()?;
     root.expect_value("tenant/a/x", "declared")?;
-    let denied = cluster.key_set("denied");
+    let denied_set = cluster.key_set("denied");
     let mut spec = spec_with_user("tenant/b/", &["x"]);
     spec["prune"] = json!(true);
-    denied.apply(spec)?;
-    denied.wait_not_ready("PermissionDenied", "tenant/b/")?;
+    denied_set.apply(spec)?;
+    denied_set.wait_not_ready("PermissionDenied", "tenant/b/")?;
     root.expect_value("tenant/b/x", "of another")?;
-    let without_user = cluster.key_set("without-user");
-    without_user.apply(keys_spec("tenant/a/", &["y"], "1"))?;
-    without_user.wait_not_ready("UserRequired", "spec.user")?;
-    without_user.delete()?;
+    let set_without_user = cluster.key_set("without-user");
+    set_without_user.apply(keys_spec("tenant/a/", &["y"], "1"))?;
+    set_without_user.wait_not_ready("UserRequired", "spec.user")?;
+    set_without_user.delete()?;
     check_permission_for_some_keys(cluster, &root, &role)?;
     allow(&["tenant/a/", "tenant/b/"])?;
-    denied.wait_ready()?;
+    denied_set.wait_ready()?;
     root.expect_value("tenant/b/x", "declared")?;
     root.put("tenant/b/stray", "1")?;
     root.wait_value("tenant/b/stray", None)?;
-    denied.delete()?;
+    denied_set.delete()?;
     root.wait_value("tenant/b/x", None)?;
     // A set whose user was deleted cannot delete its keys. After a while the operator deletes only the
     // MainstayKeySet, and an event says that the keys remain.
@@ -61,8 +61,8 @@ pub fn check(cluster: &Cluster) -> Result<()> {
     role.delete()
 }
 
-/// The user may write only one of three keys. The operator writes this key, and names the others in
-/// the condition until the user may write them.
+/// The user may write only one of three keys. The operator writes this key. The condition `Ready` lists
+/// the other two keys until the user gets permission to write them.
 fn check_permission_for_some_keys(
     cluster: &Cluster,
     root: &Etcdctl,
@@ -76,21 +76,22 @@ fn check_permission_for_some_keys(
         ]}))
     };
     allow("key", "tenant/c/x")?;
-    let partly = cluster.key_set("partly");
-    partly.apply(spec_with_user("tenant/c/", &["w", "x", "y"]))?;
-    partly.wait_not_ready("PermissionDenied", "w; y: ")?;
+    let set = cluster.key_set("partly");
+    set.apply(spec_with_user("tenant/c/", &["w", "x", "y"]))?;
+    set.wait_not_ready("PermissionDenied", "w; y: ")?;
     root.expect_value("tenant/c/x", "declared")?;
     root.put("tenant/c/x", "by another")?;
     root.wait_value("tenant/c/x", Some("declared"))?;
-    // `managed` contains only the key that the operator could write.
-    partly.wait_until("the status has one drift and one managed key", |object| {
+    // `status.managed` contains only the key that the operator could write.
+    set.wait_until("the status has one drift and one managed key", |object| {
         let status = &object["status"];
         status["drifts"] == 1 && status["inSync"] == 1 && status["managed"] == json!(["x"])
     })?;
     allow("prefix", "tenant/c/")?;
-    partly.wait_ready()?;
+    set.wait_ready()?;
     root.expect_value("tenant/c/y", "declared")?;
-    let drifts = partly.drifts()?;
-    ensure!(drifts == 1, "keys without permission count as drift");
-    partly.delete()
+    let drifts = set.drifts()?;
+    // The keys that the user was not allowed to write must not count as drift.
+    ensure!(drifts == 1, "expected one drift, but got {drifts}");
+    set.delete()
 }

@@ -35,12 +35,12 @@ fn apply_config_map(cluster: &Cluster, name: &str, data: Value) -> Result<()> {
     cluster.kubectl.apply(&[map])
 }
 
-/// Returns the status of the set `web`. Returns an error unless the set has `keys` keys and no drift.
-fn check_status(cluster: &Cluster, keys: usize) -> Result<Value> {
+/// Returns the status of the set `web`. Returns an error unless the set has `key_count` keys and no drift.
+fn check_status(cluster: &Cluster, key_count: usize) -> Result<Value> {
     let web = cluster.key_set("web");
     let status = web.get()?["status"].clone();
     ensure!(
-        status["keys"] == keys && status["inSync"] == keys && web.drifts()? == 0,
+        status["keys"] == key_count && status["inSync"] == key_count && web.drifts()? == 0,
         "{status:#}"
     );
     Ok(status)
@@ -54,7 +54,7 @@ pub fn check_all_sources(cluster: &Cluster) -> Result<()> {
     cluster.kubectl.apply(&[password])?;
     apply_config_map(cluster, "web", json!({"color": "red", "shape": "round"}))?;
     let took = cluster.key_set("web").apply_and_wait(web_spec())?;
-    times::record("create a key set to ready", took);
+    times::record("create a key set until it is ready", took);
     for (key, value) in [
         ("web/inline", "plain"),
         ("web/bytes", "mainstay"),
@@ -78,7 +78,7 @@ pub fn change_sources(cluster: &Cluster) -> Result<()> {
     let since = Instant::now();
     apply_config_map(cluster, "web", json!({"color": "blue", "size": "small"}))?;
     etcdctl.wait_value("apps/web/one", Some("blue"))?;
-    times::record("ConfigMap changed to key changed", since.elapsed());
+    times::record("change a ConfigMap until its key changes", since.elapsed());
     etcdctl.wait_value("apps/web/url", Some("h.example:2379/BLUE"))?;
     etcdctl.wait_value("apps/web/flags/size", Some("small"))?;
     etcdctl.wait_value("apps/web/flags/shape", None)?;
@@ -115,14 +115,14 @@ pub fn check_suspended_set(cluster: &Cluster) -> Result<()> {
 /// The status reports a missing cluster, a missing ConfigMap or entry, and an invalid template. When the
 /// user has corrected the ConfigMap or the template, the operator writes the keys.
 pub fn check_late_sources(cluster: &Cluster) -> Result<()> {
-    let lost = cluster.key_set("lost");
+    let orphan_set = cluster.key_set("lost");
     let mut spec = keys_spec("x/", &["a"], "1");
     spec["cluster"] = json!("nowhere");
-    lost.apply(spec)?;
-    lost.wait_not_ready("ClusterMissing", "nowhere")?;
-    lost.delete()?;
+    orphan_set.apply(spec)?;
+    orphan_set.wait_not_ready("ClusterMissing", "nowhere")?;
+    orphan_set.delete()?;
     let etcdctl = Etcdctl::open(cluster)?;
-    let late = cluster.key_set("late");
+    let set = cluster.key_set("late");
     let spec = |template: &str| {
         json!({"prefix": "late/", "keys": [
             {"key": "known", "value": "1"},
@@ -130,20 +130,20 @@ pub fn check_late_sources(cluster: &Cluster) -> Result<()> {
             {"key": "made", "template": template},
         ]})
     };
-    late.apply(spec("{{ nobody }}"))?;
-    late.wait_not_ready("SourceMissing", "ConfigMap late is missing")?;
+    set.apply(spec("{{ nobody }}"))?;
+    set.wait_not_ready("SourceMissing", "ConfigMap late is missing")?;
     etcdctl.expect_value("late/known", "1")?;
     apply_config_map(cluster, "late", json!({"other": "x"}))?;
-    late.wait_not_ready("SourceMissing", "no entry entry")?;
+    set.wait_not_ready("SourceMissing", "no entry entry")?;
     apply_config_map(cluster, "late", json!({"entry": "created later"}))?;
-    late.wait_not_ready("TemplateFailed", "nobody")?;
+    set.wait_not_ready("TemplateFailed", "nobody")?;
     etcdctl.expect_value("late/later", "created later")?;
-    late.apply_and_wait(spec("{{ 1 + 1 }}"))?;
+    set.apply_and_wait(spec("{{ 1 + 1 }}"))?;
     etcdctl.expect_value("late/made", "2")?;
     // If a source is deleted, the keys remain.
     cluster.kubectl.run("delete configmap late")?;
-    late.wait_not_ready("SourceMissing", "late")?;
+    set.wait_not_ready("SourceMissing", "late")?;
     etcdctl.expect_value("late/later", "created later")?;
-    late.delete()?;
+    set.delete()?;
     etcdctl.wait_value("late/later", None)
 }

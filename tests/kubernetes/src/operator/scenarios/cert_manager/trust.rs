@@ -27,9 +27,9 @@ const LEAVES: [(&str, &str); 4] = [
 pub struct TrustMonitor<'a> {
     cluster: &'a Cluster,
     members: Members<'a>,
-    /// The CA of each certificate that cert-manager has issued.
+    /// Maps each certificate that cert-manager has issued to its CA.
     issuers: BTreeMap<String, String>,
-    /// The CAs that were in use when this value was created.
+    /// The CAs that were in use when this monitor was created.
     old_cas: BTreeSet<String>,
     /// The certificates that the members used when they were last asked.
     previous: CertificatesByPod,
@@ -54,23 +54,23 @@ impl<'a> TrustMonitor<'a> {
     pub fn wait_replaced(&mut self, count: usize) -> Result<()> {
         wait_until("members use the latest certificates", LIMIT, || {
             let expected = self.read_secrets()?;
-            let now = self.members.loaded_certificates();
-            self.check(&now)?;
-            self.previous = now;
-            let used = |expected| all_members_use(&self.previous, count, &expected);
-            Ok(expected.is_some_and(used))
+            let current = self.members.loaded_certificates();
+            self.check(&current)?;
+            self.previous = current;
+            let are_in_use = |expected| all_members_use(&self.previous, count, &expected);
+            Ok(expected.is_some_and(are_in_use))
         })
         .map(drop)
     }
 
-    /// True if a member trusts a CA that was in use when this value was created.
+    /// True if a member trusts a CA that was in use when this monitor was created.
     pub fn is_old_ca_trusted(&self) -> bool {
-        let mut members = self.previous.values().flatten();
-        members.any(|loaded| loaded.role == "trusted" && self.old_cas.contains(&loaded.fingerprint))
+        let mut in_use = self.previous.values().flatten();
+        in_use.any(|loaded| loaded.role == "trusted" && self.old_cas.contains(&loaded.fingerprint))
     }
 
-    /// Returns the certificates and CAs that the members must use, or `None` while the operator has not
-    /// copied all certificates from cert-manager's Secrets into its own.
+    /// Returns the certificates and CAs that the members must use, or `None` until the operator has
+    /// copied all certificates from cert-manager's Secrets into the operator's Secrets.
     fn read_secrets(&mut self) -> Result<Option<BTreeSet<LoadedCertificate>>> {
         let secrets = self.cluster.all("secrets");
         let list = self.cluster.kubectl.json(&secrets)?;
@@ -99,13 +99,13 @@ impl<'a> TrustMonitor<'a> {
     /// trust an old CA until no member uses a certificate from it. One observation cannot prove this,
     /// because the members respond at different times. So this function compares two consecutive
     /// observations.
-    fn check(&self, now: &CertificatesByPod) -> Result<()> {
+    fn check(&self, current: &CertificatesByPod) -> Result<()> {
         for ca in self.cas_of(&self.previous) {
             if !self.old_cas.contains(ca) {
-                expect_trusted(now, ca)?;
+                expect_trusted(current, ca)?;
             }
         }
-        for ca in self.cas_of(now) {
+        for ca in self.cas_of(current) {
             if self.old_cas.contains(ca) {
                 expect_trusted(&self.previous, ca)?;
             }
