@@ -59,16 +59,16 @@ pub(crate) fn all(
     let generation = generation(view, decision);
     rows.drain(..)
         .map(|(kind, state)| to_condition(view, kind, state, generation))
-        .map(|condition| keep_during_step_without_status(view, decision, condition))
+        .map(|condition| keep_old_condition_if_no_activity(view, decision, condition))
         .collect()
 }
 
 /// Keeps the old condition if the decision has no activity (see `step_without_status`) and the new condition would say that
 /// all work is done. Often several steps belong together, and the cluster must not become ready between them.
 ///
-/// Also keeps the old condition if it explains why there is no quorum, for example because a recovery is in progress. Without
-/// an activity, the new condition would say that the cluster has not been formed yet.
-fn keep_during_step_without_status(
+/// Without an activity, the new condition can also wrongly say that the cluster has not been formed yet. This happens if
+/// there is no quorum, for example during a recovery. The function keeps the old condition in that case too.
+fn keep_old_condition_if_no_activity(
     view: &ClusterView<'_>,
     decision: Option<&Decision>,
     new: Condition,
@@ -273,8 +273,8 @@ fn tls(view: &ClusterView<'_>) -> ConditionState {
     )
 }
 
-/// Returns how many days before the expiry of a certificate the condition warns, and the advice for the user. `None` if the
-/// operator renews the certificates.
+/// Returns a number of days, and advice for the user. The condition warns if a certificate expires within that many days.
+/// `None` if the operator renews the certificates.
 fn expiry_warning(view: &ClusterView<'_>) -> Option<(u32, &'static str)> {
     let spec = &view.observed.spec;
     match spec.tls.source {

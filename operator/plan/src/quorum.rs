@@ -102,8 +102,8 @@ fn only_removed_members(view: &ClusterView<'_>) -> Option<String> {
         .collect();
     (!names.is_empty()).then(|| {
         format!(
-            "the volumes of {} have the data of removed members, which cannot start again, and no voter has a volume. \
-             The operator changes nothing. Restore a backup into a new cluster",
+            "no voter has a volume. These pods have the data of a removed member: {}. A removed member cannot start \
+             again. The operator changes nothing. Restore a backup into a new cluster",
             names.join(", ")
         )
     })

@@ -73,11 +73,14 @@ impl StepResults {
         count
     }
 
-    /// Forgets earlier failures, because the planner wants no step now. Keeps two kinds: a failure to enlarge a volume, and
-    /// postponed `Part` objects, which may still differ from the spec.
+    /// Records that the planner wants no step. Forgets the last failure, unless a volume could not grow. Secrets are no
+    /// longer postponed. Other objects stay postponed, because they may still differ from the spec.
     pub fn record_idle(&mut self) {
-        self.failure
-            .take_if(|failure| failure.reason != Reason::GrowthRefused);
+        let can_forget = |failure: &mut Problem| failure.reason != Reason::GrowthRefused;
+        if self.failure.take_if(can_forget).is_some() {
+            // Otherwise the failed attempts would count as successful ones.
+            self.last = None;
+        }
         self.postponed
             .retain(|(objects, _)| matches!(objects, ObjectGroup::Part(_)));
     }
@@ -91,5 +94,24 @@ fn reverted_write_problem(objects: ObjectGroup) -> Problem {
     Problem {
         reason: Reason::ApplyFailed,
         message,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::step::Part;
+
+    #[test]
+    fn forgotten_failures_do_not_count_as_repetitions() {
+        let (mut results, step) = (StepResults::default(), Step::Apply(vec![Part::Workload]));
+        let failure = Problem {
+            reason: Reason::ApplyFailed,
+            message: String::new(),
+        };
+        assert_eq!(results.record(&step, Err(failure.clone())), 1);
+        assert_eq!(results.record(&step, Err(failure)), 2);
+        results.record_idle();
+        assert_eq!(results.record(&step, Ok(())), 1);
     }
 }

@@ -1,7 +1,7 @@
 //! Parses `http://host:port`, as etcd reads the URLs of members.
 //!
-//! Any text before the port is accepted as a host. Host names in private networks can contain
-//! underscores or end with a number. The URL rules of browsers are too strict for these names.
+//! Almost any text before the port is accepted as a host. Host names in private networks can contain underscores or end with
+//! a number. The URL rules of browsers are too strict for these names.
 
 use std::net::IpAddr;
 
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_text_before_the_port_is_a_host() {
+    fn unusual_host_names_are_accepted() {
         for (url, tls, host, port) in [
             ("http://10.0.0.1:2380", false, "10.0.0.1", Some(2380)),
             ("https://a.example:443/", true, "a.example", Some(443)),

@@ -137,7 +137,7 @@ impl SteadyWriters {
 
     /// How many puts the writers have sent, up to the last acknowledged put of each writer.
     #[must_use]
-    pub fn count(&self) -> u64 {
+    pub fn put_count(&self) -> u64 {
         let writers = self.acknowledged.iter();
         writers.map(|last| last.load(Ordering::Relaxed)).sum()
     }

@@ -167,7 +167,7 @@ normalise! {
     LeaseRevokeResponse |_it, _ids| {}
     LeaseKeepAliveResponse |it, ids| { it.id = ids.lease(it.id); }
     // The list is ordered by remaining time, which differs slightly between servers. So the list is
-    // compared as a set here. A script checks the order, with leases whose TTLs are very different.
+    // compared as a set here. A case of the suite `script` checks the order, with leases whose TTLs are very different.
     LeaseLeasesResponse |it, ids| {
         it.leases.iter_mut().for_each(|lease| lease.id = ids.lease(lease.id));
         it.leases.sort_by_key(|lease| lease.id);

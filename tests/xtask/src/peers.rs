@@ -182,6 +182,7 @@ fn build(name: &str, package: &str, module: &Path, folder: &Path) -> Result<()> 
     let mut command = Command::new("nice");
     command
         .args([
+            "-n19",
             "go",
             "build",
             "-trimpath",

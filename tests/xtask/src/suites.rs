@@ -41,17 +41,17 @@ pub const SUITES: &[Suite] = &[
     local("fmt", 1, "cargo fmt --all --check -- --color never"),
     // The first build also compiles RocksDB and all other dependencies.
     local("build", 60, "cargo test --locked --workspace --no-run"),
-    local(
-        "clippy",
-        15,
-        "cargo clippy --locked --workspace --all-targets -- -D warnings",
-    ),
     // Needs no peers, so it runs while they are being built.
     local(
         "tests",
         12,
         "cargo test --locked --workspace --no-fail-fast && \
          cargo run --quiet --package mainstay-tidy",
+    ),
+    local(
+        "clippy",
+        15,
+        "cargo clippy --locked --workspace --all-targets -- -D warnings",
     ),
     // This suite must run after the suite `tests`, because `tests` overwrites the server with a build that is not optimised.
     //

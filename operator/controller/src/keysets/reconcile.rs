@@ -283,7 +283,7 @@ impl Reconciler<'_> {
         };
         let is_new_reason = reason(&memory.status) != reason(&status);
         self.write_status(memory, status).await?;
-        if is_new_reason && !ready_state.ready && !is_requested(ready_state) {
+        if is_new_reason && !ready_state.ready && !is_suspended_or_deleting(ready_state) {
             self.publish_event(true, ready_state.reason, ready_state.message.clone())
                 .await;
         }
@@ -307,7 +307,7 @@ impl Reconciler<'_> {
         ] {
             family.get_or_create(self.object_name).set(value);
         }
-        let ready = (!is_requested(ready_state)).then_some(ready_state.ready);
+        let ready = (!is_suspended_or_deleting(ready_state)).then_some(ready_state.ready);
         metrics.set_declared_ready(KIND, self.object_name, ready);
     }
 
@@ -339,7 +339,7 @@ impl Reconciler<'_> {
 }
 
 /// Whether a person has requested this state, by suspending or deleting the set. Such a state causes no warning or alert.
-fn is_requested(ready_state: &ReadyState) -> bool {
+fn is_suspended_or_deleting(ready_state: &ReadyState) -> bool {
     let requested = [KeySetReason::Suspended, KeySetReason::Deleting];
     requested
         .iter()

@@ -40,7 +40,7 @@ const TIMED_OUT_VALUE: &[u8] = b"timed-out";
 const FLOOD_PUTS: usize = 50_000;
 const FLOOD_CONNECTIONS: usize = 10;
 
-/// How much the first flood may increase the member's memory: for 20,000 waiting requests of 1 KiB, the
+/// How much the first flood may increase the member's memory. The member must store 20,000 waiting requests of 1 KiB, the
 /// responses to the other 30,000, and the HTTP/2 state of all requests.
 const FLOOD_MEMORY_MAX: u64 = 768 << 20;
 
@@ -75,8 +75,8 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Compares the leader's CPU time with two followers and with one. Both measurements have the same duration
-/// and load.
+/// Measures the leader's CPU time twice: first while both followers run, then while one is dead. Both measurements have the
+/// same duration and load.
 async fn measure_dead_follower(
     cluster: &mut Cluster,
     pool: &ValuePool,
@@ -94,12 +94,12 @@ async fn measure_dead_follower(
         if followers == 1 {
             cluster.members[(leader + 1) % 3].kill()?;
         }
-        let (cpu, puts) = (process::cpu_time(pid)?, steady_writers.count());
+        let (cpu, puts) = (process::cpu_time(pid)?, steady_writers.put_count());
         let started = Instant::now();
         sleep(Duration::from_secs(seconds)).await;
         let cpu = process::cpu_time(pid)? - cpu;
         let millicores = cpu.as_millis() as u64 * 1000 / started.elapsed().as_millis() as u64;
-        let puts = steady_writers.count() - puts;
+        let puts = steady_writers.put_count() - puts;
         println!("leader with {followers} followers: {millicores} millicores during {puts} puts");
         measurements.push(millicores);
     }

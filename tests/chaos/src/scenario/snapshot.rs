@@ -115,10 +115,10 @@ impl Run {
         self.wait_log_compacted(last_entry).await?;
         let result = self.kill_while_receiving(megabytes).await;
         tally.outcome("the receiver is killed while it gets a snapshot", result);
-        let writes_before = steady_writers.count();
+        let writes_before = steady_writers.put_count();
         let result = self.catch_up().await;
         tally.outcome("the receiver then installs a snapshot", result);
-        let progress = check_progress(writes_before, steady_writers.count());
+        let progress = check_progress(writes_before, steady_writers.put_count());
         tally.outcome("writes continued while the receiver caught up", progress);
         tally.outcome("the leader used little memory", memory.finish());
         steady_writers.stop().await?;

@@ -19,13 +19,13 @@ pub fn run(tally: &mut Tally, kubectl: &Kubectl) {
     let cluster = Cluster::new(kubectl, "guarded");
     let created = tally.case("create a cluster and enable authentication", || {
         let took = cluster.apply_and_wait(1, &json!({}))?;
-        times::record("create a cluster to 1/1 ready", took);
+        times::record("create a cluster, until 1/1 are ready", took);
         // Users can be created before authentication is enabled.
         users::create_user_before_auth(&cluster)?;
         cluster.set_password("guarded-root", "root's own")?;
         let auth = json!({"rootSecret": {"name": "guarded-root"}});
         let took = cluster.apply_and_wait(1, &json!({"auth": auth}))?;
-        times::record("enable authentication to 1/1 ready", took);
+        times::record("enable authentication, until 1/1 are ready", took);
         users::check_user_after_auth(&cluster)
     });
     if created.is_none() {

@@ -146,7 +146,7 @@ fn restore_from_volume(test: &BackupTest) -> Result<()> {
     times::record("complete a backup to a volume", since.elapsed());
     check_status(&status, &test.content)?;
     let took = cluster.wait_ready(3)?;
-    times::record("restore from a volume to 3/3 ready", took);
+    times::record("restore from a volume, until 3/3 are ready", took);
     test.content.compare(&Content::read(&cluster)?)?;
     content::expect_compacted(&cluster, test.content.revision)?;
     content::put(&cluster, "new key", "after the restore")?;
@@ -262,7 +262,7 @@ fn restore_from_bucket(test: &BackupTest) -> Result<()> {
     expect_not_formed(&cluster)?;
     kubectl.apply(&[s3::secret(&authority)])?;
     let took = cluster.wait_ready(1)?;
-    times::record("restore from a bucket to 1/1 ready", took);
+    times::record("restore from a bucket, until 1/1 are ready", took);
     test.content.compare(&Content::read(&cluster)?)?;
     cluster.delete()
 }

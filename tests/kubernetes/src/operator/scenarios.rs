@@ -60,7 +60,7 @@ pub fn run_core(tally: &mut Tally, cluster: &Cluster, scope: TestScope) -> Optio
 fn create_with_load(tally: &mut Tally, cluster: &Cluster) -> Option<Load> {
     tally.case("create a cluster with three members", || {
         let took = cluster.apply_and_wait(3, &json!({}))?;
-        times::record("create a cluster to 3/3 ready", took);
+        times::record("create a cluster, until 3/3 are ready", took);
         members::check_one_leader(cluster)
     })?;
     tally.case("clients write through the Service", || {

@@ -34,7 +34,8 @@ fn retained_volumes_are_adopted_with_their_data() {
     assert!(applied_entries(&world).iter().min() >= applied.iter().min());
     let adds_member = steps.iter().any(|step| step.starts_with("add learner"));
     assert!(!adds_member, "a member was added again: {steps:#?}");
-    // The operator refreshes the pods, so the members need not wait until the kubelet updates their files by itself.
+    // The operator makes the kubelet update the intent files immediately. Otherwise the members would wait for the kubelet's
+    // next periodic update.
     let refresh = "refresh pods [0, 1, 2]".to_owned();
     assert!(steps.contains(&refresh), "{steps:#?}");
 }
@@ -109,7 +110,7 @@ fn volumes_of_removed_members_are_not_adopted() {
 #[test]
 fn a_removed_member_does_not_count_for_the_quorum() {
     for (lost_volumes, expected) in [
-        (&[1, 2][..], "db-0 have the data of removed members"),
+        (&[1, 2][..], "the data of a removed member: db-0."),
         (&[1][..], "1 of 2 voters have their data"),
     ] {
         let mut world = running_cluster(3);
@@ -197,7 +198,7 @@ fn a_new_cluster_is_formed_on_empty_volumes() {
 }
 
 #[test]
-fn volumes_of_a_cluster_with_another_name_are_refused() {
+fn volumes_of_a_cluster_from_another_namespace_are_refused() {
     let mut world = running_cluster(3);
     world.create_again();
     world.cluster.namespace = "elsewhere".to_owned();

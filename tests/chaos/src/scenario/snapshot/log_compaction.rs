@@ -16,9 +16,9 @@ impl Run {
         mut steady_writers: SteadyWriters,
     ) -> anyhow::Result<()> {
         for _ in 0..KILLS {
-            let before = steady_writers.count();
+            let before = steady_writers.put_count();
             self.wait_next_compaction().await?;
-            check_progress(before, steady_writers.count())?;
+            check_progress(before, steady_writers.put_count())?;
             let mut members = self.cluster.members.iter_mut();
             members.try_for_each(Member::kill)?;
             self.cluster.heal()?;

@@ -69,7 +69,7 @@ pub fn adopt_volumes(kubectl: &Kubectl) -> Result<()> {
     let mut spec = when_deleted("Retain");
     spec["bootstrap"] = json!({"adoptVolumes": true});
     let took = cluster.apply_and_wait(3, &spec)?;
-    times::record("adopt three volumes to 3/3 ready", took);
+    times::record("adopt three volumes, until 3/3 are ready", took);
     expect_unchanged(&cluster, &id, &before)?;
 
     let pods = cluster.pods()?;

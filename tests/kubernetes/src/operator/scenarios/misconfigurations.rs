@@ -156,7 +156,10 @@ pub fn correct_misconfigurations(kubectl: &Kubectl) -> Result<()> {
     }
     for case in &cases {
         let took = case.cluster.wait_ready(1)?;
-        times::record(&format!("{} corrected to 1/1 ready", case.reason), took);
+        times::record(
+            &format!("{} corrected, until 1/1 are ready", case.reason),
+            took,
+        );
     }
     let [classless, ..] = cases.as_slice() else {
         bail!("there are no misconfigured clusters");
@@ -185,7 +188,10 @@ pub fn check_user_secrets(kubectl: &Kubectl) -> Result<()> {
     let expected = ["given-root", "create it with password"];
     cluster.wait_condition("Degraded", "SecretMissing", &expected)?;
     cluster.set_password("given-root", "first")?;
-    times::record("Secrets created to 3/3 ready", cluster.wait_ready(3)?);
+    times::record(
+        "Secrets created, until 3/3 are ready",
+        cluster.wait_ready(3)?,
+    );
     auth::check_auth_enforced(&cluster, "given-nobody", "given-operator", "first")?;
     certificates::replace_issuer(&cluster, &old, &new)?;
     auth::change_root_password(&cluster, "given-nobody", "first")?;
@@ -213,7 +219,7 @@ pub fn exceed_quota(kubectl: &Kubectl) -> Result<()> {
         let object = cluster.get()?;
         Ok(is_current(&object) && is_ready(&object))
     })?;
-    times::record("quota raised to 3/3 ready", took);
+    times::record("quota raised, until 3/3 are ready", took);
     times::add(format!("successful writes meanwhile: {written}"));
     etcdctl.put("one-more", &large)?;
     check_hashes(&cluster, &etcdctl)?;

@@ -71,7 +71,10 @@ pub fn lose_pods(cluster: &Cluster) -> Result<()> {
     }
     cluster.patch(&json!({"replicas": 3}))?;
     cluster.kubectl.run(&format!("uncordon {NAME}"))?;
-    times::record("node available again to 3/3 ready", cluster.wait_ready(3)?);
+    times::record(
+        "node available again, until 3/3 are ready",
+        cluster.wait_ready(3)?,
+    );
     etcdctl.expect_value("kept", "through the loss of pods")?;
     etcdctl.put("kept", "and written again")
 }
@@ -101,7 +104,7 @@ pub fn lose_volumes(cluster: &Cluster) -> Result<()> {
     })?;
     times::record("recovery requested to first write", writable_after);
     cluster.wait_ready(3)?;
-    times::record("recovery requested to 3/3 ready", since.elapsed());
+    times::record("recovery requested, until 3/3 are ready", since.elapsed());
     etcdctl.expect_value("kept", "by the survivor")?;
     // The operator counts the recovery, so the same annotation does not start another one.
     let new_count = cluster.get()?["status"]["recoveries"].to_string();

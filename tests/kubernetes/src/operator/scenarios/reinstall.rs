@@ -29,7 +29,7 @@ pub fn reinstall(cluster: &Cluster, release: &Release) -> Result<()> {
     check_permissions(cluster)?;
     let team_cluster = Cluster::in_namespace(kubectl, TEAM, "db");
     let took = team_cluster.apply_and_wait(1, &json!({}))?;
-    let what = "operator for one namespace: create a cluster to 1/1 ready";
+    let what = "operator for one namespace: create a cluster, until 1/1 are ready";
     times::record(what, took);
     // The operator does not manage the namespace of this cluster now, so it must not continue the deletion.
     let is_unchanged = is_ready(&cluster_to_delete.get()?);

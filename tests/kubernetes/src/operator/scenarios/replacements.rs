@@ -20,12 +20,12 @@ pub fn run(kubectl: &Kubectl) -> Result<()> {
     cluster.apply_and_wait(3, &json!({}))?;
     let etcdctl = Etcdctl::open(&cluster)?;
     let took = replace_follower(&cluster, |_, id| remove(&etcdctl, id))?;
-    times::record("member removed with etcdctl to 3/3 ready", took);
+    times::record("member removed with etcdctl, until 3/3 are ready", took);
     // This alarm blocks all writes and makes the pods of all members unready.
     let took = replace_follower(&cluster, |_, id| {
         raise_corrupt_alarm(&cluster, u64::from_str_radix(id, 16)?)
     })?;
-    times::record("member corrupt to 3/3 ready", took);
+    times::record("member corrupt, until 3/3 are ready", took);
     etcdctl.put("written", "after both replacements")?;
     cluster.delete()
 }

@@ -111,8 +111,7 @@ fn a_set_written_during_a_list_request_is_not_reported_as_missing() {
 const KEYS: [&str; 3] = ["a", "b", "c"];
 /// Name and `prune`. The first set is the oldest.
 const SETS: [(&str, bool); 3] = [("s0", false), ("s1", true), ("s2", false)];
-/// All sets write the same value. So a key that one set wrote already has the right value for every
-/// other set.
+/// All sets write the same value. So after one set has written a key, the key has the right value for all other sets too.
 const VALUE: Bytes = Bytes::from_static(b"v");
 
 #[derive(Clone, Debug)]
@@ -182,16 +181,16 @@ impl Simulation {
         }
     }
 
-    fn managed(&self, at: usize) -> BTreeSet<String> {
-        let status = self.objects[at].status.clone().unwrap_or_default();
+    fn managed(&self, set_index: usize) -> BTreeSet<String> {
+        let status = self.objects[set_index].status.clone().unwrap_or_default();
         status.managed.into_iter().collect()
     }
 
-    fn write_status(&mut self, at: usize, managed: BTreeSet<String>) {
-        let object = &mut self.objects[at];
+    fn write_status(&mut self, set_index: usize, managed: BTreeSet<String>) {
+        let object = &mut self.objects[set_index];
         object.status.get_or_insert_default().managed = managed.into_iter().collect();
         self.events.push_back(object.clone());
-        record_written(&mut self.registry, &self.objects[at]);
+        record_written(&mut self.registry, &self.objects[set_index]);
     }
 
     fn put(&mut self, key: Bytes) {
@@ -204,9 +203,9 @@ impl Simulation {
         self.store.insert(key, stored);
     }
 
-    fn decide(&mut self, at: usize, store: &StoredKeys) {
-        let desired = self.desired[at].clone();
-        let before = self.managed(at);
+    fn decide(&mut self, set_index: usize, store: &StoredKeys) {
+        let desired = self.desired[set_index].clone();
+        let before = self.managed(set_index);
         let difference = loop {
             let sets = self.registry.sets_in_namespace("n");
             let difference = compare::compare(&Comparison {
@@ -214,28 +213,31 @@ impl Simulation {
                 desired: &desired,
                 complete: true,
                 managed: &before,
-                unwritten: &self.unwritten[at],
-                prune: self.objects[at].spec.prune,
-                claims: &Claims::of(&self.objects[at], sets.iter().map(|set| &**set)),
+                unwritten: &self.unwritten[set_index],
+                prune: self.objects[set_index].spec.prune,
+                claims: &Claims::of(&self.objects[set_index], sets.iter().map(|set| &**set)),
                 contested: &BTreeSet::new(),
                 refused: &BTreeSet::new(),
                 store,
             });
-            let known = self.managed(at);
+            let known = self.managed(set_index);
             if difference.managed.is_subset(&known) {
                 break difference;
             }
             let new = difference.managed.difference(&known).cloned();
-            self.unwritten[at].extend(new);
-            self.write_status(at, known.union(&difference.managed).cloned().collect());
+            self.unwritten[set_index].extend(new);
+            self.write_status(
+                set_index,
+                known.union(&difference.managed).cloned().collect(),
+            );
         };
-        self.phases[at] = Phase::Decided(difference, desired);
+        self.phases[set_index] = Phase::Decided(difference, desired);
     }
 
     /// Writes the changes that are not outdated. Returns `false` if this deletes a key of an older set.
     fn write_keys(
         &mut self,
-        at: usize,
+        set_index: usize,
         difference: &Difference,
         desired: &BTreeMap<String, Bytes>,
     ) -> bool {
@@ -251,7 +253,8 @@ impl Simulation {
             } else {
                 self.store.remove(&change.key);
                 let owner = self.owners.remove(&change.key);
-                if owner.is_some_and(|owner| owner < at) {
+                // Older sets have lower indices.
+                if owner.is_some_and(|owner| owner < set_index) {
                     return false;
                 }
             }
@@ -271,41 +274,43 @@ impl Simulation {
             let is_own = !failed.contains(&key[..])
                 && !conflicts.contains(std::str::from_utf8(&key).unwrap());
             if is_own && self.store.contains_key(&key) {
-                self.owners.insert(key, at);
+                self.owners.insert(key, set_index);
             }
         }
         let managed = compare::managed_after(difference, &done);
-        self.unwritten[at].retain(|key| managed.contains(key) && !done.contains(key.as_bytes()));
-        self.write_status(at, managed);
+        self.unwritten[set_index]
+            .retain(|key| managed.contains(key) && !done.contains(key.as_bytes()));
+        self.write_status(set_index, managed);
         true
     }
 
     /// Returns `false` if the step deletes a key of an older set.
     fn step(&mut self, step: &Step) -> bool {
         match step {
-            Step::Entries(at, keys) => {
+            Step::Entries(set_index, keys) => {
                 let keys = KEYS.iter().zip(keys).filter(|(_, is_present)| **is_present);
-                self.desired[*at] = keys.map(|(key, _)| ((*key).to_owned(), VALUE)).collect();
-                let desired = &self.desired[*at];
+                self.desired[*set_index] =
+                    keys.map(|(key, _)| ((*key).to_owned(), VALUE)).collect();
+                let desired = &self.desired[*set_index];
                 // A set does not own a key that it no longer declares.
                 let is_declared =
                     |key: &Bytes| desired.keys().any(|desired| desired.as_bytes() == key);
                 self.owners
-                    .retain(|key, owner| owner != at || is_declared(key));
+                    .retain(|key, owner| owner != set_index || is_declared(key));
             }
-            Step::Read(at) => {
-                record_written(&mut self.registry, &self.objects[*at]);
-                self.phases[*at] = Phase::Read(self.store.clone());
+            Step::Read(set_index) => {
+                record_written(&mut self.registry, &self.objects[*set_index]);
+                self.phases[*set_index] = Phase::Read(self.store.clone());
             }
-            Step::Decide(at) => match std::mem::take(&mut self.phases[*at]) {
-                Phase::Read(store) => self.decide(*at, &store),
-                other => self.phases[*at] = other,
+            Step::Decide(set_index) => match std::mem::take(&mut self.phases[*set_index]) {
+                Phase::Read(store) => self.decide(*set_index, &store),
+                other => self.phases[*set_index] = other,
             },
-            Step::Write(at) => match std::mem::take(&mut self.phases[*at]) {
+            Step::Write(set_index) => match std::mem::take(&mut self.phases[*set_index]) {
                 Phase::Decided(difference, desired) => {
-                    return self.write_keys(*at, &difference, &desired);
+                    return self.write_keys(*set_index, &difference, &desired);
                 }
-                other => self.phases[*at] = other,
+                other => self.phases[*set_index] = other,
             },
             Step::Deliver => {
                 if let Some(set) = self.events.pop_front() {
@@ -345,8 +350,8 @@ proptest! {
     #[test]
     fn no_key_of_an_older_set_is_deleted(steps in steps()) {
         let mut simulation = Simulation::new();
-        for (at, step) in steps.iter().enumerate() {
-            prop_assert!(simulation.step(step), "step {} deletes a key of an older set", at);
+        for (step_number, step) in steps.iter().enumerate() {
+            prop_assert!(simulation.step(step), "step {} deletes a key of an older set", step_number);
         }
     }
 }
