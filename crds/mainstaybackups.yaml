@@ -67,8 +67,8 @@ spec:
                         type: string
                       credentialsSecret:
                         description: |-
-                          Secret with the key `accessKey`, an access key of the storage account, or `sasToken`, a shared access
-                          signature. If left out, the pod uses its own identity: Microsoft Entra Workload ID or the managed identity
+                          Secret with the key `accessKey` (an access key of the storage account) or `sasToken` (a shared access
+                          signature). If left out, the pod uses its own identity: Microsoft Entra Workload ID or the managed identity
                           of the node.
                         nullable: true
                         properties:

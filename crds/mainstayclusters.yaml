@@ -138,8 +138,8 @@ spec:
                                     type: string
                                   credentialsSecret:
                                     description: |-
-                                      Secret with the key `accessKey`, an access key of the storage account, or `sasToken`, a shared access
-                                      signature. If left out, the pod uses its own identity: Microsoft Entra Workload ID or the managed identity
+                                      Secret with the key `accessKey` (an access key of the storage account) or `sasToken` (a shared access
+                                      signature). If left out, the pod uses its own identity: Microsoft Entra Workload ID or the managed identity
                                       of the node.
                                     nullable: true
                                     properties:
@@ -661,7 +661,7 @@ spec:
                     - name
                     x-kubernetes-list-type: map
                     x-kubernetes-validations:
-                    - message: 'env must not set POD_NAME, ETCD_* or MAINSTAY_*: the operator configures the server. Use server.extraArgs for its flags'
+                    - message: 'env must not set POD_NAME, ETCD_* or MAINSTAY_*: the operator configures the server. Use server.extraArgs for the server''s flags'
                       rule: self.all(v, v.name != 'POD_NAME' && !v.name.startsWith('ETCD_') && !v.name.startsWith('MAINSTAY_'))
                   labels:
                     additionalProperties:
@@ -847,8 +847,8 @@ spec:
                   failedMember:
                     default: Automatic
                     description: |-
-                      Replace a member and its volume after it has failed for `replaceAfterSeconds`, if the others have a quorum. A
-                      member whose volume is lost is replaced immediately. Default: `Automatic`.
+                      What to do when a member has failed for the time in `replaceAfterSeconds`. `Automatic` replaces the member and its volume,
+                      if the other members have a quorum. A member whose volume is lost is replaced immediately. Default: `Automatic`.
                     enum:
                     - Automatic
                     - Manual
@@ -866,8 +866,8 @@ spec:
                     default: Manual
                     description: |-
                       What to do when a majority of the volumes is lost. `Manual` waits for the annotation
-                      `mainstay.dev/recover-quorum`. `Automatic` forms a new cluster from the most advanced survivor; writes that only
-                      the lost members had are lost. Default: `Manual`.
+                      `mainstay.dev/recover-quorum`. `Automatic` forms a new cluster from the most advanced survivor. A write is lost
+                      if only the lost members had it. Default: `Manual`.
                     enum:
                     - Automatic
                     - Manual
@@ -1675,7 +1675,7 @@ spec:
                     x-kubernetes-validations:
                     - message: loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer
                       rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
-                    - message: Kubernetes cannot change the class of a load balancer. Set type to ClusterIP first, which releases its address, then to LoadBalancer with the new class
+                    - message: Kubernetes cannot change the class of a load balancer. First set `type` to ClusterIP, which releases the address of the load balancer. Then set `type` to LoadBalancer with the new class
                       rule: 'self.type != ''LoadBalancer'' || oldSelf.type != ''LoadBalancer'' || (has(self.loadBalancerClass) ? self.loadBalancerClass : '''') == (has(oldSelf.loadBalancerClass) ? oldSelf.loadBalancerClass : '''')'
                   leader:
                     default:
@@ -1724,7 +1724,7 @@ spec:
                     x-kubernetes-validations:
                     - message: loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer
                       rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
-                    - message: Kubernetes cannot change the class of a load balancer. Set type to ClusterIP first, which releases its address, then to LoadBalancer with the new class
+                    - message: Kubernetes cannot change the class of a load balancer. First set `type` to ClusterIP, which releases the address of the load balancer. Then set `type` to LoadBalancer with the new class
                       rule: 'self.type != ''LoadBalancer'' || oldSelf.type != ''LoadBalancer'' || (has(self.loadBalancerClass) ? self.loadBalancerClass : '''') == (has(oldSelf.loadBalancerClass) ? oldSelf.loadBalancerClass : '''')'
                 type: object
               storage:
@@ -1769,8 +1769,8 @@ spec:
                   size:
                     default: 8Gi
                     description: |-
-                      Size of each volume: an integer with Ki, Mi, Gi, Ti, k, M, G or T. Default: 8Gi. You can increase it if the
-                      storage class allows it, but not reduce it.
+                      Size of each volume: an integer with Ki, Mi, Gi, Ti, k, M, G or T. Default: 8Gi. You can increase the size if the
+                      storage class allows that. You cannot reduce the size.
                     maxLength: 20
                     pattern: ^[1-9][0-9]*(Ki|Mi|Gi|Ti|k|M|G|T)?$
                     type: string
@@ -1779,8 +1779,8 @@ spec:
                       rule: quantity(self).compareTo(quantity(oldSelf)) >= 0
                   storageClassName:
                     description: |-
-                      Storage class of the volumes. Default: the default class of the Kubernetes cluster. It cannot be changed after
-                      the cluster has formed.
+                      Storage class of the volumes. Default: the default class of the Kubernetes cluster. This field cannot be changed after
+                      the Mainstay cluster has formed.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -1983,7 +1983,7 @@ spec:
               rule: (has(self.bootstrap) && has(self.bootstrap.restoreFrom)) == (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.restoreFrom)) && (!has(self.bootstrap) || !has(self.bootstrap.restoreFrom) || self.bootstrap.restoreFrom == oldSelf.bootstrap.restoreFrom)
             - message: without spec.auth every client with a certificate may read and write all keys. To disable authentication, set auth.enabled to false; then auth can be removed
               rule: has(self.auth) || !has(oldSelf.auth) || !oldSelf.auth.enabled
-            - message: 'quota must be below the size of the volumes: a full volume stops its member, a full quota only rejects writes'
+            - message: 'quota must be below the size of the volumes: a full volume stops its member, but an exceeded quota only blocks writes'
               rule: '!has(self.quota) || quantity(self.quota).compareTo(quantity(has(self.storage.maxSize) ? self.storage.maxSize : self.storage.size)) < 0'
           status:
             default:
@@ -2116,8 +2116,8 @@ spec:
               operatorUpgrade:
                 default: false
                 description: |-
-                  Whether pods are being replaced because of a new version of the operator. Other clusters wait with this
-                  replacement of their pods until this cluster is ready.
+                  Whether pods are being replaced because of a new version of the operator. Other clusters replace their pods
+                  for the new version only after this cluster is ready.
                 type: boolean
               phase:
                 description: Summary of the state of a cluster.
@@ -2155,8 +2155,8 @@ spec:
               recoveries:
                 default: 0
                 description: |-
-                  Number that the annotation `mainstay.dev/recover-quorum` must have to take effect. It increases with each
-                  recovery, and also if a recovery was requested while a quorum served.
+                  The annotation `mainstay.dev/recover-quorum` takes effect only if it contains this number. The number increases with
+                  each recovery, and also if a recovery was requested while a quorum served.
                 format: int32
                 minimum: 0.0
                 type: integer

@@ -74,8 +74,8 @@ spec:
                         type: string
                       credentialsSecret:
                         description: |-
-                          Secret with the key `accessKey`, an access key of the storage account, or `sasToken`, a shared access
-                          signature. If left out, the pod uses its own identity: Microsoft Entra Workload ID or the managed identity
+                          Secret with the key `accessKey` (an access key of the storage account) or `sasToken` (a shared access
+                          signature). If left out, the pod uses its own identity: Microsoft Entra Workload ID or the managed identity
                           of the node.
                         nullable: true
                         properties:
@@ -432,8 +432,8 @@ spec:
                         type: string
                       credentialsSecret:
                         description: |-
-                          Secret with the key `accessKey`, an access key of the storage account, or `sasToken`, a shared access
-                          signature. If left out, the pod uses its own identity: Microsoft Entra Workload ID or the managed identity
+                          Secret with the key `accessKey` (an access key of the storage account) or `sasToken` (a shared access
+                          signature). If left out, the pod uses its own identity: Microsoft Entra Workload ID or the managed identity
                           of the node.
                         nullable: true
                         properties:
@@ -873,8 +873,8 @@ spec:
                                     type: string
                                   credentialsSecret:
                                     description: |-
-                                      Secret with the key `accessKey`, an access key of the storage account, or `sasToken`, a shared access
-                                      signature. If left out, the pod uses its own identity: Microsoft Entra Workload ID or the managed identity
+                                      Secret with the key `accessKey` (an access key of the storage account) or `sasToken` (a shared access
+                                      signature). If left out, the pod uses its own identity: Microsoft Entra Workload ID or the managed identity
                                       of the node.
                                     nullable: true
                                     properties:
@@ -1396,7 +1396,7 @@ spec:
                     - name
                     x-kubernetes-list-type: map
                     x-kubernetes-validations:
-                    - message: 'env must not set POD_NAME, ETCD_* or MAINSTAY_*: the operator configures the server. Use server.extraArgs for its flags'
+                    - message: 'env must not set POD_NAME, ETCD_* or MAINSTAY_*: the operator configures the server. Use server.extraArgs for the server''s flags'
                       rule: self.all(v, v.name != 'POD_NAME' && !v.name.startsWith('ETCD_') && !v.name.startsWith('MAINSTAY_'))
                   labels:
                     additionalProperties:
@@ -1582,8 +1582,8 @@ spec:
                   failedMember:
                     default: Automatic
                     description: |-
-                      Replace a member and its volume after it has failed for `replaceAfterSeconds`, if the others have a quorum. A
-                      member whose volume is lost is replaced immediately. Default: `Automatic`.
+                      What to do when a member has failed for the time in `replaceAfterSeconds`. `Automatic` replaces the member and its volume,
+                      if the other members have a quorum. A member whose volume is lost is replaced immediately. Default: `Automatic`.
                     enum:
                     - Automatic
                     - Manual
@@ -1601,8 +1601,8 @@ spec:
                     default: Manual
                     description: |-
                       What to do when a majority of the volumes is lost. `Manual` waits for the annotation
-                      `mainstay.dev/recover-quorum`. `Automatic` forms a new cluster from the most advanced survivor; writes that only
-                      the lost members had are lost. Default: `Manual`.
+                      `mainstay.dev/recover-quorum`. `Automatic` forms a new cluster from the most advanced survivor. A write is lost
+                      if only the lost members had it. Default: `Manual`.
                     enum:
                     - Automatic
                     - Manual
@@ -2410,7 +2410,7 @@ spec:
                     x-kubernetes-validations:
                     - message: loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer
                       rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
-                    - message: Kubernetes cannot change the class of a load balancer. Set type to ClusterIP first, which releases its address, then to LoadBalancer with the new class
+                    - message: Kubernetes cannot change the class of a load balancer. First set `type` to ClusterIP, which releases the address of the load balancer. Then set `type` to LoadBalancer with the new class
                       rule: 'self.type != ''LoadBalancer'' || oldSelf.type != ''LoadBalancer'' || (has(self.loadBalancerClass) ? self.loadBalancerClass : '''') == (has(oldSelf.loadBalancerClass) ? oldSelf.loadBalancerClass : '''')'
                   leader:
                     default:
@@ -2459,7 +2459,7 @@ spec:
                     x-kubernetes-validations:
                     - message: loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer
                       rule: self.type == 'LoadBalancer' || !has(self.loadBalancerClass) && !has(self.loadBalancerSourceRanges)
-                    - message: Kubernetes cannot change the class of a load balancer. Set type to ClusterIP first, which releases its address, then to LoadBalancer with the new class
+                    - message: Kubernetes cannot change the class of a load balancer. First set `type` to ClusterIP, which releases the address of the load balancer. Then set `type` to LoadBalancer with the new class
                       rule: 'self.type != ''LoadBalancer'' || oldSelf.type != ''LoadBalancer'' || (has(self.loadBalancerClass) ? self.loadBalancerClass : '''') == (has(oldSelf.loadBalancerClass) ? oldSelf.loadBalancerClass : '''')'
                 type: object
               storage:
@@ -2504,8 +2504,8 @@ spec:
                   size:
                     default: 8Gi
                     description: |-
-                      Size of each volume: an integer with Ki, Mi, Gi, Ti, k, M, G or T. Default: 8Gi. You can increase it if the
-                      storage class allows it, but not reduce it.
+                      Size of each volume: an integer with Ki, Mi, Gi, Ti, k, M, G or T. Default: 8Gi. You can increase the size if the
+                      storage class allows that. You cannot reduce the size.
                     maxLength: 20
                     pattern: ^[1-9][0-9]*(Ki|Mi|Gi|Ti|k|M|G|T)?$
                     type: string
@@ -2514,8 +2514,8 @@ spec:
                       rule: quantity(self).compareTo(quantity(oldSelf)) >= 0
                   storageClassName:
                     description: |-
-                      Storage class of the volumes. Default: the default class of the Kubernetes cluster. It cannot be changed after
-                      the cluster has formed.
+                      Storage class of the volumes. Default: the default class of the Kubernetes cluster. This field cannot be changed after
+                      the Mainstay cluster has formed.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -2718,7 +2718,7 @@ spec:
               rule: (has(self.bootstrap) && has(self.bootstrap.restoreFrom)) == (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.restoreFrom)) && (!has(self.bootstrap) || !has(self.bootstrap.restoreFrom) || self.bootstrap.restoreFrom == oldSelf.bootstrap.restoreFrom)
             - message: without spec.auth every client with a certificate may read and write all keys. To disable authentication, set auth.enabled to false; then auth can be removed
               rule: has(self.auth) || !has(oldSelf.auth) || !oldSelf.auth.enabled
-            - message: 'quota must be below the size of the volumes: a full volume stops its member, a full quota only rejects writes'
+            - message: 'quota must be below the size of the volumes: a full volume stops its member, but an exceeded quota only blocks writes'
               rule: '!has(self.quota) || quantity(self.quota).compareTo(quantity(has(self.storage.maxSize) ? self.storage.maxSize : self.storage.size)) < 0'
           status:
             default:
@@ -2851,8 +2851,8 @@ spec:
               operatorUpgrade:
                 default: false
                 description: |-
-                  Whether pods are being replaced because of a new version of the operator. Other clusters wait with this
-                  replacement of their pods until this cluster is ready.
+                  Whether pods are being replaced because of a new version of the operator. Other clusters replace their pods
+                  for the new version only after this cluster is ready.
                 type: boolean
               phase:
                 description: Summary of the state of a cluster.
@@ -2890,8 +2890,8 @@ spec:
               recoveries:
                 default: 0
                 description: |-
-                  Number that the annotation `mainstay.dev/recover-quorum` must have to take effect. It increases with each
-                  recovery, and also if a recovery was requested while a quorum served.
+                  The annotation `mainstay.dev/recover-quorum` takes effect only if it contains this number. The number increases with
+                  each recovery, and also if a recovery was requested while a quorum served.
                 format: int32
                 minimum: 0
                 type: integer
@@ -2982,7 +2982,7 @@ spec:
         description: Keys of a MainstayCluster. The operator watches them and corrects every value that differs from the spec.
         properties:
           spec:
-            description: Keys of a cluster that the operator keeps as declared.
+            description: Keys in a cluster. The operator makes sure that they have the declared values.
             properties:
               cluster:
                 description: Name of the `MainstayCluster` in the same namespace. It cannot be changed.
@@ -3027,7 +3027,7 @@ spec:
                       type: string
                   type: object
                   x-kubernetes-validations:
-                  - message: each item of entries needs exactly one of configMap and secret
+                  - message: each item of `entries` needs exactly one of the fields `configMap` and `secret`
                     rule: has(self.configMap) != has(self.secret)
                 maxItems: 32
                 type: array
@@ -3093,7 +3093,7 @@ spec:
                           type: object
                       type: object
                       x-kubernetes-validations:
-                      - message: from needs exactly one of configMap and secret
+                      - message: '`from` needs exactly one of the fields `configMap` and `secret`'
                         rule: has(self.configMap) != has(self.secret)
                     key:
                       description: The key, without the prefix.
@@ -3116,7 +3116,7 @@ spec:
                   - key
                   type: object
                   x-kubernetes-validations:
-                  - message: a key needs exactly one of value, base64, template and from
+                  - message: a key needs exactly one of the fields `value`, `base64`, `template` and `from`
                     rule: '[has(self.value), has(self.base64), has(self.template), has(self.from)].filter(given, given).size() == 1'
                 maxItems: 1000
                 type: array
@@ -3124,7 +3124,7 @@ spec:
                 - key
                 x-kubernetes-list-type: map
               prefix:
-                description: Prefix of all keys, such as `apps/web/`. The operator changes no keys outside of it. It cannot be changed.
+                description: Prefix of all keys, such as `apps/web/`. The operator changes no keys outside of it. The prefix cannot be changed.
                 maxLength: 256
                 minLength: 1
                 type: string
@@ -3141,7 +3141,8 @@ spec:
               user:
                 description: |-
                   Name of a `MainstayUser` in the same namespace. The operator reads and writes the keys as this user. The user needs
-                  a role with `ReadWrite` on the prefix. Required if the cluster has authentication, and not allowed otherwise.
+                  a role with `ReadWrite` on the prefix. This field is required if the cluster has authentication.
+                  Otherwise it is not allowed.
                 maxLength: 253
                 minLength: 1
                 nullable: true
@@ -3202,7 +3203,7 @@ spec:
                           type: object
                       type: object
                       x-kubernetes-validations:
-                      - message: from needs exactly one of configMap and secret
+                      - message: '`from` needs exactly one of the fields `configMap` and `secret`'
                         rule: has(self.configMap) != has(self.secret)
                     name:
                       description: Name of the variable in templates.
@@ -3218,7 +3219,7 @@ spec:
                   - name
                   type: object
                   x-kubernetes-validations:
-                  - message: a variable needs exactly one of value and from
+                  - message: a variable needs exactly one of the fields `value` and `from`
                     rule: has(self.value) != has(self.from)
                 maxItems: 64
                 type: array
@@ -3237,9 +3238,9 @@ spec:
             - prefix
             type: object
             x-kubernetes-validations:
-            - message: 'cluster and prefix cannot be changed: create another MainstayKeySet'
+            - message: '`cluster` and `prefix` cannot be changed: create another MainstayKeySet'
               rule: self.cluster == oldSelf.cluster && self.prefix == oldSelf.prefix
-            - message: 'prune: true with neither keys nor entries would delete every key under the prefix'
+            - message: '`prune: true` with neither `keys` nor `entries` would delete every key under the prefix'
               rule: '!self.prune || (has(self.keys) && self.keys.size() > 0) || (has(self.entries) && self.entries.size() > 0)'
           status:
             default:
@@ -3450,11 +3451,11 @@ spec:
                   - access
                   type: object
                   x-kubernetes-validations:
-                  - message: a permission needs exactly one of key, prefix, from and all
+                  - message: a permission needs exactly one of the fields `key`, `prefix`, `from` and `all`
                     rule: '[has(self.key), has(self.prefix), has(self.from), has(self.all) && self.all].filter(given, given).size() == 1'
-                  - message: from and to must be set together
+                  - message: '`from` and `to` must be set together'
                     rule: has(self.from) == has(self.to)
-                  - message: to must be greater than from in byte order
+                  - message: '`to` must be greater than `from` in byte order'
                     rule: '!has(self.from) || !has(self.to) || self.from < self.to'
                 maxItems: 256
                 type: array

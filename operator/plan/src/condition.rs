@@ -63,8 +63,9 @@ pub(crate) fn all(
         .collect()
 }
 
-/// Keeps the old condition if the decision has no activity (see `step_without_status`) and the new condition would say that
-/// all work is done. Often several steps belong together, and the cluster must not become ready between them.
+/// Some steps have no `Activity` to show in the status (see `step_without_status`). During such a step, the new condition
+/// could wrongly say that all work is done. Then this function keeps the old condition, so that the cluster does not become
+/// ready between two steps.
 ///
 /// Without an activity, the new condition can also wrongly say that the cluster has not been formed yet. This happens if
 /// there is no quorum, for example during a recovery. The function keeps the old condition in that case too.
@@ -133,8 +134,8 @@ fn available(
         Quorum::Present => state(
             "True",
             Reason::QuorumServes,
-            // The number of ready voters can be smaller than a quorum, because members may answer before their pods are ready
-            // in Kubernetes.
+            // A member can answer before its pod is ready in Kubernetes. So the cluster can have a quorum although only a
+            // minority of the voters is ready.
             format!(
                 "the cluster has a quorum, {} of {} voters are ready",
                 view.serving_count(),
@@ -170,7 +171,7 @@ fn reconciling(view: &ClusterView<'_>, decision: Option<&Decision>) -> Condition
             None => match objects::cluster_to_wait_for(view) {
                 Some(other_cluster) => {
                     let message = format!(
-                        "the pods will be replaced for the new version of the operator, after those of {other_cluster}"
+                        "the new version of the operator requires new pods; the pods of {other_cluster} are replaced first"
                     );
                     state("False", Reason::Reconciled, message)
                 }

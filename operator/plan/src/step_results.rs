@@ -1,15 +1,16 @@
 //! Remembers whether the recent steps of one cluster succeeded.
 //!
-//! A policy of the API server can prevent the operator from writing an object, and another controller can change the object
-//! back. In both cases the planner does its other work first, so that failed members are still replaced. The operator keeps
-//! the results only in memory: after a restart it tries again.
+//! The write of an object can fail in two ways: a policy of the API server refuses it, or another controller reverts it. In
+//! both cases the planner does its other work first, so that failed members are still replaced. The operator keeps the
+//! results only in memory: after a restart it tries again.
 
 use mainstay_operator_api::condition::Reason;
 
 use crate::observed::{Observed, Problem};
 use crate::step::{ObjectGroup, Step};
 
-/// After this many attempts in a row to write an object, the object is postponed: other work no longer waits for it.
+/// If the same step has the same outcome this many times in a row, its objects are postponed: other work no longer waits for
+/// them.
 const ATTEMPTS: u32 = 3;
 
 /// The results of the recent steps of one cluster.
@@ -26,7 +27,7 @@ pub struct StepResults {
 }
 
 impl StepResults {
-    /// Adds the results of the previous steps to the input of the planner.
+    /// Forgets results that are outdated, then adds the others to the input of the planner.
     pub fn add_to(&mut self, observed: &mut Observed) {
         // A new spec may have corrected the postponed objects, so the operator tries to write them again immediately.
         if self.generation != observed.cluster.generation {
@@ -73,12 +74,12 @@ impl StepResults {
         count
     }
 
-    /// Records that the planner wants no step. Forgets the last failure, unless a volume could not grow. Secrets are no
-    /// longer postponed. Other objects stay postponed, because they may still differ from the spec.
+    /// Records that the planner wants no step. Forgets the last failure, unless a volume could not grow. Stops postponing
+    /// the writes of Secrets. The other objects stay postponed, because they may still differ from the spec.
     pub fn record_idle(&mut self) {
         let can_forget = |failure: &mut Problem| failure.reason != Reason::GrowthRefused;
         if self.failure.take_if(can_forget).is_some() {
-            // Otherwise the failed attempts would count as successful ones.
+            // Reset the count too. Otherwise `Self::record` would treat the counted failures as successes.
             self.last = None;
         }
         self.postponed

@@ -72,7 +72,7 @@ impl PermissionCheck<'_> {
                 self.lease(request.id, Access::Write)
             }
             Body::Alarm(request) => self.alarm(request),
-            // The API has already verified the password; apply checks the rest.
+            // The API has already verified the password. The other checks of a login run when the command is applied.
             Body::Authenticate(_) => Ok(()),
             // Only members propose these commands, and never on behalf of a client.
             Body::Publish(_) | Body::ClusterVersion(_) => match self.caller {

@@ -6,7 +6,7 @@ use mainstay_rocksdb::WriteBatch;
 use crate::{Options, Store, revision::Revision, schema::record_key};
 
 #[test]
-fn without_a_new_checkpoint_a_compaction_reads_only_new_records() {
+fn between_checkpoints_a_compaction_does_not_read_old_records_again() {
     let dir = tempfile::tempdir().unwrap();
     let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
     writer.put_one("a");

@@ -45,8 +45,8 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
     };
     let checkpoint_revision = checkpoint.as_ref().map(|checkpoint| checkpoint.from);
     if checkpoint.is_none() {
-        // An unused checkpoint must be deleted: from now on compaction may remove tombstones that
-        // the checkpoint needs.
+        // If a checkpoint file exists but was not loaded, delete it. From now on, compaction may remove tombstones that this
+        // file needs.
         remove_checkpoint(&database)?;
     }
     let (index, record_count) = replay(&db, &state, checkpoint)?;
@@ -70,13 +70,14 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
             .compactor
             .resume(state.compact, progress.superseded_through);
     }
-    let (background, on_compaction) = (inner.clone(), options.on_compaction);
+    let (thread_inner, on_compaction) = (inner.clone(), options.on_compaction);
+    // This channel carries no messages. It closes when the last handle of the store is dropped.
     let (in_use, last_handle_dropped) = channel();
     let thread = std::thread::Builder::new()
         .name("mvcc-background".into())
         .spawn(move || {
-            compaction::run(&background, &on_compaction);
-            close(background, &last_handle_dropped, &database);
+            compaction::run(&thread_inner, &on_compaction);
+            close(thread_inner, &last_handle_dropped, &database);
         })?;
     let handle = Arc::new(Handle {
         inner,

@@ -25,7 +25,7 @@ const POOL_BYTES: usize = 4 << 20;
 /// How many puts [`fill`] sends at the same time.
 const FILLERS: u64 = 32;
 
-/// The size of a steady writer's value.
+/// The size of the random part of a steady writer's value.
 const STEADY_BYTES: usize = 1 << 10;
 
 const PUT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -135,7 +135,8 @@ impl SteadyWriters {
         writers
     }
 
-    /// How many puts the writers have sent, up to the last acknowledged put of each writer.
+    /// Adds up the sequence numbers of the last acknowledged put of each writer. So the result includes earlier puts that
+    /// failed.
     #[must_use]
     pub fn put_count(&self) -> u64 {
         let writers = self.acknowledged.iter();

@@ -2,9 +2,9 @@
 //! kills members, pauses them and cuts their power. Then it checks the recorded history with `tests/model`.
 //!
 //! This crate must not depend on the implementation of the server. Most scenarios use only etcd's flags
-//! and API, so they also run against etcd, which shows that the tests themselves are correct. Some, for
-//! example `members` and `snapshot`, also read Mainstay's files and log. The recorded clients never
-//! retry a request: if a response is lost, the outcome is recorded as unknown.
+//! and API, so they also run against etcd, which shows that the tests themselves are correct. Some scenarios, for example
+//! `members` and `snapshot`, also read the data files and the log output of Mainstay. Clients whose requests are recorded
+//! never retry a request: if a response is lost, the outcome is recorded as unknown.
 //!
 //! Read next: [`session`] for the steps of a run, [`faults`] for the injected faults, [`disk`] for
 //! power cuts, [`scenario`] for the scenarios.

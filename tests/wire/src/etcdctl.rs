@@ -121,7 +121,7 @@ impl Side {
                 *text = text.replace(&lease.to_string(), "LEASE");
             }
             *text = self.replace_member_names(text);
-            *text = (case.mask)(&self.ids.text(text));
+            *text = (case.mask)(&self.ids.canonical_text(text));
         }
         Ok(output)
     }

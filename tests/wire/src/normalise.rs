@@ -36,7 +36,7 @@ impl Ids {
     }
 
     /// The canonical id of a lease.
-    pub fn lease(&self, real: i64) -> i64 {
+    pub fn canonical_lease(&self, real: i64) -> i64 {
         let found = self.leases.iter().find(|(_, known)| **known == real);
         found.map_or(real, |(canonical, _)| *canonical)
     }
@@ -61,7 +61,7 @@ impl Ids {
     }
 
     /// The canonical id of a member.
-    pub fn member(&self, real: u64) -> u64 {
+    pub fn canonical_member(&self, real: u64) -> u64 {
         let at = self.members.iter().position(|member| member.0 == real);
         at.map_or(real, |at| FIRST_MEMBER + at as u64)
     }
@@ -73,8 +73,9 @@ impl Ids {
         Some(format!("member-{at}"))
     }
 
-    /// Replaces the ids and URLs in a text with canonical ones. The ids can be decimal or hexadecimal.
-    pub fn text(&self, text: &str) -> String {
+    /// Replaces the ids in a text with names such as `member-0`, and the URLs with canonical ones. Removes repeated spaces.
+    /// The ids can be decimal or hexadecimal.
+    pub fn canonical_text(&self, text: &str) -> String {
         let mut text = text.to_owned();
         for (at, (real, _)) in self.members.iter().enumerate() {
             let name = format!("member-{at}");
@@ -103,8 +104,9 @@ pub trait Normalise: std::fmt::Debug {
 
     fn header(&self) -> Option<&pb::ResponseHeader>;
 
-    /// Takes the remaining TTLs out of the response. They depend on time, so they may differ slightly between servers.
-    fn take_remaining_ttls(&mut self) -> Vec<i64> {
+    /// Takes the remaining seconds of each lease out of the response. They depend on time, so they may differ slightly
+    /// between servers.
+    fn take_seconds_left(&mut self) -> Vec<i64> {
         Vec::new()
     }
 }
@@ -116,13 +118,13 @@ fn normalise_header(header: &mut Option<pb::ResponseHeader>, ids: &Ids) {
         if header.cluster_id == ids.cluster && ids.cluster != 0 {
             header.cluster_id = 1;
         }
-        header.member_id = ids.member(header.member_id);
+        header.member_id = ids.canonical_member(header.member_id);
         header.raft_term = header.raft_term.min(1);
     }
 }
 
 fn normalise_record(kv: &mut KeyValue, ids: &Ids) {
-    kv.lease = ids.lease(kv.lease);
+    kv.lease = ids.canonical_lease(kv.lease);
 }
 
 pub fn normalise_event(event: &mut Event, ids: &Ids) {
@@ -163,13 +165,13 @@ normalise! {
         }
     }
     CompactionResponse |_it, _ids| {}
-    LeaseGrantResponse |it, ids| { it.id = ids.lease(it.id); }
+    LeaseGrantResponse |it, ids| { it.id = ids.canonical_lease(it.id); }
     LeaseRevokeResponse |_it, _ids| {}
-    LeaseKeepAliveResponse |it, ids| { it.id = ids.lease(it.id); }
+    LeaseKeepAliveResponse |it, ids| { it.id = ids.canonical_lease(it.id); }
     // The list is ordered by remaining time, which differs slightly between servers. So the list is
     // compared as a set here. A case of the suite `script` checks the order, with leases whose TTLs are very different.
     LeaseLeasesResponse |it, ids| {
-        it.leases.iter_mut().for_each(|lease| lease.id = ids.lease(lease.id));
+        it.leases.iter_mut().for_each(|lease| lease.id = ids.canonical_lease(lease.id));
         it.leases.sort_by_key(|lease| lease.id);
     }
     MemberListResponse |it, ids| { normalise_members(&mut it.members, ids); }
@@ -181,7 +183,7 @@ normalise! {
     MemberUpdateResponse |it, ids| { normalise_members(&mut it.members, ids); }
     MemberPromoteResponse |it, ids| { normalise_members(&mut it.members, ids); }
     AlarmResponse |it, ids| {
-        it.alarms.iter_mut().for_each(|alarm| alarm.member_id = ids.member(alarm.member_id));
+        it.alarms.iter_mut().for_each(|alarm| alarm.member_id = ids.canonical_member(alarm.member_id));
         it.alarms.sort_by_key(|alarm| (alarm.member_id, alarm.alarm));
     }
     DefragmentResponse |_it, _ids| {}
@@ -189,7 +191,7 @@ normalise! {
     HashKvResponse |_it, _ids| {}
     MoveLeaderResponse |_it, _ids| {}
     DowngradeResponse |_it, _ids| {}
-    WatchResponse |it, ids| { it.cancel_reason = ids.text(&it.cancel_reason); }
+    WatchResponse |it, ids| { it.cancel_reason = ids.canonical_text(&it.cancel_reason); }
     StatusResponse |it, ids| {
         // Both servers must report a version 3.7.x. The storage version is not compared, because it is
         // missing in the first seconds after the start.
@@ -204,7 +206,7 @@ normalise! {
         it.db_size = it.db_size.min(1);
         // Mainstay reports 0 for an empty store; etcd counts the pages of its file.
         it.db_size_in_use = 0;
-        it.errors.iter_mut().for_each(|error| *error = ids.text(error));
+        it.errors.iter_mut().for_each(|error| *error = ids.canonical_text(error));
         it.errors.sort();
     }
 }
@@ -217,9 +219,9 @@ fn normalise_members(members: &mut [pb::Member], ids: &Ids) {
 }
 
 fn normalise_member(member: &mut pb::Member, ids: &Ids) {
-    member.id = ids.member(member.id);
+    member.id = ids.canonical_member(member.id);
     for url in member.peer_ur_ls.iter_mut().chain(&mut member.client_ur_ls) {
-        *url = ids.text(url);
+        *url = ids.canonical_text(url);
     }
     if let Some(name) = ids.member_name(&member.name) {
         member.name = name;
@@ -229,7 +231,7 @@ fn normalise_member(member: &mut pb::Member, ids: &Ids) {
 impl Normalise for pb::LeaseTimeToLiveResponse {
     fn normalise(&mut self, ids: &mut Ids) {
         normalise_header(&mut self.header, ids);
-        self.id = ids.lease(self.id);
+        self.id = ids.canonical_lease(self.id);
         self.keys.sort();
     }
 
@@ -237,7 +239,7 @@ impl Normalise for pb::LeaseTimeToLiveResponse {
         self.header.as_ref()
     }
 
-    fn take_remaining_ttls(&mut self) -> Vec<i64> {
+    fn take_seconds_left(&mut self) -> Vec<i64> {
         if self.ttl > 0 {
             vec![std::mem::replace(&mut self.ttl, 1)]
         } else {
@@ -298,8 +300,8 @@ mod tests {
         assert_eq!(ids.add_lease(77), FIRST_LEASE);
         assert_eq!(ids.add_lease(5), FIRST_LEASE + 1);
         assert_eq!(ids.real_lease(FIRST_LEASE + 1), 5);
-        assert_eq!(ids.lease(77), FIRST_LEASE);
-        assert_eq!(ids.lease(1234), 1234);
+        assert_eq!(ids.canonical_lease(77), FIRST_LEASE);
+        assert_eq!(ids.canonical_lease(1234), 1234);
     }
 
     #[test]
@@ -333,7 +335,7 @@ mod tests {
             ..Ids::default()
         };
         assert_eq!(
-            ids.text("memberID:255  alarm:NOSPACE"),
+            ids.canonical_text("memberID:255  alarm:NOSPACE"),
             "memberID:member-0 alarm:NOSPACE"
         );
     }

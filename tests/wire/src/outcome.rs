@@ -23,7 +23,7 @@ pub struct Outcome {
 impl Outcome {
     pub fn response<T: Normalise>(mut response: T, ids: &mut Ids) -> Self {
         response.normalise(ids);
-        let remaining_ttls = response.take_remaining_ttls();
+        let remaining_ttls = response.take_seconds_left();
         Self {
             revision: response.header().map_or(0, |header| header.revision),
             text: format!("{response:?}"),
@@ -33,7 +33,7 @@ impl Outcome {
     }
 
     pub fn status(status: &Status, ids: &Ids) -> Self {
-        let message = ids.text(status.message());
+        let message = ids.canonical_text(status.message());
         let mut text = format!("error {:?} {message:?}", status.code());
         // etcd never attaches details to an error, so any details are a difference.
         if !status.details().is_empty() {

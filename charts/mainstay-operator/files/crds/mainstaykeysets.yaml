@@ -46,7 +46,7 @@ spec:
         description: Keys of a MainstayCluster. The operator watches them and corrects every value that differs from the spec.
         properties:
           spec:
-            description: Keys of a cluster that the operator keeps as declared.
+            description: Keys in a cluster. The operator makes sure that they have the declared values.
             properties:
               cluster:
                 description: Name of the `MainstayCluster` in the same namespace. It cannot be changed.
@@ -91,7 +91,7 @@ spec:
                       type: string
                   type: object
                   x-kubernetes-validations:
-                  - message: each item of entries needs exactly one of configMap and secret
+                  - message: each item of `entries` needs exactly one of the fields `configMap` and `secret`
                     rule: has(self.configMap) != has(self.secret)
                 maxItems: 32
                 type: array
@@ -157,7 +157,7 @@ spec:
                           type: object
                       type: object
                       x-kubernetes-validations:
-                      - message: from needs exactly one of configMap and secret
+                      - message: '`from` needs exactly one of the fields `configMap` and `secret`'
                         rule: has(self.configMap) != has(self.secret)
                     key:
                       description: The key, without the prefix.
@@ -180,7 +180,7 @@ spec:
                   - key
                   type: object
                   x-kubernetes-validations:
-                  - message: a key needs exactly one of value, base64, template and from
+                  - message: a key needs exactly one of the fields `value`, `base64`, `template` and `from`
                     rule: '[has(self.value), has(self.base64), has(self.template), has(self.from)].filter(given, given).size() == 1'
                 maxItems: 1000
                 type: array
@@ -188,7 +188,7 @@ spec:
                 - key
                 x-kubernetes-list-type: map
               prefix:
-                description: Prefix of all keys, such as `apps/web/`. The operator changes no keys outside of it. It cannot be changed.
+                description: Prefix of all keys, such as `apps/web/`. The operator changes no keys outside of it. The prefix cannot be changed.
                 maxLength: 256
                 minLength: 1
                 type: string
@@ -205,7 +205,8 @@ spec:
               user:
                 description: |-
                   Name of a `MainstayUser` in the same namespace. The operator reads and writes the keys as this user. The user needs
-                  a role with `ReadWrite` on the prefix. Required if the cluster has authentication, and not allowed otherwise.
+                  a role with `ReadWrite` on the prefix. This field is required if the cluster has authentication.
+                  Otherwise it is not allowed.
                 maxLength: 253
                 minLength: 1
                 nullable: true
@@ -266,7 +267,7 @@ spec:
                           type: object
                       type: object
                       x-kubernetes-validations:
-                      - message: from needs exactly one of configMap and secret
+                      - message: '`from` needs exactly one of the fields `configMap` and `secret`'
                         rule: has(self.configMap) != has(self.secret)
                     name:
                       description: Name of the variable in templates.
@@ -282,7 +283,7 @@ spec:
                   - name
                   type: object
                   x-kubernetes-validations:
-                  - message: a variable needs exactly one of value and from
+                  - message: a variable needs exactly one of the fields `value` and `from`
                     rule: has(self.value) != has(self.from)
                 maxItems: 64
                 type: array
@@ -301,9 +302,9 @@ spec:
             - prefix
             type: object
             x-kubernetes-validations:
-            - message: 'cluster and prefix cannot be changed: create another MainstayKeySet'
+            - message: '`cluster` and `prefix` cannot be changed: create another MainstayKeySet'
               rule: self.cluster == oldSelf.cluster && self.prefix == oldSelf.prefix
-            - message: 'prune: true with neither keys nor entries would delete every key under the prefix'
+            - message: '`prune: true` with neither `keys` nor `entries` would delete every key under the prefix'
               rule: '!self.prune || (has(self.keys) && self.keys.size() > 0) || (has(self.entries) && self.entries.size() > 0)'
           status:
             default:

@@ -91,11 +91,11 @@ spec:
                   - access
                   type: object
                   x-kubernetes-validations:
-                  - message: a permission needs exactly one of key, prefix, from and all
+                  - message: a permission needs exactly one of the fields `key`, `prefix`, `from` and `all`
                     rule: '[has(self.key), has(self.prefix), has(self.from), has(self.all) && self.all].filter(given, given).size() == 1'
-                  - message: from and to must be set together
+                  - message: '`from` and `to` must be set together'
                     rule: has(self.from) == has(self.to)
-                  - message: to must be greater than from in byte order
+                  - message: '`to` must be greater than `from` in byte order'
                     rule: '!has(self.from) || !has(self.to) || self.from < self.to'
                 maxItems: 256
                 type: array

@@ -106,7 +106,7 @@ impl Reconciler<'_> {
             || spec_changed
             || is_refresh_due
             || memory.refreshed_at.is_none();
-        // `None` if the values were dropped to free memory for other sets.
+        // The desired keys and values from the last refresh. `None` if they were dropped because other sets needed the RAM.
         let values = || {
             memory
                 .rendered
@@ -129,16 +129,16 @@ impl Reconciler<'_> {
         // Retry refused keys when their retry interval has passed, or when the set or a source has changed.
         let is_retry_due =
             |tried_at: Instant| tried_at.elapsed() >= refused_retry_interval(memory.refused.len());
-        memory.retry_refused = triggers.sources_changed
+        memory.should_retry_refused_keys = triggers.sources_changed
             || spec_changed
-            || memory.refused_tried_at.is_none_or(is_retry_due);
+            || memory.refused_keys_tried_at.is_none_or(is_retry_due);
         let (session, desired) = match self.refresh(memory).await {
             Ok(Ok(found)) => found,
             Ok(Err(ready_state)) => return self.report_blocked(memory, &ready_state).await,
             Err(Error::BudgetExceeded(excess)) => {
                 return self.report_over_budget(memory, &excess).await;
             }
-            // The watch will trigger a reconcile of the changed set.
+            // The set was deleted or replaced, and the cache does not show that yet.
             Err(Error::Outdated) => return Ok(Some(CONFLICT_RETRY)),
             Err(error) => return Err(error),
         };
@@ -205,7 +205,7 @@ impl Reconciler<'_> {
     }
 
     /// Connects to the cluster, then reads the sources and renders the values. With this order, a set without a cluster
-    /// needs no memory for its values.
+    /// uses no RAM for its values.
     async fn refresh(
         &self,
         memory: &mut Memory,
@@ -318,23 +318,16 @@ impl Reconciler<'_> {
     ) -> Result<(), Error> {
         let written = status::apply(&self.api(), self.set, &status).await;
         written.map_err(Error::api("the status cannot be written"))?;
-        // Other sets must know which keys this set claims before it writes them. The watch of the API server would report
-        // the new status too late.
+        // Before this set writes a key, the other sets must know that it claims the key. The watch of the API server would
+        // report the new status too late.
         self.states.record_written(self.set, &status);
         memory.status = status;
         Ok(())
     }
 
     pub async fn publish_event(&self, warning: bool, reason: &str, note: String) {
-        let set_reference = self.set.object_ref(&());
-        events::publish_one(
-            &self.context.recorder,
-            &set_reference,
-            warning,
-            reason,
-            &note,
-        )
-        .await;
+        let object_ref = self.set.object_ref(&());
+        events::publish_one(&self.context.recorder, &object_ref, warning, reason, &note).await;
     }
 }
 

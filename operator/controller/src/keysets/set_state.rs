@@ -81,9 +81,9 @@ pub struct Memory {
     /// Keys whose change the cluster has refused.
     pub refused: BTreeMap<Bytes, StoreError>,
     /// Whether this reconcile retries the refused changes.
-    pub retry_refused: bool,
+    pub should_retry_refused_keys: bool,
     /// When a reconcile last retried the refused changes.
-    pub refused_tried_at: Option<Instant>,
+    pub refused_keys_tried_at: Option<Instant>,
     /// When the desired keys were last refreshed.
     pub refreshed_at: Option<Instant>,
     /// When the next reconcile is due, if no trigger starts it earlier.

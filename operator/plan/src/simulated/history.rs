@@ -61,9 +61,13 @@ impl History {
     pub fn apply(&mut self, event: &SimEvent) {
         let world = &mut self.world;
         match *event {
-            SimEvent::Reconcile { times, age, acts } => {
+            SimEvent::Reconcile {
+                times,
+                age,
+                step_mask,
+            } => {
                 for index in 0..times {
-                    let acts = acts >> (index % 8) & 1 == 1;
+                    let acts = step_mask >> (index % 8) & 1 == 1;
                     self.reconcile(age.into(), acts);
                     self.tick();
                 }
@@ -88,10 +92,10 @@ impl History {
                     volume.deleting = true;
                 }
             }
-            SimEvent::Block(ordinal) => {
+            SimEvent::MakeUnschedulable(ordinal) => {
                 world.unschedulable.insert(ordinal);
             }
-            SimEvent::Unblock => world.unschedulable.clear(),
+            SimEvent::MakeSchedulable => world.unschedulable.clear(),
             SimEvent::Crash(ordinal) => stop(world, ordinal, |pod| pod.crashing = true),
             SimEvent::LoseNode(ordinal) => stop(world, ordinal, |pod| pod.node_gone = true),
             SimEvent::LoseDisk(ordinal) => {
@@ -120,7 +124,7 @@ impl History {
             SimEvent::ExpireCa(is_peer) => {
                 world.expire_ca(if is_peer { Plane::Peer } else { Plane::Client })
             }
-            SimEvent::Issuer(source, ca) => {
+            SimEvent::ChangeTlsSource(source, ca) => {
                 world.spec.tls.source = source;
                 match source {
                     TlsSource::Operator => world.tls.issued.clear(),
@@ -128,7 +132,7 @@ impl History {
                 }
             }
             SimEvent::Corrupt(ordinal) => _ = world.raise_alarm(ordinal, AlarmKind::Corrupt),
-            SimEvent::Fill => {
+            SimEvent::ReachQuota => {
                 world.raise_alarm(0, AlarmKind::NoSpace);
                 let quota = world.spec.quota_bytes();
                 world

@@ -77,10 +77,14 @@ proptest! {
     }
 }
 
-/// Reconciles with caches that are up to date. Bit n of `acts` says whether reconcile n carries out its step.
-fn reconcile(times: u8, acts: u8) -> SimEvent {
+/// Reconciles with caches that are up to date. Bit n of `step_mask` says whether reconcile n carries out its step.
+fn reconcile(times: u8, step_mask: u8) -> SimEvent {
     let age = 0;
-    SimEvent::Reconcile { times, age, acts }
+    SimEvent::Reconcile {
+        times,
+        age,
+        step_mask,
+    }
 }
 
 #[test]
@@ -107,7 +111,7 @@ fn a_loss_is_reported_if_only_the_volume_of_a_removed_member_is_left() {
         SimEvent::Reconcile {
             times: 6,
             age: 2,
-            acts: 33,
+            step_mask: 33,
         },
         SimEvent::FillDisk(0, false),
         SimEvent::Disturb(Disturbance::SilenceNode(0)),
@@ -125,12 +129,12 @@ fn a_new_cluster_is_not_hibernated_while_a_claim_is_deleted() {
         SimEvent::Reconcile {
             times: 6,
             age: 1,
-            acts: 73,
+            step_mask: 73,
         },
         SimEvent::Reconcile {
             times: 5,
             age: 1,
-            acts: 149,
+            step_mask: 149,
         },
         SimEvent::Hibernated(true),
         SimEvent::DeleteClaim(0),
@@ -142,7 +146,11 @@ fn a_new_cluster_is_not_hibernated_while_a_claim_is_deleted() {
 
 #[test]
 fn a_rotation_ends_although_an_old_cache_lacks_the_next_ca() {
-    let reconcile_stale = |times, age, acts| SimEvent::Reconcile { times, age, acts };
+    let reconcile_stale = |times, age, step_mask| SimEvent::Reconcile {
+        times,
+        age,
+        step_mask,
+    };
     let events = [
         reconcile(1, 89),
         reconcile(2, 21),

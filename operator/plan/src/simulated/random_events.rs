@@ -14,7 +14,7 @@ pub enum SimEvent {
         /// The age of the operator's caches, in ticks.
         age: u8,
         /// If bit n is 1, reconcile n carries out its step. If the bit is 0, the operator crashes before the step.
-        acts: u8,
+        step_mask: u8,
     },
     Replicas(u32),
     KillPod(u32),
@@ -23,8 +23,8 @@ pub enum SimEvent {
     /// Somebody deletes a claim while its pod runs.
     DeleteClaim(u32),
     /// No node has the resources for the pod of a member.
-    Block(u32),
-    Unblock,
+    MakeUnschedulable(u32),
+    MakeSchedulable,
     Crash(u32),
     LoseNode(u32),
     /// A node is lost, together with the disk that has the volume.
@@ -43,11 +43,11 @@ pub enum SimEvent {
     RotateCa(u8),
     /// A CA expires soon: the CA for the connections between members if the flag is true, otherwise the CA for clients.
     ExpireCa(bool),
-    /// `tls.source` changes. The number selects the CA if the operator does not issue the certificates.
-    Issuer(TlsSource, u8),
+    /// `tls.source` changes. The second value selects the CA for the sources `CertManager` and `Secrets`.
+    ChangeTlsSource(TlsSource, u8),
     Corrupt(u32),
     /// The store reaches its quota.
-    Fill,
+    ReachQuota,
     /// If true, learners cannot catch up with the leader. If false, they can again.
     Slow(bool),
     /// An annotation requests the replacement of a member.
@@ -76,14 +76,14 @@ pub fn event() -> impl Strategy<Value = SimEvent> {
     use SimEvent::*;
     let ordinal = 0..6_u32;
     prop_oneof![
-        20 => (1..8_u8, 0..4_u8, any::<u8>()).prop_map(|(times, age, acts)| Reconcile { times, age, acts }),
+        20 => (1..8_u8, 0..4_u8, any::<u8>()).prop_map(|(times, age, step_mask)| Reconcile { times, age, step_mask }),
         3 => (1..6_u32).prop_map(Replicas),
         3 => ordinal.clone().prop_map(KillPod),
         2 => ordinal.clone().prop_map(LoseVolume),
         1 => ordinal.clone().prop_map(EmptyVolume),
         1 => ordinal.clone().prop_map(DeleteClaim),
-        1 => ordinal.clone().prop_map(Block),
-        1 => Just(Unblock),
+        1 => ordinal.clone().prop_map(MakeUnschedulable),
+        1 => Just(MakeSchedulable),
         1 => ordinal.clone().prop_map(Crash),
         1 => ordinal.clone().prop_map(LoseNode),
         1 => ordinal.clone().prop_map(LoseDisk),
@@ -96,9 +96,9 @@ pub fn event() -> impl Strategy<Value = SimEvent> {
         1 => any::<bool>().prop_map(Paused),
         1 => any::<u8>().prop_map(RotateCa),
         1 => any::<bool>().prop_map(ExpireCa),
-        1 => (0..3_usize, 0..2_u8).prop_map(|(source, ca)| Issuer(SOURCES[source], ca)),
+        1 => (0..3_usize, 0..2_u8).prop_map(|(source, ca)| ChangeTlsSource(SOURCES[source], ca)),
         1 => ordinal.clone().prop_map(Corrupt),
-        1 => Just(Fill),
+        1 => Just(ReachQuota),
         1 => any::<bool>().prop_map(Slow),
         1 => ordinal.clone().prop_map(Replace),
         1 => ordinal.clone().prop_map(MoveLeader),

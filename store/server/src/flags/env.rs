@@ -1,4 +1,5 @@
-//! Reads flags from environment variables. The name of a variable is `ETCD_` followed by the flag's name in upper case.
+//! Reads flags from environment variables. The name of a variable is `ETCD_` followed by the flag's name in upper case, with
+//! `_` instead of `-`.
 
 use super::FlagError;
 use super::table::FLAGS;

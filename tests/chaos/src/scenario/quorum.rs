@@ -1,5 +1,5 @@
-//! Members fail. A dead follower must cost the leader almost no CPU time. When the leader is lost, every
-//! request must still get a response. A former leader that resumes must not return wrong lease data. Without
+//! Tests how the cluster behaves when members fail. A dead follower must cost the leader almost no CPU time. When the leader
+//! is lost, every request must still get a response. A former leader that resumes must not return wrong lease data. Without
 //! a quorum, requests beyond the limits must be rejected and not queued.
 
 mod resumed_leader;
@@ -40,8 +40,8 @@ const TIMED_OUT_VALUE: &[u8] = b"timed-out";
 const FLOOD_PUTS: usize = 50_000;
 const FLOOD_CONNECTIONS: usize = 10;
 
-/// How much the first flood may increase the member's memory. The member must store 20,000 waiting requests of 1 KiB, the
-/// responses to the other 30,000, and the HTTP/2 state of all requests.
+/// How much the first flood may increase the member's memory. The limit leaves room for 20,000 waiting requests of 1 KiB,
+/// the responses to the other 30,000, and the HTTP/2 state of all requests.
 const FLOOD_MEMORY_MAX: u64 = 768 << 20;
 
 /// How much higher the member's peak memory may be in the last flood than in the first.

@@ -73,14 +73,14 @@ fn normalise_id(field: &mut Value, ids: &Ids) {
         return;
     };
     if let Ok(real) = u64::try_from(real) {
-        let canonical = ids.member(real);
+        let canonical = ids.canonical_member(real);
         if canonical != real {
             *field = json!(canonical.to_string());
             return;
         }
     }
     if let Ok(real) = i64::try_from(real) {
-        *field = json!(ids.lease(real).to_string());
+        *field = json!(ids.canonical_lease(real).to_string());
     }
 }
 
@@ -92,13 +92,13 @@ fn normalise_error(field: &mut Value, ids: &Ids) {
     } else if text == STREAM_RESET {
         json!(DEADLINE_EXCEEDED)
     } else {
-        json!(ids.text(text))
+        json!(ids.canonical_text(text))
     };
 }
 
 fn normalise_texts(field: &mut Value, ids: &Ids) {
     for item in field.as_array_mut().into_iter().flatten() {
-        let text = ids.text(item.as_str().unwrap_or_default());
+        let text = ids.canonical_text(item.as_str().unwrap_or_default());
         *item = json!(text);
     }
 }

@@ -55,8 +55,8 @@ impl TlsCluster {
     }
 
     /// Like [`Self::start`], but the members accept every client certificate of their CA. They check neither
-    /// its host name nor a revocation list. This works with etcd too. [`Self::start`] does not, because etcd
-    /// expects the revocation list in a different format.
+    /// its host name nor a revocation list. Use this function for etcd. [`Self::start`] does not work with etcd, because
+    /// etcd expects the revocation list in a different format.
     pub async fn start_for_any_client(binary: &Path) -> Result<TlsCluster> {
         TlsCluster::start_with(binary, false).await
     }
@@ -227,7 +227,7 @@ impl TlsCluster {
         urls.join(",")
     }
 
-    /// A sample of a member's metrics, or 0 if there is no such sample.
+    /// The value of the Prometheus series `sample` on a member, or 0 if the member does not report it.
     pub async fn metric(&self, member: usize, sample: &str) -> Result<f64> {
         let value = plain_http::metric(self.metrics_ports[member], sample).await?;
         Ok(value.unwrap_or(0.0))

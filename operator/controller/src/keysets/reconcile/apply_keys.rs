@@ -124,7 +124,7 @@ impl Reconciler<'_> {
         read: &ReadResult,
     ) -> Result<Difference, Error> {
         let contested = memory.contested.active(Instant::now());
-        let refused = match memory.retry_refused {
+        let refused = match memory.should_retry_refused_keys {
             true => BTreeSet::new(),
             false => memory.refused.keys().cloned().collect(),
         };
@@ -288,8 +288,8 @@ impl Reconciler<'_> {
             .refused
             .retain(|key, _| difference.refused.contains(key));
         memory.refused.extend(written.refused);
-        if std::mem::take(&mut memory.retry_refused) {
-            memory.refused_tried_at = Some(Instant::now());
+        if std::mem::take(&mut memory.should_retry_refused_keys) {
+            memory.refused_keys_tried_at = Some(Instant::now());
         }
         let ready_state = match &written.failed {
             Some(error) => ReadyState::of_error(error, self.set),
@@ -336,7 +336,7 @@ fn next_reconcile_delay(memory: &Memory, retry: bool) -> Duration {
         0 => REFRESH_INTERVAL,
         count => {
             let elapsed = memory
-                .refused_tried_at
+                .refused_keys_tried_at
                 .map_or(RETRY_INTERVAL, |tried| tried.elapsed());
             refused_retry_interval(count).saturating_sub(elapsed)
         }

@@ -34,8 +34,8 @@ fn retained_volumes_are_adopted_with_their_data() {
     assert!(applied_entries(&world).iter().min() >= applied.iter().min());
     let adds_member = steps.iter().any(|step| step.starts_with("add learner"));
     assert!(!adds_member, "a member was added again: {steps:#?}");
-    // The operator makes the kubelet update the intent files immediately. Otherwise the members would wait for the kubelet's
-    // next periodic update.
+    // The operator forces the kubelet to update the intent files immediately. Otherwise the members would wait for the
+    // kubelet's next periodic update.
     let refresh = "refresh pods [0, 1, 2]".to_owned();
     assert!(steps.contains(&refresh), "{steps:#?}");
 }
@@ -106,7 +106,7 @@ fn volumes_of_removed_members_are_not_adopted() {
     assert_ready(&world);
 }
 
-/// A removed member never starts again, so the status must not say that the cluster will recover when its pods run again.
+/// A removed member never starts again. So the status must not say that a restart of the pods will restore the quorum.
 #[test]
 fn a_removed_member_does_not_count_for_the_quorum() {
     for (lost_volumes, expected) in [

@@ -218,7 +218,7 @@ fn after_an_upgrade_of_the_operator_one_cluster_after_another_replaces_its_pods(
     assert!(
         world
             .message("Reconciling")
-            .contains("after those of prod/other")
+            .contains("the pods of prod/other are replaced first")
     );
     // A change by the user does not wait for the other cluster. The operator applies its new template with this change.
     let mut changed = world.clone();

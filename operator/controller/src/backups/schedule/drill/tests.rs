@@ -49,7 +49,7 @@ fn drills_have_their_own_schedule_and_failed_ones_are_repeated() {
 }
 
 #[tokio::test]
-async fn the_status_says_why_a_drill_does_not_start() {
+async fn the_outcome_says_why_a_drill_does_not_start() {
     let (client, _) = fake_api::client(|_, uri| match uri.path().ends_with("/pods") {
         true => {
             let condition = json!({"type": "PodScheduled", "status": "False", "message": "taint"});

@@ -12,7 +12,7 @@ use super::*;
 use crate::keysets::reconcile::compare::{self, Comparison, Difference, StoredKey, StoredKeys};
 use crate::keysets::set_state::object_name;
 
-/// A set whose keys come from a ConfigMap, so that other sets know them only from its status.
+/// A set whose keys come from a ConfigMap. Other sets can learn these keys only from the status of the set.
 fn set(name: &str, prune: bool, managed: &[&str]) -> MainstayKeySet {
     serde_json::from_value(json!({
         "apiVersion": "mainstay.dev/v1alpha1", "kind": "MainstayKeySet",
@@ -116,7 +116,7 @@ const VALUE: Bytes = Bytes::from_static(b"v");
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Changes the entries of a set's ConfigMap. The array says which of `KEYS` it contains.
+    /// Changes the entries of a set's ConfigMap. The array says which of `KEYS` the ConfigMap contains.
     Entries(usize, [bool; 3]),
     /// `Read`, `Decide` and `Write` are the three parts of a reconcile. Other steps can happen between them.
     Read(usize),
