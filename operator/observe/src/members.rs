@@ -65,7 +65,7 @@ pub async fn ask(
         let response = MemberResponses {
             member,
             status,
-            info,
+            info: info.and_then(|info| consistent_info(info, &unready_reason)),
             unready_reason,
             metrics,
             is_stopping,
@@ -103,11 +103,36 @@ async fn connect(
     Ok((member, status))
 }
 
-async fn read_info(address: SocketAddr) -> Result<Option<MemberInfo>, String> {
+/// The response to `/member`.
+enum InfoResponse {
+    Member(MemberInfo),
+    NoMember { reason: String },
+}
+
+async fn read_info(address: SocketAddr) -> Result<InfoResponse, String> {
     match member_info::read(address).await {
-        Ok(info) => Ok(Some(info)),
-        Err(Error::Status { status: 503, .. }) => Ok(None),
+        Ok(info) => Ok(InfoResponse::Member(info)),
+        Err(Error::Status {
+            status: 503, text, ..
+        }) => Ok(InfoResponse::NoMember { reason: text }),
         Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Accepts "no member" only if `/member` and `/readyz` give the same reason.
+///
+/// The state of the process can change between these two requests. For example, `/member` may respond while the process reads
+/// its log, and `/readyz` a moment later, when the member is held. Together, these responses would describe an empty volume.
+fn consistent_info(
+    response: InfoResponse,
+    unready_reason: &Result<Option<String>, String>,
+) -> Result<Option<MemberInfo>, String> {
+    match (response, unready_reason) {
+        (InfoResponse::Member(info), _) => Ok(Some(info)),
+        (InfoResponse::NoMember { reason }, Ok(Some(text))) if text.contains(&reason) => Ok(None),
+        (InfoResponse::NoMember { reason }, _) => Err(format!(
+            "/readyz does not confirm the response of /member: {reason}"
+        )),
     }
 }
 
@@ -232,6 +257,20 @@ mod tests {
         };
         assert_eq!(time_to_ask(true).await, STOPPING_POD_TIMEOUT);
         assert!(time_to_ask(false).await > STOPPING_POD_TIMEOUT);
+    }
+
+    #[test]
+    fn responses_from_two_different_states_are_not_combined() {
+        let held = Ok(Some(
+            "[-]membership failed: the intent is to hold".to_owned(),
+        ));
+        let no_member = |reason: &str| InfoResponse::NoMember {
+            reason: reason.to_owned(),
+        };
+        let same_state = consistent_info(no_member("the intent is to hold"), &held);
+        assert!(matches!(same_state, Ok(None)));
+        assert!(consistent_info(no_member("the member is reading its log"), &held).is_err());
+        assert!(consistent_info(no_member("the member is catching up"), &Ok(None)).is_err());
     }
 
     #[test]

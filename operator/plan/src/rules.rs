@@ -69,8 +69,8 @@ const RULES: &[Rule] = &[
     hibernation::report_refused,
 ];
 
-/// The rules that write Kubernetes objects. If such a write fails, the operator can postpone it, because most other rules can
-/// continue without it. Later, `retry_postponed` asks the rules in this list again.
+/// The rules whose failed writes the operator can postpone, because most other rules can continue without these
+/// writes. Later, `retry_postponed` asks the rules in this list again.
 const WRITERS: &[Rule] = &[
     external_certificates::next,
     certificate::next,

@@ -1,7 +1,7 @@
 //! Serves the client ports while no member is running in this process. Probes learn that the process is alive but not
 //! ready, and why.
 //!
-//! With `--membership-intent-file`, `/livez` must succeed during every slow step of the start. The operator's pods have no
+//! With `--membership-intent-file`, `/livez` must succeed during the slow steps of the start. The operator's pods have no
 //! startup probe, so without a response the liveness probe would restart the member, and the step would never end.
 
 use std::future::{pending, poll_fn};

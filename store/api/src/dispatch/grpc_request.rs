@@ -138,19 +138,18 @@ async fn check_incomplete<B: IncomingBody>(
     if rpc.right == Right::Public {
         return reserved;
     }
+    // On an authenticated connection, the credentials are probably valid. Check them now, so that the small limits for
+    // unauthenticated clients cannot refuse the request.
+    let (headers, extensions) = (&parts.headers, &parts.extensions);
+    if connection.is_authenticated() && authenticate(context, headers, extensions).await.is_ok() {
+        return messages.mark_authenticated();
+    }
     if reserved.is_err() || messages.first_size().await? == RequestSize::Long {
-        if let Err(error) = authenticate(context, &parts.headers, &parts.extensions).await {
+        if let Err(error) = authenticate(context, headers, extensions).await {
             messages.count_refusal(names::UNAUTHENTICATED_MESSAGE);
             return Err(error.into());
         }
         messages.mark_authenticated()?;
-    } else if connection.is_authenticated() {
-        // The client probably has valid credentials. If so, the small limits for unauthenticated clients must not refuse its
-        // request. If not, the handler reports the error.
-        let result = authenticate(context, &parts.headers, &parts.extensions).await;
-        if result.is_ok() {
-            messages.mark_authenticated()?;
-        }
     }
     Ok(())
 }

@@ -102,7 +102,7 @@ fn volumes_are_enlarged_automatically_up_to_their_limit() {
     world.spec.storage.size = "20Gi".to_owned();
     world.settle();
     assert_eq!(sizes(&world), [20, 20, 20, 20]);
-    // One volume becomes full, so all volumes double their size again.
+    // One volume becomes full, so its member exits. All volumes double their size again.
     let volume = world.volumes.get_mut(&1).unwrap();
     volume.used_bytes = volume.request;
     world.settle();
