@@ -35,8 +35,12 @@ type AppendResult = RpcResult<StreamAppendResult<TypeConfig>>;
 /// longer than any sync of a healthy disk.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Pause between two attempts to connect to a member that is receiving a snapshot.
-const REDIAL_PAUSE: Duration = Duration::from_millis(500);
+/// How long a stream tries to connect before it fails. After each failure openraft waits for up to a second, so a member
+/// that restarts within this time gets its entries sooner. A longer time would delay the compaction of the log, because
+/// openraft keeps the entries of an open stream.
+const REDIAL_TIME: Duration = Duration::from_secs(3);
+/// Pause between two attempts to connect.
+const REDIAL_PAUSE: Duration = Duration::from_millis(100);
 
 /// The log range of a sent append, needed to interpret its response.
 #[derive(Clone, Copy)]
@@ -64,19 +68,27 @@ where
     let Some(first) = input.next().await else {
         return Ok(stream::empty().boxed());
     };
-    let connection = loop {
-        match dial(&target, ConnectionKind::Append).await {
-            Ok(connection) => break connection,
-            // A member that installs a snapshot may be too busy to accept connections.
-            Err(_) if traffic.snapshots.load(Ordering::Relaxed) > 0 => sleep(REDIAL_PAUSE).await,
+    let connection = connect(&target, &traffic).await?;
+    let input = stream::iter([first]).chain(input);
+    Ok(stream_over(connection, target.to, traffic, input))
+}
+
+/// Tries to connect for [`REDIAL_TIME`]. There is no time limit while the member receives a snapshot, because it may be too
+/// busy to accept connections.
+async fn connect(target: &Target, traffic: &SharedTraffic) -> RpcResult<Connection> {
+    let deadline = Instant::now() + REDIAL_TIME;
+    let should_retry =
+        || Instant::now() < deadline || traffic.snapshots.load(Ordering::Relaxed) > 0;
+    loop {
+        match dial(target, ConnectionKind::Append).await {
+            Ok(connection) => return Ok(connection),
+            Err(_) if should_retry() => sleep(REDIAL_PAUSE).await,
             Err(error) => {
                 traffic.count_failure();
                 return Err(rpc_error(error));
             }
         }
-    };
-    let input = stream::iter([first]).chain(input);
-    Ok(stream_over(connection, target.to, traffic, input))
+    }
 }
 
 /// Sends the appends of `input` over a connection and returns the responses.
@@ -266,9 +278,11 @@ impl<R> ResponseStream<R> {
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, BufReader, DuplexStream, duplex, split};
+    use tokio::net::TcpListener;
     use tokio::time::timeout;
 
     use super::*;
+    use crate::peer::dial::{Dialler, Urls};
     use crate::types::{AppendResponse, Vote};
 
     fn append() -> AppendRequest {
@@ -321,6 +335,39 @@ mod tests {
             assert!(matches!(response, Some(Ok(Ok(None)))), "{response:?}");
         }
         follower.await.unwrap();
+    }
+
+    /// The member closes each connection immediately, like a proxy in front of a member that restarts.
+    #[tokio::test]
+    async fn a_stream_tries_to_connect_again_before_it_fails() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let urls = Urls::default();
+        urls.set(&[format!("http://{}", listener.local_addr().unwrap())]);
+        let resolver = mainstay_transport::Resolver::system().unwrap();
+        let target = Target {
+            dialler: Dialler {
+                resolver,
+                tls: None,
+            },
+            cluster: 1,
+            from: 1,
+            to: 2,
+            urls,
+            removal: Default::default(),
+            reachability: Default::default(),
+        };
+        let mut attempts = 0;
+        let close_connections = async {
+            while listener.accept().await.is_ok() {
+                attempts += 1;
+            }
+        };
+        let traffic = SharedTraffic::default();
+        tokio::select! {
+            result = connect(&target, &traffic) => assert!(result.is_err()),
+            () = close_connections => panic!("cannot accept connections"),
+        }
+        assert!(attempts > 1, "{attempts} attempts");
     }
 
     /// Some proxies close both directions when one is closed. No response may be lost.

@@ -150,7 +150,7 @@ fn container(info: &ClusterInfo<'_>) -> Container {
         ]),
         resources: info.spec.resources.clone(),
         volume_mounts: Some(mounts()),
-        // There is no startup probe, because it would delay the first readiness probe by a second. A slow start needs no such
+        // There is no startup probe, because it would delay the first readiness probe by up to a second. A slow start needs no such
         // probe: `/livez` succeeds during the start. `/livez` also succeeds without a quorum, because a restart would not help.
         liveness_probe: Some(probe("/livez", 10, 6)),
         // A rolling update waits for this probe at each pod, so it has the shortest possible period.
