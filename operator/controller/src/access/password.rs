@@ -28,7 +28,8 @@ pub struct Password {
     pub version: String,
 }
 
-/// Returns the password, or why there is none. Generates a missing password if the spec says so.
+/// Reads the password from its Secret. If the password is missing and `generate` is set, creates one. If the Secret still
+/// has no password, returns a `ReadyState` that says what the user must do.
 pub async fn read_or_generate(
     reconciler: &Reconciler<'_, MainstayUser>,
     cluster: &MainstayCluster,
