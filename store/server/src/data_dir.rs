@@ -25,8 +25,10 @@ pub const STORE: &str = "store";
 
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    #[error("data directory {path}: {source}")]
+    #[error("data directory {path}")]
     Io { path: PathBuf, source: io::Error },
+    #[error("cannot sync the directory {path}")]
+    Sync { path: PathBuf, source: io::Error },
     #[error("data directory {path} is in use by another process")]
     InUse { path: PathBuf },
     #[error(
@@ -109,8 +111,8 @@ fn create_private(path: &Path) -> Result<(), DataDirError> {
     }
     let mut builder = fs::DirBuilder::new();
     let made = builder.recursive(true).mode(MODE).create(path);
-    made.map_err(&to_error)?;
-    sync_parent(path).map_err(to_error)
+    made.map_err(to_error)?;
+    sync_parent(path)
 }
 
 fn io_error(path: &Path) -> impl Fn(io::Error) -> DataDirError {
@@ -202,12 +204,16 @@ pub fn sync(dir: &Path) -> anyhow::Result<()> {
 
 /// Makes the name of a new or renamed file durable. Does nothing if the parent directory is writable but not readable,
 /// because such a directory cannot be synced.
-pub fn sync_parent(path: &Path) -> io::Result<()> {
-    match File::open(parent(path)) {
-        Ok(parent) => parent.sync_all(),
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
-        Err(error) => Err(error),
-    }
+pub fn sync_parent(path: &Path) -> Result<(), DataDirError> {
+    let dir = parent(path);
+    let synced = match File::open(dir) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(()),
+        opened => opened.and_then(|dir| dir.sync_all()),
+    };
+    synced.map_err(|source| DataDirError::Sync {
+        path: dir.to_owned(),
+        source,
+    })
 }
 
 #[cfg(test)]

@@ -236,9 +236,11 @@ impl RunningMember<'_> {
         let incarnation = self
             .watched_intent
             .map(|watched| watched.intent.incarnation);
-        // Saving the incarnation here matters only for `forceNew`. If the process stops before raft has started, the data
-        // still has the old incarnation, so the next start does `forceNew` again.
-        if let Some(incarnation) = incarnation {
+        // The saved incarnation differs only after `forceNew`. It is replaced only now that raft has started, so that the next
+        // start repeats an interrupted `forceNew`.
+        if let Some(incarnation) = incarnation
+            && intent::incarnation(&self.dir.member) != Ok(incarnation)
+        {
             intent::save_incarnation(&self.dir.member, incarnation)?;
         }
         let telemetry = telemetry::start(self.settings.tracing.as_ref(), &self.tls.resolver)?;

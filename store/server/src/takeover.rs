@@ -26,7 +26,7 @@ use rustix::fs::{
     AtFlags, CWD, FlockOperation, RenameFlags, StatxFlags, flock, renameat_with, statx,
 };
 
-use crate::data_dir::{self, MEMBER, MODE, STORE, WAL, parent, sync};
+use crate::data_dir::{MEMBER, MODE, STORE, WAL, parent, sync, sync_parent};
 use crate::foreign_data::{self, ETCD_DB, ETCD_SNAP, ForeignData, is_etcd_segment, is_own_segment};
 use crate::settings::Settings;
 
@@ -99,7 +99,7 @@ impl Dirs {
             // The file system could not swap the names in one step, and only the old directory was renamed so far.
             self.move_etcd_log()?;
             fs::rename(&self.importing, &self.member).with_context(path_for_error)?;
-            return sync_parent(&self.member);
+            return Ok(sync_parent(&self.member)?);
         }
         if identity::load(&self.member)?.is_some() {
             // The names were swapped, so `member.importing` now holds the data of etcd.
@@ -303,7 +303,7 @@ impl Dirs {
                 return Err(error).with_context(|| self.cannot_replace_message());
             }
         }
-        sync_parent(old)
+        Ok(sync_parent(old)?)
     }
 
     /// Moves etcd's log to a subdirectory if `--wal-dir` is set, because the new log is in the same directory.
@@ -356,8 +356,4 @@ fn files(dir: &Path, matches: impl Fn(&str) -> bool) -> Result<Vec<PathBuf>> {
 fn create_private(dir: &Path) -> Result<()> {
     let made = DirBuilder::new().recursive(true).mode(MODE).create(dir);
     made.with_context(|| dir.display().to_string())
-}
-
-fn sync_parent(path: &Path) -> Result<()> {
-    data_dir::sync_parent(path).with_context(|| parent(path).display().to_string())
 }

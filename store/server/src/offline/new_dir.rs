@@ -104,7 +104,7 @@ impl NewDir {
         fs::rename(&self.temporary, &self.target)
             .with_context(|| format!("data-dir {}", self.target.display()))?;
         self.finished = true;
-        sync_parent(&self.target).with_context(|| format!("data-dir {}", self.target.display()))
+        Ok(sync_parent(&self.target)?)
     }
 }
 
