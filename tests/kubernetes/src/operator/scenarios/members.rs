@@ -46,9 +46,10 @@ pub fn kill_leader(cluster: &Cluster) -> Result<()> {
 /// A follower loses its pod and its volume. The operator replaces the member.
 pub fn lose_volume(cluster: &Cluster) -> Result<()> {
     let took = replace_follower(cluster, |pod, _| {
-        let delete = format!("delete pvc data-{pod} --wait=false");
-        cluster.kubectl.run(&delete)?;
-        cluster.kill(pod).map(drop)
+        // One command deletes both, because the operator deletes the pod itself soon after the claim was deleted.
+        let objects = format!("pvc/data-{pod} pod/{pod}");
+        let delete = format!("delete {objects} --wait=false --grace-period=0 --force");
+        cluster.kubectl.run(&delete)
     })?;
     times::record("from a lost volume to 3/3 ready", took);
     Ok(())
