@@ -2484,8 +2484,8 @@ spec:
                       rule: self.all(k, !k.startsWith('mainstay.dev/') && !k.startsWith('app.kubernetes.io/'))
                   maxSize:
                     description: |-
-                      Let the volumes grow automatically up to this size. When one of them has less than 20% of its space left, all of
-                      them double their size. By default they do not grow automatically.
+                      Let the volumes grow automatically up to this size. When one of them has less than 20% of its space left, or a
+                      member has run out of space, all of them double their size. By default they do not grow automatically.
                     maxLength: 20
                     nullable: true
                     pattern: ^[1-9][0-9]*(Ki|Mi|Gi|Ti|k|M|G|T)?$

@@ -152,7 +152,7 @@ reasons! {
     StorageClassUnknown,
     /// A PersistentVolumeClaim is not bound.
     VolumePending,
-    /// The volume of a member is nearly full.
+    /// The volume of a member is nearly full, or was full recently.
     VolumeFull,
     /// The storage class does not allow volumes to grow.
     GrowthRefused,

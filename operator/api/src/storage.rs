@@ -37,8 +37,8 @@ pub struct StorageSpec {
     #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity(oldSelf)) >= 0")
         .message("storage.size cannot shrink"))]
     pub size: String,
-    /// Let the volumes grow automatically up to this size. When one of them has less than 20% of its space left, all of
-    /// them double their size. By default they do not grow automatically.
+    /// Let the volumes grow automatically up to this size. When one of them has less than 20% of its space left, or a
+    /// member has run out of space, all of them double their size. By default they do not grow automatically.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
         length(max = 20),

@@ -208,7 +208,13 @@ fn degraded(activity: Option<&Activity>, findings: &[Finding], quorum: &Quorum) 
     let mut reasons: Vec<(Reason, &str)> = Vec::new();
     match quorum {
         Quorum::Unknown(why) => return state("Unknown", Reason::StateUnknown, why.as_str()),
-        Quorum::PodsDown(why) => reasons.push((Reason::PodsDown, why.as_str())),
+        Quorum::PodsDown(why) => {
+            // A full volume comes first, because it is a cause that a person can remove.
+            let is_full = |finding: &&Finding| finding.reason == Reason::VolumeFull;
+            let full = findings.iter().find(is_full);
+            reasons.extend(full.map(|finding| (finding.reason, finding.message.as_str())));
+            reasons.push((Reason::PodsDown, why.as_str()));
+        }
         Quorum::VolumesLost(why) => reasons.push((Reason::VolumesLost, why.as_str())),
         Quorum::NotExpected | Quorum::Present => {}
     }

@@ -159,9 +159,12 @@ fn no_majority_of_data(view: &ClusterView<'_>) -> Option<Finding> {
 }
 
 fn full_volumes(view: &ClusterView<'_>) -> Option<Finding> {
-    let ordinals = volume::nearly_full_members(view);
-    let mut nearly_full = ordinals.iter();
-    let is_growing = nearly_full.any(|ordinal| volume::is_growing(view, *ordinal));
+    let ordinals = volume::members_without_space(view);
+    let any_volume = |check: fn(&ClusterView<'_>, u32) -> bool| {
+        ordinals.iter().any(|ordinal| check(view, *ordinal))
+    };
+    let is_growing = any_volume(volume::is_growing);
+    let is_below_limit = any_volume(volume::is_below_limit);
     let names: Vec<String> = ordinals
         .into_iter()
         .map(|ordinal| view.observed.cluster.member(ordinal))
@@ -171,6 +174,7 @@ fn full_volumes(view: &ClusterView<'_>) -> Option<Finding> {
             "they are being enlarged. If this takes long, see the events of the PersistentVolumeClaims. Some storage \
              drivers enlarge a volume only while no pod uses it: then set hibernated to true until the volumes are larger"
         }
+        Some(_) if is_below_limit => "the operator enlarges them, unless the cluster is paused",
         Some(_) => "they have reached storage.maxSize: raise storage.maxSize or storage.size",
         None => "raise storage.size, or set storage.maxSize to let them grow by themselves",
     };
@@ -179,7 +183,7 @@ fn full_volumes(view: &ClusterView<'_>) -> Option<Finding> {
         finding(
             Reason::VolumeFull,
             format!(
-                "the volumes of {names} are nearly full, and a member without space stops: {advice}"
+                "the volumes of {names} have too little free space, and a member without space stops: {advice}"
             ),
         )
     })

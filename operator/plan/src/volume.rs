@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use mainstay_operator_api::MainstayClusterSpec;
@@ -26,6 +27,9 @@ const GROW_FREE_DIVISOR: u64 = 5;
 const FULL_FREE_DIVISOR: u64 = 10;
 /// The smallest automatic enlargement, in bytes.
 const MIN_GROWTH: u64 = 1 << 30;
+/// A volume counts as full for this long after its member ran out of space. A member that cannot start exits again sooner,
+/// because the kubelet restarts it at least every five minutes.
+const FULL_AFTER_EXIT: Duration = Duration::from_secs(3600);
 
 /// The desired size of each volume, in bytes.
 pub(crate) fn desired_size(spec: &MainstayClusterSpec, record: Option<&Record>) -> u64 {
@@ -55,16 +59,36 @@ fn is_enlarged_after(view: &ClusterView<'_>, time: Timestamp) -> bool {
     growth.is_some_and(|growth| growth.completed.is_none_or(|completed| completed >= time))
 }
 
-/// Whether less than `1 / divisor` of the volume is free, or its member has exited because the volume was full.
-fn is_nearly_full(view: &ClusterView<'_>, ordinal: u32, divisor: u64) -> bool {
-    let pod = view.pod(ordinal).filter(|pod| !pod.ready);
-    if let Some(exit_time) = pod.and_then(|pod| pod.out_of_disk) {
-        // Ignore the exit if the volume was enlarged after it: perhaps the member has just not restarted yet.
-        return is_growing(view, ordinal) || !is_enlarged_after(view, exit_time);
-    }
+/// Whether the member has recently exited because its volume was full, and no enlargement has solved this.
+///
+/// The exit also counts if the member is ready again. A member needs space in large pieces, such as a new log segment. So it
+/// can exit while much of a small volume is free, start again, and exit again when it needs the next piece.
+fn has_run_out_of_space(view: &ClusterView<'_>, ordinal: u32) -> bool {
+    let Some(pod) = view.pod(ordinal) else {
+        return false;
+    };
+    let is_recent = |exit: &Timestamp| view.time_since(*exit) < FULL_AFTER_EXIT;
+    let waits_for_space = !pod.ready && is_growing(view, ordinal);
+    let exit = pod.out_of_disk.filter(is_recent);
+    exit.is_some_and(|exit| waits_for_space || !is_enlarged_after(view, exit))
+}
+
+/// Whether less than `1 / divisor` of the volume is free, or its member has run out of space.
+fn lacks_space(view: &ClusterView<'_>, ordinal: u32, divisor: u64) -> bool {
     let probe = view.observed.probes.get(&ordinal);
     let disk = probe.and_then(|probe| probe.disk);
-    disk.is_some_and(|disk| disk.is_nearly_full(divisor))
+    has_run_out_of_space(view, ordinal) || disk.is_some_and(|disk| disk.is_nearly_full(divisor))
+}
+
+/// The desired size of the volume, or the size of its claim if that is larger. An adopted claim, for example, can be larger.
+fn current_size(view: &ClusterView<'_>, ordinal: u32) -> u64 {
+    let request = view.volume(ordinal).map_or(0, |volume| volume.request);
+    desired_size(&view.observed.spec, view.record()).max(request)
+}
+
+/// Whether the volume is smaller than `storage.maxSize`.
+pub(crate) fn is_below_limit(view: &ClusterView<'_>, ordinal: u32) -> bool {
+    current_size(view, ordinal) < view.observed.spec.storage.max_bytes()
 }
 
 /// The next size for volumes that are too small. It is at least twice `current`, because clients may write quickly, and because
@@ -75,21 +99,19 @@ pub(crate) fn next_size(current: u64) -> u64 {
 
 /// If a volume is nearly full, or too small to restore a backup, doubles all volumes, up to the limit in the spec.
 pub(crate) fn grow_full_volumes(view: &ClusterView<'_>) -> Option<Decision> {
-    let (spec, record) = (&view.observed.spec, view.record()?);
-    if let Some(step) = complete_growth(view) {
+    let record = view.record()?;
+    if let Some(step) = cancel_growth(view).or_else(|| complete_growth(view)) {
         return step_without_status(step);
     }
-    let (current, limit) = (desired_size(spec, Some(record)), spec.storage.max_bytes());
-    if current >= limit {
-        return None;
-    }
-    let mut ordinals = record.members.keys().copied();
     let is_too_small = |ordinal: &u32| {
-        has_desired_size(view, *ordinal) && is_nearly_full(view, *ordinal, GROW_FREE_DIVISOR)
+        has_desired_size(view, *ordinal) && lacks_space(view, *ordinal, GROW_FREE_DIVISOR)
     };
-    let ordinal = restore_space::member_without_space(view);
-    let ordinal = ordinal.or_else(|| ordinals.find(is_too_small))?;
-    let new_size = next_size(current).min(limit);
+    let too_small = record.members.keys().copied().filter(is_too_small);
+    let restoring = restore_space::member_without_space(view);
+    let mut ordinals = restoring.into_iter().chain(too_small);
+    let ordinal = ordinals.find(|ordinal| is_below_limit(view, *ordinal))?;
+    let limit = view.observed.spec.storage.max_bytes();
+    let new_size = next_size(current_size(view, ordinal)).min(limit);
     let name = view.observed.cluster.member(ordinal);
     resizing(format!(
         "{name}: its volume has too little free space, so all volumes are enlarged to {}",
@@ -114,6 +136,17 @@ fn is_growth_in_progress(view: &ClusterView<'_>) -> bool {
     growth.is_some_and(|growth| growth.completed.is_none())
 }
 
+/// Cancels an automatic enlargement if the spec no longer allows it and no claim has the new size yet. So a person can remove
+/// `storage.maxSize` if the storage class does not allow volumes to grow.
+fn cancel_growth(view: &ClusterView<'_>) -> Option<Step> {
+    let growth = view.record()?.growth.as_ref()?;
+    let volumes = growable_volumes(view).into_values();
+    let largest_claim = volumes.map(|volume| volume.request).max()?;
+    let limit = view.observed.spec.storage.max_bytes().max(largest_claim);
+    let is_cancelled = is_growth_in_progress(view) && growth.bytes > limit;
+    is_cancelled.then(|| begin_growth(view, largest_claim))
+}
+
 /// Once an enlargement is complete, writes the current time into the record. A member that stopped on a full disk before this
 /// time must not cause another enlargement.
 fn complete_growth(view: &ClusterView<'_>) -> Option<Step> {
@@ -121,10 +154,14 @@ fn complete_growth(view: &ClusterView<'_>) -> Option<Step> {
     let mut volumes = growable_volumes(view).into_values();
     let is_complete =
         volumes.all(|volume| volume.request >= desired && volume.capacity >= volume.request);
+    // The time of an exit comes from the clock of a node, which can be ahead of the operator's clock.
+    let pods = view.observed.pods.values();
+    let exits = pods.filter_map(|pod| pod.out_of_disk);
+    let completed = exits.fold(view.now(), Timestamp::max);
     (is_complete && is_growth_in_progress(view)).then(|| {
         view.update_record(|record| {
             if let Some(growth) = &mut record.growth {
-                growth.completed = Some(view.now());
+                growth.completed = Some(completed);
             }
         })
     })
@@ -157,11 +194,11 @@ pub(crate) fn foreign_claim(view: &ClusterView<'_>, mut ordinals: Range<u32>) ->
     ))
 }
 
-/// The members whose volumes are nearly full.
-pub(crate) fn nearly_full_members(view: &ClusterView<'_>) -> Vec<u32> {
+/// The members whose volumes are nearly full, or were full recently.
+pub(crate) fn members_without_space(view: &ClusterView<'_>) -> Vec<u32> {
     let members = view.member_records().into_keys();
     members
-        .filter(|ordinal| is_nearly_full(view, *ordinal, FULL_FREE_DIVISOR))
+        .filter(|ordinal| lacks_space(view, *ordinal, FULL_FREE_DIVISOR))
         .collect()
 }
 

@@ -15,6 +15,7 @@ mod maintenance;
 mod members;
 mod moved_volumes;
 mod obstacles;
+mod out_of_space;
 mod pods;
 mod quorum;
 mod refused_objects;

@@ -265,6 +265,7 @@ impl Cluster {
             get pods,pvc -l {selector} -o=wide
             get events --sort-by=.lastTimestamp
             logs -l {selector} --tail=15 --prefix
+            logs -l {selector} --tail=15 --prefix --previous
             logs deployment/mainstay-operator --namespace={} --tail=40",
             install::NAMESPACE
         );

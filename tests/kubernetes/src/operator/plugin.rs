@@ -18,7 +18,7 @@ pub fn check_healthy(cluster: &Cluster) -> Result<()> {
     expect(cluster, "doctor", &["Nothing is wrong.", PLANNER_NOTE])
 }
 
-/// The volume of the only member is full, and the member has stopped. `doctor` reports the full volume, and the
+/// The only member has exited because its volume was full. `doctor` reports the full volume, and the
 /// output of `report` contains the member's log.
 pub fn check_full_volume(cluster: &Cluster) -> Result<()> {
     expect(cluster, "doctor", &["VolumeFull", PLANNER_NOTE])?;

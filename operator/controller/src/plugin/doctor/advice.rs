@@ -165,6 +165,7 @@ const ADVICE: &[(Reason, &[Row])] = &[
         Reason::VolumeFull,
         &[
             VOLUMES,
+            PREVIOUS_LOG,
             (
                 "enlarge the volumes automatically, up to a limit",
                 "kubectl -n NAMESPACE patch mainstaycluster CLUSTER --type=merge -p \

@@ -42,6 +42,7 @@ fn full_volumes_are_enlarged_while_their_members_are_down() {
         world.tick();
         world.settle();
         assert_eq!(world.has_quorum(), full_volumes == 1);
+        assert_eq!(world.condition("Degraded"), "True VolumeFull");
         world.spec.storage.size = "16Gi".to_owned();
         world.settle();
         assert_ready(&world);
@@ -119,7 +120,7 @@ fn stop_on_full_disk(world: &mut World, ordinal: u32) {
     world.tick();
 }
 
-fn have_size(world: &World, gibibytes: u64) -> bool {
+pub(super) fn have_size(world: &World, gibibytes: u64) -> bool {
     let mut volumes = world.volumes.values();
     volumes.all(|volume| volume.request == gibibytes << 30)
 }

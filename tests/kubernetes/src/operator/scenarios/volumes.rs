@@ -30,8 +30,8 @@ pub fn grow(cluster: &Cluster) -> Result<()> {
     expect_same_pods(&before, &cluster.pods()?)
 }
 
-/// Clients fill a volume that does not grow automatically. The member stops, and the status reports the
-/// reason. After the user raises the size, the member starts again.
+/// Clients fill a volume that does not grow automatically. The member exits, and the status reports the reason, whether or
+/// not the member can start again. After the user raises the size, the cluster is ready.
 pub fn fill_volume(kubectl: &Kubectl) -> Result<()> {
     let cluster = Cluster::new(kubectl, "full");
     let storage = json!({"storageClassName": provisioner::SIZED_CLASS});
