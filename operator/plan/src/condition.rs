@@ -43,7 +43,7 @@ pub(crate) fn all(
     let available = available(view, activity, quorum);
     let reconciling = reconciling(view, decision);
     let stalled = stalled(activity);
-    let degraded = degraded(activity, findings, quorum);
+    let degraded = degraded(view, activity, findings, quorum);
     let tls = tls(view);
     let quorum_lost = quorum_lost(quorum);
     let ready = ready(view, decision, &[&available, &degraded, &tls]);
@@ -204,14 +204,20 @@ fn stalled(activity: Option<&Activity>) -> ConditionState {
     }
 }
 
-fn degraded(activity: Option<&Activity>, findings: &[Finding], quorum: &Quorum) -> ConditionState {
+fn degraded(
+    view: &ClusterView<'_>,
+    activity: Option<&Activity>,
+    findings: &[Finding],
+    quorum: &Quorum,
+) -> ConditionState {
     let mut reasons: Vec<(Reason, &str)> = Vec::new();
     match quorum {
         Quorum::Unknown(why) => return state("Unknown", Reason::StateUnknown, why.as_str()),
         Quorum::PodsDown(why) => {
-            // A full volume comes first, because it is a cause that a person can remove.
+            // If a member is down because its volume is full, this cause comes first.
             let is_full = |finding: &&Finding| finding.reason == Reason::VolumeFull;
             let full = findings.iter().find(is_full);
+            let full = full.filter(|_| volume::is_member_down_without_space(view));
             reasons.extend(full.map(|finding| (finding.reason, finding.message.as_str())));
             reasons.push((Reason::PodsDown, why.as_str()));
         }

@@ -96,15 +96,12 @@ fn damaged_snapshot(view: &ClusterView<'_>) -> Option<Finding> {
 
 /// The first member needs a larger volume to restore the backup, and the spec does not allow the operator to enlarge it.
 fn small_volume_for_restore(view: &ClusterView<'_>) -> Option<Finding> {
-    let name = view
-        .observed
-        .cluster
-        .member(restore_space::member_without_space(view)?);
-    let spec = &view.observed.spec;
-    let size = volume::desired_size(spec, view.record());
-    if size < spec.storage.max_bytes() {
+    let ordinal = restore_space::member_without_space(view)?;
+    if volume::is_below_limit(view, ordinal) {
         return None;
     }
+    let name = view.observed.cluster.member(ordinal);
+    let size = volume::planned_size(view, ordinal);
     let next_size = quantity::gibibytes(volume::next_size(size));
     let message = format!(
         "{name}: its volume is too small to restore the backup. Set spec.storage.size to {RESTORE_FACTOR} times the size of \
@@ -159,7 +156,7 @@ fn no_majority_of_data(view: &ClusterView<'_>) -> Option<Finding> {
 }
 
 fn full_volumes(view: &ClusterView<'_>) -> Option<Finding> {
-    let ordinals = volume::members_without_space(view);
+    let ordinals = volume::members_low_on_space(view);
     let any_volume = |check: fn(&ClusterView<'_>, u32) -> bool| {
         ordinals.iter().any(|ordinal| check(view, *ordinal))
     };

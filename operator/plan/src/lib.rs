@@ -56,6 +56,7 @@ mod version;
 mod view;
 mod volume;
 mod volume_copies;
+mod volume_growth;
 
 pub use calendar::Calendar;
 pub use effective_spec::effective_spec;

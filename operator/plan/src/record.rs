@@ -232,6 +232,9 @@ pub struct VolumeGrowth {
     /// When the operator has seen that the volumes have the new size. `None` while they grow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed: Option<Timestamp>,
+    /// The last completed enlargement. It is kept until this one is complete, because this one can be cancelled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous: Option<Box<VolumeGrowth>>,
 }
 
 /// A compaction that was made because the store was full.

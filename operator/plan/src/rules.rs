@@ -11,6 +11,7 @@ use crate::{
     adoption, alarm, auth, bootstrap, certificate, claim_owners, deletion, external_certificates,
     failure, held_members, hibernation, intent_refresh, inventory, leader, membership_change,
     objects, quorum, recovery, restore_space, rollout, rotation, scale, storage_class, volume,
+    volume_growth,
 };
 
 type Rule = for<'a> fn(&ClusterView<'a>) -> Option<Decision>;
@@ -32,6 +33,7 @@ const RULES: &[Rule] = &[
     storage_class::correct,
     objects::apply_workload,
     hibernation::next,
+    volume_growth::cancel,
     restore_space::enlarge,
     objects::scale_workload,
     rollout::replace_stuck_pods,

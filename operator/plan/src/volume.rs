@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::annotation::CHECKED_LABEL;
 use mainstay_operator_api::condition::Reason;
@@ -16,10 +15,10 @@ use mainstay_operator_api::storage::Retention;
 
 use crate::decision::{Activity, Decision, activity, step_without_status};
 use crate::observed::Volume;
-use crate::record::{MemberPhase, Record, VolumeGrowth};
+use crate::record::{MemberPhase, Record};
 use crate::step::{ObjectGroup, Part, Step};
 use crate::view::ClusterView;
-use crate::{restore_space, volume_copies};
+use crate::{restore_space, volume_copies, volume_growth};
 
 /// All volumes are enlarged automatically when less than `1 / GROW_FREE_DIVISOR` of any volume is free.
 const GROW_FREE_DIVISOR: u64 = 5;
@@ -27,8 +26,8 @@ const GROW_FREE_DIVISOR: u64 = 5;
 const FULL_FREE_DIVISOR: u64 = 10;
 /// The smallest automatic enlargement, in bytes.
 const MIN_GROWTH: u64 = 1 << 30;
-/// A volume counts as full for this long after its member ran out of space. A member that cannot start exits again sooner,
-/// because the kubelet restarts it at least every five minutes.
+/// A volume counts as full for this long after its member ran out of space. If the member cannot start, the period begins
+/// again and again, because the kubelet restarts the member at least every five minutes.
 const FULL_AFTER_EXIT: Duration = Duration::from_secs(3600);
 
 /// The desired size of each volume, in bytes.
@@ -53,42 +52,36 @@ pub(crate) fn is_growing(view: &ClusterView<'_>, ordinal: u32) -> bool {
     volume.is_some_and(|volume| volume.capacity < desired)
 }
 
-/// Whether the operator has enlarged volumes after this time, or is enlarging them now.
-fn is_enlarged_after(view: &ClusterView<'_>, time: Timestamp) -> bool {
-    let growth = view.record().and_then(|record| record.growth.as_ref());
-    growth.is_some_and(|growth| growth.completed.is_none_or(|completed| completed >= time))
-}
-
-/// Whether the member has recently exited because its volume was full, and no enlargement has solved this.
+/// Whether the member has recently exited because its volume was full, and the volume has not been enlarged since then.
 ///
 /// The exit also counts if the member is ready again. A member needs space in large pieces, such as a new log segment. So it
 /// can exit while much of a small volume is free, start again, and exit again when it needs the next piece.
 fn has_run_out_of_space(view: &ClusterView<'_>, ordinal: u32) -> bool {
-    let Some(pod) = view.pod(ordinal) else {
+    let Some(exit) = view.pod(ordinal).and_then(|pod| pod.out_of_disk) else {
         return false;
     };
-    let is_recent = |exit: &Timestamp| view.time_since(*exit) < FULL_AFTER_EXIT;
-    let waits_for_space = !pod.ready && is_growing(view, ordinal);
-    let exit = pod.out_of_disk.filter(is_recent);
-    exit.is_some_and(|exit| waits_for_space || !is_enlarged_after(view, exit))
+    let is_enlarged = volume_growth::last_completed(view).is_some_and(|time| time >= exit);
+    // This volume already has its new size, while others are still growing.
+    let is_just_enlarged = volume_growth::is_in_progress(view) && !is_growing(view, ordinal);
+    view.time_since(exit) < FULL_AFTER_EXIT && !is_enlarged && !is_just_enlarged
 }
 
 /// Whether less than `1 / divisor` of the volume is free, or its member has run out of space.
-fn lacks_space(view: &ClusterView<'_>, ordinal: u32, divisor: u64) -> bool {
+fn is_low_on_space(view: &ClusterView<'_>, ordinal: u32, divisor: u64) -> bool {
     let probe = view.observed.probes.get(&ordinal);
     let disk = probe.and_then(|probe| probe.disk);
     has_run_out_of_space(view, ordinal) || disk.is_some_and(|disk| disk.is_nearly_full(divisor))
 }
 
 /// The desired size of the volume, or the size of its claim if that is larger. An adopted claim, for example, can be larger.
-fn current_size(view: &ClusterView<'_>, ordinal: u32) -> u64 {
+pub(crate) fn planned_size(view: &ClusterView<'_>, ordinal: u32) -> u64 {
     let request = view.volume(ordinal).map_or(0, |volume| volume.request);
     desired_size(&view.observed.spec, view.record()).max(request)
 }
 
-/// Whether the volume is smaller than `storage.maxSize`.
+/// Whether the [`planned_size`] of the volume is smaller than `storage.maxSize`.
 pub(crate) fn is_below_limit(view: &ClusterView<'_>, ordinal: u32) -> bool {
-    current_size(view, ordinal) < view.observed.spec.storage.max_bytes()
+    planned_size(view, ordinal) < view.observed.spec.storage.max_bytes()
 }
 
 /// The next size for volumes that are too small. It is at least twice `current`, because clients may write quickly, and because
@@ -100,71 +93,24 @@ pub(crate) fn next_size(current: u64) -> u64 {
 /// If a volume is nearly full, or too small to restore a backup, doubles all volumes, up to the limit in the spec.
 pub(crate) fn grow_full_volumes(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
-    if let Some(step) = cancel_growth(view).or_else(|| complete_growth(view)) {
+    if let Some(step) = volume_growth::complete(view) {
         return step_without_status(step);
     }
     let is_too_small = |ordinal: &u32| {
-        has_desired_size(view, *ordinal) && lacks_space(view, *ordinal, GROW_FREE_DIVISOR)
+        has_desired_size(view, *ordinal) && is_low_on_space(view, *ordinal, GROW_FREE_DIVISOR)
     };
     let too_small = record.members.keys().copied().filter(is_too_small);
     let restoring = restore_space::member_without_space(view);
     let mut ordinals = restoring.into_iter().chain(too_small);
     let ordinal = ordinals.find(|ordinal| is_below_limit(view, *ordinal))?;
     let limit = view.observed.spec.storage.max_bytes();
-    let new_size = next_size(current_size(view, ordinal)).min(limit);
+    let new_size = next_size(planned_size(view, ordinal)).min(limit);
     let name = view.observed.cluster.member(ordinal);
     resizing(format!(
         "{name}: its volume has too little free space, so all volumes are enlarged to {}",
         Bytes(new_size)
     ))
-    .with(begin_growth(view, new_size))
-}
-
-/// Records that the operator is enlarging volumes to this size.
-fn begin_growth(view: &ClusterView<'_>, bytes: u64) -> Step {
-    view.update_record(|record| {
-        record.growth = Some(VolumeGrowth {
-            bytes,
-            completed: None,
-        });
-    })
-}
-
-/// Whether the record says that the operator is enlarging volumes.
-fn is_growth_in_progress(view: &ClusterView<'_>) -> bool {
-    let growth = view.record().and_then(|record| record.growth.as_ref());
-    growth.is_some_and(|growth| growth.completed.is_none())
-}
-
-/// Cancels an automatic enlargement if the spec no longer allows it and no claim has the new size yet. So a person can remove
-/// `storage.maxSize` if the storage class does not allow volumes to grow.
-fn cancel_growth(view: &ClusterView<'_>) -> Option<Step> {
-    let growth = view.record()?.growth.as_ref()?;
-    let volumes = growable_volumes(view).into_values();
-    let largest_claim = volumes.map(|volume| volume.request).max()?;
-    let limit = view.observed.spec.storage.max_bytes().max(largest_claim);
-    let is_cancelled = is_growth_in_progress(view) && growth.bytes > limit;
-    is_cancelled.then(|| begin_growth(view, largest_claim))
-}
-
-/// Once an enlargement is complete, writes the current time into the record. A member that stopped on a full disk before this
-/// time must not cause another enlargement.
-fn complete_growth(view: &ClusterView<'_>) -> Option<Step> {
-    let desired = desired_size(&view.observed.spec, view.record());
-    let mut volumes = growable_volumes(view).into_values();
-    let is_complete =
-        volumes.all(|volume| volume.request >= desired && volume.capacity >= volume.request);
-    // The time of an exit comes from the clock of a node, which can be ahead of the operator's clock.
-    let pods = view.observed.pods.values();
-    let exits = pods.filter_map(|pod| pod.out_of_disk);
-    let completed = exits.fold(view.now(), Timestamp::max);
-    (is_complete && is_growth_in_progress(view)).then(|| {
-        view.update_record(|record| {
-            if let Some(growth) = &mut record.growth {
-                growth.completed = Some(completed);
-            }
-        })
-    })
+    .with(volume_growth::begin(view, new_size))
 }
 
 /// The message for the first of these ordinals whose claim does not belong to the cluster. The StatefulSet would use
@@ -195,11 +141,18 @@ pub(crate) fn foreign_claim(view: &ClusterView<'_>, mut ordinals: Range<u32>) ->
 }
 
 /// The members whose volumes are nearly full, or were full recently.
-pub(crate) fn members_without_space(view: &ClusterView<'_>) -> Vec<u32> {
+pub(crate) fn members_low_on_space(view: &ClusterView<'_>) -> Vec<u32> {
     let members = view.member_records().into_keys();
     members
-        .filter(|ordinal| lacks_space(view, *ordinal, FULL_FREE_DIVISOR))
+        .filter(|ordinal| is_low_on_space(view, *ordinal, FULL_FREE_DIVISOR))
         .collect()
+}
+
+/// Whether a member has run out of space and does not run. Readiness does not tell this: without a quorum no pod is ready.
+pub(crate) fn is_member_down_without_space(view: &ClusterView<'_>) -> bool {
+    let responds = |ordinal: &u32| view.observed.probes.contains_key(ordinal);
+    let mut ordinals = view.observed.pods.keys();
+    ordinals.any(|ordinal| has_run_out_of_space(view, *ordinal) && !responds(ordinal))
 }
 
 /// Whether somebody has deleted the claim of a member that has data. The deletion cannot be cancelled: Kubernetes waits
@@ -269,7 +222,7 @@ pub(crate) fn retry_growth(view: &ClusterView<'_>) -> Option<Decision> {
 }
 
 /// The volumes of members that Kubernetes can enlarge, by ordinal.
-fn growable_volumes<'a>(view: &ClusterView<'a>) -> BTreeMap<u32, &'a Volume> {
+pub(crate) fn growable_volumes<'a>(view: &ClusterView<'a>) -> BTreeMap<u32, &'a Volume> {
     let members = view.member_records();
     let volumes = view.observed.volumes.iter();
     let growable = volumes.filter(|(ordinal, volume)| {
@@ -289,13 +242,13 @@ fn grow_next_claim(view: &ClusterView<'_>) -> Option<Decision> {
     let mut volumes = growable_volumes(view).into_iter();
     let (ordinal, volume) = volumes.find(|(_, volume)| volume.request < desired)?;
     let name = view.observed.cluster.member(ordinal);
-    let step = match is_growth_in_progress(view) {
+    let step = match volume_growth::is_in_progress(view) {
         true => Step::GrowVolume {
             ordinal,
             uid: volume.uid.clone(),
             to: desired,
         },
-        false => begin_growth(view, desired),
+        false => volume_growth::begin(view, desired),
     };
     resizing(format!(
         "{name}: enlarging its volume to {}",

@@ -265,7 +265,7 @@ impl Cluster {
             get pods,pvc -l {selector} -o=wide
             get events --sort-by=.lastTimestamp
             logs -l {selector} --tail=15 --prefix
-            logs -l {selector} --tail=15 --prefix --previous
+            logs -l {selector} --tail=15 --prefix --previous --ignore-errors
             logs deployment/mainstay-operator --namespace={} --tail=40",
             install::NAMESPACE
         );

@@ -106,7 +106,39 @@ fn a_refused_enlargement_is_cancelled_when_the_limit_is_removed() {
     world.run_for(600);
     assert_eq!(world.condition("Degraded"), "True GrowthRefused");
     world.spec.storage.max_size = None;
-    world.run_for(4000);
+    world.run_for(600);
+    assert_eq!(world.condition("Degraded"), "True VolumeFull");
+    world.run_for(3000);
     assert!(have_size(&world, 8));
     assert_ready(&world);
+}
+
+#[test]
+fn a_refused_enlargement_is_repeated_with_a_lower_limit() {
+    let mut world = after_restart(3, Some("100Gi"));
+    world.no_expansion = true;
+    world.run_for(600);
+    world.spec.storage.max_size = Some("12Gi".to_owned());
+    world.no_expansion = false;
+    world.run_for(600);
+    assert!(have_size(&world, 12));
+}
+
+#[test]
+fn the_exit_is_reported_while_the_volume_does_not_grow() {
+    let mut world = after_restart(3, Some("100Gi"));
+    world.grows_offline = true;
+    world.run_for(600);
+    let message = world.message("Degraded");
+    assert!(message.contains("set hibernated to true"), "{message}");
+}
+
+#[test]
+fn the_exit_is_not_the_reason_when_other_members_are_down() {
+    let mut world = after_restart(3, None);
+    for ordinal in [1, 2] {
+        world.pods.get_mut(&ordinal).unwrap().crashing = true;
+    }
+    world.run_for(60);
+    assert_eq!(world.condition("Degraded"), "True PodsDown");
 }

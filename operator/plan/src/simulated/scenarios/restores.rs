@@ -144,6 +144,31 @@ fn volumes_grow_automatically_until_the_backup_can_be_restored() {
 }
 
 #[test]
+fn a_refused_enlargement_for_a_restore_is_cancelled_when_the_limit_is_removed() {
+    let mut world = restoring_cluster(12);
+    world.spec.storage.max_size = Some("100Gi".to_owned());
+    world.no_expansion = true;
+    world.run_for(600);
+    assert_eq!(world.condition("Degraded"), "True GrowthRefused");
+    world.spec.storage.max_size = None;
+    world.run_for(600);
+    assert_eq!(world.condition("Degraded"), "True VolumeFull");
+}
+
+/// A person has enlarged the claim to the limit, and the backup still does not fit.
+#[test]
+fn a_claim_at_the_limit_that_is_too_small_for_the_backup_is_reported() {
+    let mut world = restoring_cluster(60);
+    world.settle();
+    let volume = world.volumes.get_mut(&0).unwrap();
+    (volume.request, volume.capacity) = (32 << 30, 32 << 30);
+    world.spec.storage.max_size = Some("32Gi".to_owned());
+    world.run_for(600);
+    let message = world.message("Degraded");
+    assert!(message.contains("at least to 64Gi"), "{message}");
+}
+
+#[test]
 fn a_volume_that_is_too_small_for_the_snapshot_file_is_enlarged() {
     let mut world = restoring_cluster(12);
     world.settle();
