@@ -108,7 +108,7 @@ fn check_invalid_specs(cluster: &Cluster) -> Result<()> {
         [{"userName": "root", "password": secret}, "the user root is configured in spec.auth"],
         [{"roles": ["a"]}, "a password, a certificate or both"],
         [
-            {"password": secret, "certificate": secret},
+            {"password": secret, "certificate": {"secretName": "x"}},
             "password and certificate need different Secrets",
         ],
     ]))?;
