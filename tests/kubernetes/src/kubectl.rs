@@ -155,7 +155,7 @@ impl Kubectl {
                     Ok(state) if accepts(&state) => return Ok(true),
                     Ok(state) => last = state,
                     Err(TryRecvError::Empty) => return Ok(false),
-                    // Perhaps the object does not exist yet. The next attempt starts a new watch.
+                    // The API server has ended the watch. The next attempt starts a new one.
                     Err(TryRecvError::Disconnected) => break,
                 }
             }

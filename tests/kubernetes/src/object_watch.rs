@@ -16,10 +16,16 @@ pub struct ObjectWatch {
 }
 
 impl ObjectWatch {
-    /// Starts the watch. The first state that it delivers is the object's current state. If the object does
-    /// not exist, the watch ends immediately.
+    /// Starts the watch for `object`, such as `pod db-0`. The first state that it delivers is the object's current
+    /// state. If the object does not exist, the watch waits until it is created.
     pub fn start(kubectl: &Kubectl, object: &str) -> Result<ObjectWatch> {
-        let mut command = kubectl.command(&format!("get {object} --watch -o=json"));
+        let (kind, name) = object
+            .split_once(' ')
+            .context("expected a kind and a name")?;
+        // Watch a list that has only this object. For a single object, kubectl first reads the object and then drops
+        // the first event of its watch. So it would lose a change that happens between these two requests.
+        let list = format!("{kind} --field-selector=metadata.name={name}");
+        let mut command = kubectl.command(&format!("get {list} --watch -o=json"));
         let started = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
         let mut kubectl = started.context("cannot run kubectl")?;
         let output = kubectl.stdout.take().context("kubectl has no output")?;
