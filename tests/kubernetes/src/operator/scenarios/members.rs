@@ -146,6 +146,12 @@ pub fn hibernate(cluster: &Cluster) -> Result<()> {
 /// a hibernated cluster must stay even if somebody deletes the StatefulSet.
 fn retain_volumes_and_delete_stateful_set(cluster: &Cluster) -> Result<()> {
     let (kubectl, name) = (&cluster.kubectl, cluster.name);
+    // Pause first. Otherwise the operator replaces the StatefulSet as soon as it owns one claim. The other claims would
+    // then get an owner that no longer exists, and Kubernetes would delete them.
+    cluster.patch(&json!({"paused": true}))?;
+    cluster.wait_until("the cluster is paused", |object| {
+        object["status"]["phase"] == "Paused"
+    })?;
     let owner = json!({
         "apiVersion": "apps/v1", "kind": "StatefulSet", "name": name,
         "uid": cluster.field("statefulset", name, "{.metadata.uid}")?,
@@ -155,7 +161,7 @@ fn retain_volumes_and_delete_stateful_set(cluster: &Cluster) -> Result<()> {
     for claim in names.lines() {
         kubectl.patch(claim, &json!({"metadata": {"ownerReferences": [owner]}}))?;
     }
-    cluster.patch(&json!({"storage": {"whenDeleted": "Retain"}}))?;
+    cluster.patch(&json!({"paused": false, "storage": {"whenDeleted": "Retain"}}))?;
     let path = "{.items[*].metadata.ownerReferences}";
     kubectl.wait_field(&claims, path, |owners| owners.trim().is_empty())?;
     kubectl.run(&format!("delete statefulset {name} --ignore-not-found"))?;
