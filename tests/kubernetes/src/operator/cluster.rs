@@ -163,6 +163,14 @@ impl Cluster {
         format!("{}-{ordinal}", self.name)
     }
 
+    /// Sets `spec.paused`, and waits until the operator has seen it.
+    pub fn pause(&self) -> Result<()> {
+        self.patch(&json!({"paused": true}))?;
+        let is_paused = |object: &Value| object["status"]["phase"] == "Paused";
+        self.wait_until("the cluster is paused", is_paused)
+            .map(drop)
+    }
+
     /// Kills a pod without a grace period and returns its uid.
     pub fn kill(&self, pod: &str) -> Result<String> {
         let uid = self.field("pod", pod, "{.metadata.uid}")?;

@@ -148,10 +148,7 @@ fn retain_volumes_and_delete_stateful_set(cluster: &Cluster) -> Result<()> {
     let (kubectl, name) = (&cluster.kubectl, cluster.name);
     // Pause first. Otherwise the operator replaces the StatefulSet as soon as it owns one claim. The other claims would
     // then get an owner that no longer exists, and Kubernetes would delete them.
-    cluster.patch(&json!({"paused": true}))?;
-    cluster.wait_until("the cluster is paused", |object| {
-        object["status"]["phase"] == "Paused"
-    })?;
+    cluster.pause()?;
     let owner = json!({
         "apiVersion": "apps/v1", "kind": "StatefulSet", "name": name,
         "uid": cluster.field("statefulset", name, "{.metadata.uid}")?,

@@ -44,7 +44,7 @@ fn kill(cluster: &Cluster, pods: &[String]) -> Result<()> {
 }
 
 /// Two of three pods are deleted, and their replacements cannot be scheduled because the node is cordoned.
-/// The operator does not apply changes of the spec meanwhile. When the node is uncordoned, the cluster recovers.
+/// The operator does not add members meanwhile. When the node is uncordoned, the cluster recovers.
 pub fn lose_pods(cluster: &Cluster) -> Result<()> {
     let etcdctl = Etcdctl::open(cluster)?;
     etcdctl.put("kept", "through the loss of pods")?;
@@ -57,7 +57,7 @@ pub fn lose_pods(cluster: &Cluster) -> Result<()> {
     cluster.wait_condition("QuorumLost", "PodsDown", &expected)?;
     let what = "from killing two of three pods to the condition QuorumLost";
     times::record(what, since.elapsed());
-    cluster.patch(&json!({"replicas": 5, "storage": {"size": "1Gi"}}))?;
+    cluster.patch(&json!({"replicas": 5}))?;
     let since = Instant::now();
     while since.elapsed() < UNCHANGED_FOR {
         let now = read_state(cluster)?;
@@ -89,6 +89,8 @@ pub fn lose_volumes(cluster: &Cluster) -> Result<()> {
     let leader = cluster.leader()?;
     let survivor = other_pods(cluster, &leader).pop();
     let lost_pods = other_pods(cluster, &survivor.context("there is no follower")?);
+    // Otherwise the operator starts to replace the first member while the cluster still has a quorum.
+    cluster.pause()?;
     for pod in &lost_pods {
         let delete = format!("delete pvc data-{pod} --wait=false");
         cluster.kubectl.run(&delete)?;
@@ -97,6 +99,7 @@ pub fn lose_volumes(cluster: &Cluster) -> Result<()> {
     let annotation = format!("mainstay.dev/recover-quorum: \"{recoveries}\"");
     let expected = [&*lost_pods.join(", "), "1 of 3 voters", &annotation];
     cluster.wait_condition("QuorumLost", "VolumesLost", &expected)?;
+    cluster.patch(&json!({"paused": false}))?;
     let since = Instant::now();
     cluster.annotate("recover-quorum", &recoveries)?;
     let writable_after = wait_until("a write succeeds", LIMIT, || {
