@@ -1,15 +1,15 @@
 //! Deletes a cluster: first the pods, then the StatefulSet, then the volumes if the spec says so, then the finalizer.
-//! Members are not removed from the cluster one by one.
+//! Members are not removed from the cluster one by one. In a foreground deletion, Kubernetes chooses the order.
 //!
-//! Only `delete_volumes` deletes volumes. Kubernetes must never delete them together with the StatefulSet, because the
+//! Only the operator deletes volumes. Kubernetes must never delete them together with the StatefulSet, because the
 //! StatefulSet could contain an old value of `storage.whenDeleted`.
 
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
 use mainstay_operator_api::storage::Retention;
 
-use crate::decision::{Activity, Decision, activity};
-use crate::observed::Pod;
+use crate::decision::{Decision, activity};
+use crate::observed::{Pod, Volume};
 use crate::record::MemberPhase;
 use crate::step::Step;
 use crate::view::ClusterView;
@@ -23,7 +23,19 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         return activity_for("nothing is left to delete").wait();
     }
     let workload = view.observed.workload.as_ref();
-    if let Some(workload) = workload.filter(|workload| !workload.foreign) {
+    let workload = workload.filter(|workload| !workload.foreign);
+    let deletes_volumes =
+        view.observed.spec.storage.when_deleted == Retention::Delete && owns_volumes(view);
+    // A foreground deletion can only be recognised until the pods are gone, and `owns_volumes` needs to recognise it. So
+    // the operator does not wait for the pods. Kubernetes keeps each claim until its pod has stopped.
+    if deletes_volumes
+        && view.observed.cluster.foreground
+        && workload.is_none_or(|workload| workload.deleting)
+        && let Some(step) = delete_next_volume(view)
+    {
+        return activity_for("deleting the volumes").with(step);
+    }
+    if let Some(workload) = workload {
         if workload.deleting {
             return activity_for("the StatefulSet is being deleted").wait();
         }
@@ -39,11 +51,14 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         }
         return activity_for("deleting the StatefulSet").with(Step::DeleteWorkload { uid });
     }
-    if view.observed.spec.storage.when_deleted == Retention::Delete
-        && owns_volumes(view)
-        && let Some(decision) = delete_volumes(view, activity_for)
-    {
-        return Some(decision);
+    if deletes_volumes && our_volumes(view).next().is_some() {
+        if !view.observed.pods.is_empty() {
+            return activity_for("the pods are stopping; then the volumes are deleted").wait();
+        }
+        return match delete_next_volume(view) {
+            Some(step) => activity_for("deleting the volumes").with(step),
+            None => activity_for("the volumes are being deleted").wait(),
+        };
     }
     activity_for("the deletion is complete").with(Step::RemoveFinalizer)
 }
@@ -101,28 +116,20 @@ pub(crate) fn only_volumes_are_left(view: &ClusterView<'_>) -> bool {
     is_refused(view) && is_deleted && observed.pods.is_empty() && !observed.volumes.is_empty()
 }
 
-/// Deletes the volumes after all pods have stopped. Keeps the volume of a member in phase `Identifying`: that volume may have
-/// data that does not belong to this cluster.
-fn delete_volumes(
-    view: &ClusterView<'_>,
-    activity_for: impl Fn(&str) -> Activity,
-) -> Option<Decision> {
+/// The volumes that are deleted with the cluster, by ordinal. The volume of a member in phase `Identifying` is left out: it may
+/// have data that does not belong to this cluster.
+fn our_volumes<'a>(view: &ClusterView<'a>) -> impl Iterator<Item = (&'a u32, &'a Volume)> {
     let members = view.member_records();
-    let is_ours = |ordinal: &u32| {
+    view.observed.volumes.iter().filter(move |(ordinal, _)| {
         let member = members.get(ordinal);
         member.is_none_or(|member| member.phase != MemberPhase::Identifying)
-    };
-    let volumes = view.observed.volumes.iter();
-    let mut volumes = volumes.filter(|(ordinal, _)| is_ours(ordinal)).peekable();
-    volumes.peek()?;
-    if !view.observed.pods.is_empty() {
-        return activity_for("the pods are stopping; then the volumes are deleted").wait();
-    }
-    match volumes.find(|(_, volume)| !volume.deleting) {
-        Some((ordinal, volume)) => activity_for("deleting the volumes").with(Step::DeleteVolume {
-            ordinal: *ordinal,
-            uid: volume.uid.clone(),
-        }),
-        None => activity_for("the volumes are being deleted").wait(),
-    }
+    })
+}
+
+fn delete_next_volume(view: &ClusterView<'_>) -> Option<Step> {
+    let (ordinal, volume) = our_volumes(view).find(|(_, volume)| !volume.deleting)?;
+    Some(Step::DeleteVolume {
+        ordinal: *ordinal,
+        uid: volume.uid.clone(),
+    })
 }

@@ -19,6 +19,15 @@ fn begin_foreground_deletion(world: &mut World) {
 fn delete_in_foreground(world: &mut World) {
     world.spec.storage.when_deleted = Retention::Delete;
     begin_foreground_deletion(world);
+    // The operator takes several steps while the pods stop.
+    while !world.pods.is_empty() || world.workload.is_some() {
+        for _ in 0..5 {
+            world.reconcile();
+        }
+        world.tick();
+    }
+    // Kubernetes removes its finalizer as soon as the objects of the cluster are gone.
+    world.cluster.foreground = false;
     world.settle();
     assert!(world.is_deleted);
 }
