@@ -43,8 +43,8 @@ pub(crate) fn obstacle(view: &ClusterView<'_>) -> Option<(Reason, String)> {
         let name = &view.observed.cluster.name;
         let message = format!(
             "cluster {id} has been formed, but the ConfigMap {name}-members is gone. It is written again \
-             once a quorum of the members answers. If no pod can start, delete the MainstayCluster, \
-             keep its volumes, and create it again with bootstrap.adoptVolumes"
+             once a quorum of the members answers. If no pod can start, set storage.whenDeleted to Retain, \
+             delete the MainstayCluster, and create it again with bootstrap.adoptVolumes"
         );
         return Some((Reason::RecordLost, message));
     }

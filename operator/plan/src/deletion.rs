@@ -23,19 +23,18 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         return activity_for("nothing is left to delete").wait();
     }
     let workload = view.observed.workload.as_ref();
-    let workload = workload.filter(|workload| !workload.foreign);
     let deletes_volumes =
         view.observed.spec.storage.when_deleted == Retention::Delete && owns_volumes(view);
     // A foreground deletion can only be recognised until the pods are gone, and `owns_volumes` needs to recognise it. So
     // the operator does not wait for the pods. Kubernetes keeps each claim until its pod has stopped.
     if deletes_volumes
         && view.observed.cluster.foreground
-        && workload.is_none_or(|workload| workload.deleting)
+        && are_pods_ending(view)
         && let Some(step) = delete_next_volume(view)
     {
         return activity_for("deleting the volumes").with(step);
     }
-    if let Some(workload) = workload {
+    if let Some(workload) = workload.filter(|workload| !workload.foreign) {
         if workload.deleting {
             return activity_for("the StatefulSet is being deleted").wait();
         }
@@ -63,6 +62,14 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     activity_for("the deletion is complete").with(Step::RemoveFinalizer)
 }
 
+/// Whether Kubernetes is deleting all pods, and creates no new ones.
+fn are_pods_ending(view: &ClusterView<'_>) -> bool {
+    match &view.observed.workload {
+        Some(workload) => workload.deleting && !workload.foreign,
+        None => view.observed.pods.values().all(|pod| pod.deleting),
+    }
+}
+
 /// Whether the volumes belong to this cluster. If their adoption is not complete, or if there is no record, they belong to a
 /// former cluster, and the operator keeps them. In a foreground deletion, the status is used if the record is missing.
 fn owns_volumes(view: &ClusterView<'_>) -> bool {
@@ -70,13 +77,9 @@ fn owns_volumes(view: &ClusterView<'_>) -> bool {
         return !record.adopting;
     }
     // In a foreground deletion, Kubernetes deletes the record first. So use the status instead of the record: the status has a
-    // cluster id if the cluster has formed, and a version if all members were healthy at some time.
-    let adopts = view.observed.spec.adopts_volumes();
+    // version if all members were healthy at some time.
     let status = view.observed.status.as_ref();
-    view.observed.cluster.foreground
-        && status.is_some_and(|status| {
-            status.cluster_id.is_some() && (status.version.is_some() || !adopts)
-        })
+    view.observed.cluster.foreground && status.is_some_and(|status| status.version.is_some())
 }
 
 /// Whether the cluster is being deleted, and deletion protection does not refuse that.

@@ -81,3 +81,29 @@ fn volumes_that_were_not_adopted_stay_after_a_foreground_deletion() {
     delete_in_foreground(&mut world);
     assert!(world.volumes[&1].data.is_some());
 }
+
+/// The user has given up an adoption that was not complete, and has removed `bootstrap` from the spec.
+#[test]
+fn volumes_of_an_abandoned_adoption_stay_after_a_foreground_deletion() {
+    let mut world = running_cluster(3);
+    world.create_again();
+    world.volumes.remove(&0);
+    world.volumes.remove(&2);
+    world.settle();
+    world.spec.bootstrap = Default::default();
+    delete_in_foreground(&mut world);
+    assert!(world.volumes[&1].data.is_some());
+}
+
+/// The user has removed the owner of the StatefulSet, so that its pods keep running.
+#[test]
+fn volumes_stay_while_the_stateful_set_of_somebody_else_uses_them() {
+    let mut world = running_cluster(3);
+    world.spec.storage.when_deleted = Retention::Delete;
+    begin_foreground_deletion(&mut world);
+    let workload = world.workload.as_mut().unwrap();
+    (workload.deleting, workload.foreign) = (false, true);
+    world.run_for(60);
+    assert_eq!(world.volumes.len(), 3);
+    assert!(world.volumes.values().all(|volume| !volume.deleting));
+}
