@@ -132,6 +132,8 @@ impl Run {
 
         let result = watches::check_during_install(self).await;
         tally.outcome("open watches are correct after a snapshot", result);
+        // If that check failed, the receiver may still be paused, and a request to it would never return.
+        self.cluster.recover().await?;
         let result = self.check_hashes().await;
         tally.outcome("all members have equal data after that snapshot", result);
 

@@ -1,13 +1,19 @@
 //! Finds out which log entries the members have deleted, and kills all members right after a log
 //! compaction.
 
+use std::time::Duration;
+
 use mainstay_harness::{member::Member, process::wait_async};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{POLL, Run, check_progress};
 use crate::{bulk::SteadyWriters, cluster::HEAL_TIMEOUT};
 
 const KILLS: u32 = 3;
+
+/// After a leader has sent a snapshot, it does not compact its log for this long, so that the receiver can catch up. etcd
+/// does the same (`releaseDelayAfterSnapshot`).
+const LOG_KEPT_AFTER_SNAPSHOT: Duration = Duration::from_secs(30);
 
 impl Run {
     /// Kills all members right after one of them has compacted its log.
@@ -59,11 +65,14 @@ impl Run {
     /// Waits until the two members other than the snapshot receiver have deleted the log entry `index`.
     pub(super) async fn wait_log_compacted(&self, index: u64) -> anyhow::Result<()> {
         let what = format!("the other two members delete log entry {index}");
-        wait_async(&what, HEAL_TIMEOUT, sleep, async || {
+        let limit = LOG_KEPT_AFTER_SNAPSHOT + HEAL_TIMEOUT;
+        let started = Instant::now();
+        wait_async(&what, limit, sleep, async || {
             let deleted = self.last_deleted_indexes(&self.others);
             Ok(deleted.iter().all(|upto| *upto >= index))
         })
-        .await
-        .map(drop)
+        .await?;
+        println!("{what} after {:.1?}", started.elapsed());
+        Ok(())
     }
 }
