@@ -7,7 +7,7 @@ use super::watches::event_texts;
 use super::{Fixture, wait_for};
 
 /// Longer than a Raft election, even on a machine with two cores.
-const LONG_TTL: Duration = Duration::from_secs(15);
+pub(super) const LONG_TTL: Duration = Duration::from_secs(15);
 
 /// Number of rounds in `check_new_leases`. In each round, each member grants two new leases.
 const LEASE_ROUNDS: usize = 100;
@@ -62,7 +62,7 @@ async fn check_new_leases(endpoint: String) -> Result<()> {
 /// The client renews a lease while the handle of the lease exists. The handle reports when the lease is lost.
 pub async fn all(fixture: &mut Fixture<'_>) -> Result<()> {
     let client = fixture.client()?;
-    let ttl = Duration::from_secs(2);
+    let ttl = Duration::from_secs(5);
     let kept = client.lease(ttl).await?;
     let dropped = client.lease(ttl).await?;
     client.put("kept", "1").lease(kept.id()).await?;

@@ -1,6 +1,5 @@
 use std::fmt::Debug;
 use std::panic::Location;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use mainstay_client::access::Refusal::{
@@ -13,6 +12,7 @@ use mainstay_client::watch::WatchUpdate;
 use mainstay_client::{Client, Error};
 use tonic::Code;
 
+use super::leases::LONG_TTL;
 use super::{Fixture, put_with_retries, wait_for};
 
 /// Adds root and a user `alice` who may read and write the keys with the prefix `a/`. Then enables authentication.
@@ -41,7 +41,7 @@ pub async fn renewal(fixture: &mut Fixture<'_>) -> Result<()> {
     enable_auth(fixture).await?;
     let client = client_as("alice", "password")?;
     let mut watch = client.watch("a/").prefix().await?;
-    let lease = client.lease(Duration::from_secs(5)).await?;
+    let lease = client.lease(LONG_TTL).await?;
     client.put("a/1", "1").lease(lease.id()).await?;
     let denied = client.put("b/1", "1").await.map(drop);
     let wrong_password = client_as("alice", "wrong")?.get("a/1").await.map(drop);
@@ -78,6 +78,8 @@ pub async fn renewal(fixture: &mut Fixture<'_>) -> Result<()> {
             WatchUpdate::Events { revision, .. } | WatchUpdate::Progress { revision } => revision,
         };
     }
+    // After a whole TTL, the lease is only held if the client has renewed it with a new token.
+    tokio::time::sleep(LONG_TTL).await;
     ensure!(lease.is_held() && client.get("a/1").await?.count == 1);
     Ok(())
 }

@@ -17,8 +17,9 @@ bad_peer_urls(3) learners(3) more_learners(3, "--max-learners=2") updates(3) uns
 single_member_adds_one without_strict_reconfig_check(3, "--strict-reconfig-check=false")
 last_member }
 
-/// etcd adds or removes a member only after the members have been connected for five seconds.
-const CONNECTED_TIME: Duration = Duration::from_millis(6500);
+/// etcd adds or removes a member only after the members have been connected for five seconds. The rest is a
+/// margin, because members do not notice a connection at once.
+const CONNECTED_TIME: Duration = Duration::from_millis(7500);
 
 fn add(url: &str, is_learner: bool) -> Request {
     Request::MemberAdd(pb::MemberAddRequest {

@@ -24,8 +24,8 @@ use crate::{
 };
 
 /// Members accept membership changes only after they have been connected to each other for five seconds.
-/// The tests wait a second longer.
-pub const STABLE_TIME: Duration = Duration::from_secs(6);
+/// They notice a connection up to half a second late, and later on a busy machine.
+pub const STABLE_TIME: Duration = Duration::from_millis(7500);
 /// The time limit of a put. Without a quorum, the put fails.
 const PUT_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a failed leadership transfer, the leader must accept writes again within this time.
