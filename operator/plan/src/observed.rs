@@ -179,6 +179,13 @@ pub struct Volume {
     pub labels: BTreeMap<String, String>,
 }
 
+impl Volume {
+    /// Whether the claim is in phase `Pending`: it has never had a PersistentVolume.
+    pub fn is_pending(&self) -> bool {
+        !self.bound && !self.lost
+    }
+}
+
 /// What the members report about themselves. They are asked in every reconcile.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MemberView {

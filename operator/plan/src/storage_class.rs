@@ -19,7 +19,7 @@ pub(crate) fn correct(view: &ClusterView<'_>) -> Option<Decision> {
     let Some(workload) = &view.observed.workload else {
         // The old StatefulSet is gone, so it cannot create the claims again after the operator has deleted them.
         let mut volumes = view.observed.volumes.iter();
-        let (ordinal, volume) = volumes.find(|(_, volume)| !volume.bound && !volume.lost)?;
+        let (ordinal, volume) = volumes.find(|(_, volume)| volume.is_pending())?;
         let message = "replacing volume claims that have no volume yet";
         return match volume.deleting {
             true => bootstrapping(message).wait(),

@@ -33,8 +33,7 @@ impl Executor<'_> {
         let api = self.api::<PersistentVolumeClaim>();
         let mut params = delete_params(uid);
         let observed = self.observed.volumes.get(&ordinal);
-        // A claim in phase `Lost` is not bound either. But it still names its deleted volume, so it would fail the check.
-        if observed.is_some_and(|volume| !volume.bound && !volume.lost) {
+        if observed.is_some_and(|volume| volume.is_pending()) {
             let claim = api.get_opt(&name).await;
             let claim = claim.map_err(Error::api(name.as_str()))?;
             let Some(preconditions) = claim.and_then(|claim| preconditions_if_unbound(uid, &claim))

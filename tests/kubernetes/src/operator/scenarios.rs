@@ -166,6 +166,10 @@ const CORE_CASES: &[(&str, Case<Kubectl>)] = &[
 
 const CASES: &[(&str, Case<Cluster>)] = &[
     ("hibernate and resume", members::hibernate),
+    (
+        "a PersistentVolume is deleted",
+        members::delete_persistent_volume,
+    ),
     ("a disk is lost with its node", members::lose_disk),
     ("invalid changes are rejected", check_invalid_changes),
     ("an image is missing", members::update_to_missing_image),

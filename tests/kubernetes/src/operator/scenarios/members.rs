@@ -55,6 +55,21 @@ pub fn lose_volume(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Somebody deletes the PersistentVolume of a follower. Its claim stays, in phase `Lost`.
+pub fn delete_persistent_volume(cluster: &Cluster) -> Result<()> {
+    let kubectl = &cluster.kubectl;
+    let replaced = replace_follower(cluster, |pod, _| {
+        let volume = cluster.field("pvc", &format!("data-{pod}"), "{.spec.volumeName}")?;
+        let volume = format!("pv/{volume}");
+        kubectl.run(&format!("delete {volume} --wait=false"))?;
+        kubectl.patch(&volume, &json!({"metadata": {"finalizers": null}}))?;
+        kubectl.run(&format!(
+            "delete pod {pod} --grace-period=0 --force --ignore-not-found"
+        ))
+    });
+    replaced.map(drop)
+}
+
 /// The volume of a follower is on the disk of a node that was deleted. The operator replaces the member after
 /// `recovery.replaceAfterSeconds`.
 pub fn lose_disk(cluster: &Cluster) -> Result<()> {
