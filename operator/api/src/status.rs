@@ -51,6 +51,10 @@ pub struct MainstayClusterStatus {
     /// for the new version only after this cluster is ready.
     #[serde(default)]
     pub operator_upgrade: bool,
+    /// Whether all volumes belong to this cluster, so that `storage.whenDeleted: Delete` would delete all of them. False
+    /// while volumes are being adopted, and while the operator's record is lost.
+    #[serde(default)]
+    pub owns_volumes: bool,
     /// State of each member.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]

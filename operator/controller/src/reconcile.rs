@@ -33,6 +33,11 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 const MAX_DELAY_WITH_PROBLEMS: Duration = Duration::from_secs(5);
 /// The StatefulSet, which contains the template of the pods.
 const TEMPLATE: ObjectGroup = ObjectGroup::Part(Part::Workload);
+/// The operator reaches the members at the addresses of their pods.
+const ROUTE: Route<'static> = Route::Direct {
+    client_port: mainstay_operator_act::labels::CLIENT_PORT,
+    probe_port: labels::METRICS_PORT,
+};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -57,9 +62,7 @@ pub enum Error {
 /// zero: the next reconcile reads no cache, so it sees the result of the step at once. The exception is a step that was carried
 /// out twice or more in a row (see `delay_after_step`).
 pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<Duration>, Error> {
-    let api = context.api::<MainstayCluster>(Some(&object_name.namespace));
-    let found = api.get_opt(&object_name.name).await;
-    let Some(cluster) = found.map_err(|error| Error::Read(Box::new(error)))? else {
+    let Some(cluster) = read_cluster(context, object_name).await? else {
         context.forget(object_name);
         return Ok(None);
     };
@@ -74,16 +77,16 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
     let reader = Reader {
         client: &context.client,
         applied_objects: &context.applied_objects,
-        route: Route::Direct {
-            client_port: mainstay_operator_act::labels::CLIENT_PORT,
-            probe_port: labels::METRICS_PORT,
-        },
+        route: ROUTE,
     };
     let result = observe_cluster(&reader, &cluster, &info).await;
     if let Err(error) = &result {
         unobserved::report(context, object_name, &cluster, &error.to_string()).await;
     }
     let (mut observation, spec) = result?;
+    if has_deletion_begun(context, object_name, &cluster).await? {
+        return Ok(Some(Duration::ZERO));
+    }
     let info = ClusterInfo {
         spec: &spec,
         ..info
@@ -122,12 +125,30 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
         return Ok(None);
     }
     let now = Timestamp::now().as_second() as f64;
-    context
-        .metrics
-        .last_success
-        .get_or_create(object_name)
-        .set(now);
+    let last_success = &context.metrics.last_success;
+    last_success.get_or_create(object_name).set(now);
     Ok(Some(delay))
+}
+
+async fn read_cluster(
+    context: &Context,
+    object_name: &ObjectName,
+) -> Result<Option<MainstayCluster>, Error> {
+    let api = context.api::<MainstayCluster>(Some(&object_name.namespace));
+    let found = api.get_opt(&object_name.name).await;
+    found.map_err(|error| Error::Read(Box::new(error)))
+}
+
+/// Whether somebody has deleted the cluster after `cluster` was read. Kubernetes may then have deleted or orphaned objects
+/// before the operator read them. The planner would take that for damage and would repair it.
+async fn has_deletion_begun(
+    context: &Context,
+    object_name: &ObjectName,
+    cluster: &MainstayCluster,
+) -> Result<bool, Error> {
+    let current = read_cluster(context, object_name).await?;
+    let deleted_at = &cluster.metadata.deletion_timestamp;
+    Ok(current.is_none_or(|current| current.metadata.deletion_timestamp != *deleted_at))
 }
 
 /// How to observe a cluster. `kubectl mainstay doctor` reaches the members in another way than the operator.

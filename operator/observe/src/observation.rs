@@ -25,6 +25,8 @@ use crate::{Error, auth, certificates, pods, problems, record, restore, volumes}
 
 /// The finalizer of Kubernetes for a foreground deletion.
 const FOREGROUND: &str = "foregroundDeletion";
+/// The finalizer of Kubernetes for a deletion that keeps the dependent objects.
+const ORPHAN: &str = "orphan";
 
 /// The cluster to observe, and the names of its Secrets.
 #[derive(Clone, Copy)]
@@ -204,6 +206,7 @@ fn identity(cluster: &MainstayCluster) -> Cluster {
         generation: meta.generation.unwrap_or_default(),
         deleting: meta.deletion_timestamp.is_some(),
         foreground: has_finalizer(FOREGROUND),
+        orphaning: has_finalizer(ORPHAN),
         finalizer: has_finalizer(FINALIZER),
         annotations: cluster.annotations().clone(),
     }

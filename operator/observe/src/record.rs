@@ -24,8 +24,8 @@ pub(crate) fn read(
     let Some(map) = map else {
         return Ok(None);
     };
+    let uid = source.cluster.metadata.uid.as_deref().unwrap_or_default();
     let Some(text) = map.data.as_ref().and_then(|data| data.get(RECORD)) else {
-        let uid = source.cluster.metadata.uid.as_deref().unwrap_or_default();
         return match owns(uid, &map.metadata) || source.takes_over(&map.metadata) {
             true => Ok(None),
             false => Err(foreign_problem(source, map)),
@@ -37,6 +37,7 @@ pub(crate) fn read(
     Ok((!is_restored).then(|| StoredRecord {
         record,
         version: map.resource_version().unwrap_or_default(),
+        orphaned: !owns(uid, &map.metadata),
     }))
 }
 

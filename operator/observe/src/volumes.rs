@@ -189,6 +189,7 @@ mod tests {
                 ..Record::default()
             },
             version: "1".to_owned(),
+            orphaned: false,
         };
         assert_eq!(future_members(&cluster, Some(&stored)), [1, 2]);
         cluster.status = Some(MainstayClusterStatus {

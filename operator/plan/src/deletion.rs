@@ -1,5 +1,6 @@
 //! Deletes a cluster: first the pods, then the StatefulSet, then the volumes if the spec says so, then the finalizer.
-//! Members are not removed from the cluster one by one. In a foreground deletion, Kubernetes chooses the order.
+//! Members are not removed from the cluster one by one. In a foreground deletion, Kubernetes chooses the order. With
+//! `--cascade=orphan`, the operator deletes nothing.
 //!
 //! Only the operator deletes volumes. Kubernetes must never delete them together with the StatefulSet, because the
 //! StatefulSet could contain an old value of `storage.whenDeleted`.
@@ -22,18 +23,10 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     if !view.observed.cluster.finalizer {
         return activity_for("nothing is left to delete").wait();
     }
-    let workload = view.observed.workload.as_ref();
-    let deletes_volumes =
-        view.observed.spec.storage.when_deleted == Retention::Delete && owns_volumes(view);
-    // A foreground deletion can only be recognised until the pods are gone, and `owns_volumes` needs to recognise it. So
-    // the operator does not wait for the pods. Kubernetes keeps each claim until its pod has stopped.
-    if deletes_volumes
-        && view.observed.cluster.foreground
-        && are_pods_ending(view)
-        && let Some(step) = delete_next_volume(view)
-    {
-        return activity_for("deleting the volumes").with(step);
+    if keeps_objects(view) {
+        return activity_for("the pods and volumes stay").with(Step::RemoveFinalizer);
     }
+    let workload = view.observed.workload.as_ref();
     if let Some(workload) = workload.filter(|workload| !workload.foreign) {
         if workload.deleting {
             return activity_for("the StatefulSet is being deleted").wait();
@@ -50,6 +43,8 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         }
         return activity_for("deleting the StatefulSet").with(Step::DeleteWorkload { uid });
     }
+    let deletes_volumes =
+        view.observed.spec.storage.when_deleted == Retention::Delete && owns_volumes(view);
     if deletes_volumes && our_volumes(view).next().is_some() {
         if !view.observed.pods.is_empty() {
             return activity_for("the pods are stopping; then the volumes are deleted").wait();
@@ -62,24 +57,37 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     activity_for("the deletion is complete").with(Step::RemoveFinalizer)
 }
 
-/// Whether Kubernetes is deleting all pods, and creates no new ones.
-fn are_pods_ending(view: &ClusterView<'_>) -> bool {
-    match &view.observed.workload {
-        Some(workload) => workload.deleting && !workload.foreign,
-        None => view.observed.pods.values().all(|pod| pod.deleting),
+/// Whether the user has asked Kubernetes to keep the objects of the cluster (`--cascade=orphan`). The MainstayCluster has
+/// the finalizer `orphan` only until Kubernetes has removed the owner references. So the operator also checks whether the
+/// record still has its owner.
+fn keeps_objects(view: &ClusterView<'_>) -> bool {
+    let stored = view.observed.record.as_ref();
+    let is_orphaned = view.record().is_some() && stored.is_some_and(|stored| stored.orphaned);
+    view.observed.cluster.orphaning || is_orphaned
+}
+
+/// Whether the volumes belong to this cluster. If their adoption is not complete, or if the record was lost before the
+/// deletion, they may belong to a former cluster, and the operator keeps them.
+fn owns_volumes(view: &ClusterView<'_>) -> bool {
+    match view.record() {
+        Some(record) => !record.adopting,
+        None => owns_all_volumes(view),
     }
 }
 
-/// Whether the volumes belong to this cluster. If their adoption is not complete, or if there is no record, they belong to a
-/// former cluster, and the operator keeps them. In a foreground deletion, the status is used if the record is missing.
-fn owns_volumes(view: &ClusterView<'_>) -> bool {
+/// The value of `status.ownsVolumes`. A foreground deletion removes the record before the operator can delete the volumes. So
+/// the status keeps its last value during a deletion.
+pub(crate) fn owns_all_volumes(view: &ClusterView<'_>) -> bool {
+    let observed = view.observed;
     if let Some(record) = view.record() {
-        return !record.adopting;
+        return !record.adopting && our_volumes(view).count() == observed.volumes.len();
     }
-    // In a foreground deletion, Kubernetes deletes the record first. So use the status instead of the record: the status has a
-    // version if all members were healthy at some time.
-    let status = view.observed.status.as_ref();
-    view.observed.cluster.foreground && status.is_some_and(|status| status.version.is_some())
+    // If the StatefulSet is no longer ours, the user wants to keep it, and it needs the volumes.
+    let workload = observed.workload.as_ref();
+    let is_workload_kept = workload.is_some_and(|workload| workload.foreign || workload.restored);
+    let old_status = observed.status.as_ref();
+    let owned_before = old_status.is_some_and(|status| status.owns_volumes);
+    is_in_progress(view) && owned_before && !is_workload_kept
 }
 
 /// Whether the cluster is being deleted, and deletion protection does not refuse that.

@@ -59,6 +59,8 @@ pub struct Observed {
 pub struct StoredRecord {
     pub record: Record,
     pub version: String,
+    /// Whether the MainstayCluster is no longer an owner of the ConfigMap.
+    pub orphaned: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -70,6 +72,8 @@ pub struct Cluster {
     pub deleting: bool,
     /// Whether this is a foreground deletion: Kubernetes deletes the objects of the cluster before the MainstayCluster.
     pub foreground: bool,
+    /// Whether Kubernetes is removing the owner from the objects of the cluster, so that they stay (`--cascade=orphan`).
+    pub orphaning: bool,
     /// Whether the MainstayCluster has the finalizer of the operator.
     pub finalizer: bool,
     pub annotations: BTreeMap<String, String>,

@@ -4,13 +4,13 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use mainstay_operator_api::quantity::Bytes;
 use mainstay_operator_api::status::{MainstayClusterStatus, MemberStatus, Phase};
 
-use crate::condition;
 use crate::decision::Decision;
 use crate::finding::{self, Finding};
 use crate::observed::TlsView;
 use crate::quorum::{self, Quorum};
 use crate::record::MemberRecord;
 use crate::view::ClusterView;
+use crate::{condition, deletion};
 
 pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> MainstayClusterStatus {
     let findings = finding::all(view);
@@ -49,6 +49,7 @@ pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> Main
         },
         // The controller sets this field, because only the controller knows which clusters wait for each other.
         operator_upgrade: false,
+        owns_volumes: deletion::owns_all_volumes(view),
         members: members(view),
         conditions,
     }

@@ -2119,6 +2119,12 @@ spec:
                   Whether pods are being replaced because of a new version of the operator. Other clusters replace their pods
                   for the new version only after this cluster is ready.
                 type: boolean
+              ownsVolumes:
+                default: false
+                description: |-
+                  Whether all volumes belong to this cluster, so that `storage.whenDeleted: Delete` would delete all of them. False
+                  while volumes are being adopted, and while the operator's record is lost.
+                type: boolean
               phase:
                 description: Summary of the state of a cluster.
                 enum:

@@ -1,6 +1,8 @@
 //! Tests what a reconcile observes, with an API server that has no objects. Also tests how a pod is deleted, and the metrics
 //! that follow from a plan.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use http::{Method, Uri};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use mainstay_operator_act::render::Settings;
@@ -106,6 +108,28 @@ async fn a_problem_has_a_metric_until_it_is_solved() {
     }
 }
 
+#[tokio::test]
+async fn nothing_is_written_if_the_cluster_is_deleted_while_its_objects_are_read() {
+    let is_deleted = AtomicBool::new(false);
+    let (client, requests) = fake_api::client(move |method, uri| {
+        if !uri.path().ends_with("/mainstayclusters/db") {
+            return respond(method, uri);
+        }
+        let mut cluster = cluster(json!({}));
+        if is_deleted.swap(true, Ordering::Relaxed) {
+            cluster.metadata.deletion_timestamp = Some(Time(Timestamp::now()));
+        }
+        (200, json!(cluster))
+    });
+    let object_name = ObjectName {
+        namespace: "n".to_owned(),
+        name: "db".to_owned(),
+    };
+    let delay = run(&Context::with_client(client), &object_name).await;
+    assert_eq!(requests.changes(), Vec::<String>::new());
+    assert_eq!(delay.unwrap(), Some(Duration::ZERO));
+}
+
 /// The deletion must name the uid, because Kubernetes may have replaced the pod since it was observed.
 #[tokio::test]
 async fn only_the_observed_pod_is_deleted() {
@@ -163,6 +187,7 @@ async fn metrics(record: Record, change: impl FnOnce(&mut Observed)) -> (i64, bo
     observed.record = Some(StoredRecord {
         record,
         version: "1".to_owned(),
+        orphaned: false,
     });
     change(&mut observed);
     let plan = plan(&observed);

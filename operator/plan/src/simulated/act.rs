@@ -179,7 +179,11 @@ impl World {
             return;
         }
         let version = self.next_number().to_string();
-        self.stored_record = Some(StoredRecord { record, version });
+        self.stored_record = Some(StoredRecord {
+            record,
+            version,
+            orphaned: false,
+        });
     }
 
     fn add_learner(&mut self, peer_url: String) {

@@ -1,4 +1,5 @@
-//! Foreground deletion, which Argo CD uses: Kubernetes first deletes the objects of a cluster, including the operator's record.
+//! Foreground and orphan deletions. In a foreground deletion, which Argo CD uses, Kubernetes first deletes the objects of a
+//! cluster, including the operator's record. In an orphan deletion, these objects stay.
 
 use mainstay_operator_api::storage::Retention;
 
@@ -19,17 +20,26 @@ fn begin_foreground_deletion(world: &mut World) {
 fn delete_in_foreground(world: &mut World) {
     world.spec.storage.when_deleted = Retention::Delete;
     begin_foreground_deletion(world);
-    // The operator takes several steps while the pods stop.
-    while !world.pods.is_empty() || world.workload.is_some() {
-        for _ in 0..5 {
-            world.reconcile();
-        }
+    // The operator does not reconcile before the pods have stopped: it is busy, or it is down.
+    for _ in 0..60 {
         world.tick();
     }
+    assert!(world.pods.is_empty() && world.workload.is_none());
     // Kubernetes removes its finalizer as soon as the objects of the cluster are gone.
     world.cluster.foreground = false;
     world.settle();
     assert!(world.is_deleted);
+}
+
+/// A cluster that cannot adopt its volumes, because two of the three are missing.
+fn cluster_with_incomplete_adoption() -> World {
+    let mut world = running_cluster(3);
+    world.create_again();
+    world.volumes.remove(&0);
+    world.volumes.remove(&2);
+    world.settle();
+    assert_eq!(world.condition("QuorumLost"), "True VolumesLost");
+    world
 }
 
 /// Usually the admission policy of the chart refuses the deletion, but the chart can be installed without that policy.
@@ -69,30 +79,41 @@ fn a_foreground_deletion_also_deletes_adopted_volumes() {
     assert!(world.volumes.is_empty());
 }
 
-/// A majority of the volumes is missing, so the new cluster has not used the remaining one.
+#[test]
+fn a_foreground_deletion_also_deletes_the_volumes_of_a_hibernated_cluster() {
+    let mut world = running_cluster(3);
+    world.spec.hibernated = true;
+    world.settle();
+    delete_in_foreground(&mut world);
+    assert!(world.volumes.is_empty());
+}
+
 #[test]
 fn volumes_that_were_not_adopted_stay_after_a_foreground_deletion() {
-    let mut world = running_cluster(3);
-    world.create_again();
-    world.volumes.remove(&0);
-    world.volumes.remove(&2);
-    world.settle();
-    assert_eq!(world.condition("QuorumLost"), "True VolumesLost");
+    let mut world = cluster_with_incomplete_adoption();
     delete_in_foreground(&mut world);
     assert!(world.volumes[&1].data.is_some());
 }
 
-/// The user has given up an adoption that was not complete, and has removed `bootstrap` from the spec.
+/// The user has given up the adoption, and has removed `bootstrap` from the spec.
 #[test]
 fn volumes_of_an_abandoned_adoption_stay_after_a_foreground_deletion() {
-    let mut world = running_cluster(3);
-    world.create_again();
-    world.volumes.remove(&0);
-    world.volumes.remove(&2);
-    world.settle();
+    let mut world = cluster_with_incomplete_adoption();
     world.spec.bootstrap = Default::default();
     delete_in_foreground(&mut world);
     assert!(world.volumes[&1].data.is_some());
+}
+
+#[test]
+fn volumes_stay_after_a_foreground_deletion_if_the_record_was_lost_earlier() {
+    let mut world = running_cluster(3);
+    (world.stored_record, world.reachable) = (None, false);
+    world.settle();
+    world.spec.storage.when_deleted = Retention::Delete;
+    begin_foreground_deletion(&mut world);
+    world.settle();
+    assert!(world.is_deleted);
+    assert_eq!(world.volumes.len(), 3);
 }
 
 /// The user has removed the owner of the StatefulSet, so that its pods keep running.
@@ -106,4 +127,45 @@ fn volumes_stay_while_the_stateful_set_of_somebody_else_uses_them() {
     world.run_for(60);
     assert_eq!(world.volumes.len(), 3);
     assert!(world.volumes.values().all(|volume| !volume.deleting));
+}
+
+/// The operator was down when the record was lost, and is back only after Kubernetes has orphaned the StatefulSet.
+#[test]
+fn volumes_stay_if_the_objects_are_orphaned_and_the_record_is_lost() {
+    for adopts in [false, true] {
+        let mut world = running_cluster(3);
+        world.spec.storage.when_deleted = Retention::Delete;
+        world.spec.hibernated = true;
+        world.settle();
+        (world.cluster.deleting, world.stored_record) = (true, None);
+        let workload = world.workload.as_mut().unwrap();
+        (workload.foreign, workload.restored) = (!adopts, adopts);
+        world.settle();
+        assert!(world.is_deleted);
+        assert_eq!(world.volumes.len(), 3);
+    }
+}
+
+/// The operator may see the deletion before or after Kubernetes has removed the owner from the objects of the cluster.
+#[test]
+fn pods_and_volumes_stay_if_the_objects_are_orphaned() {
+    for (is_owner_removed, adopts) in [(false, false), (true, false), (true, true)] {
+        let mut world = running_cluster(3);
+        if adopts {
+            world.create_again();
+        }
+        world.spec.storage.when_deleted = Retention::Delete;
+        world.settle();
+        (world.cluster.deleting, world.cluster.orphaning) = (true, !is_owner_removed);
+        if is_owner_removed {
+            world.stored_record.as_mut().unwrap().orphaned = true;
+            let workload = world.workload.as_mut().unwrap();
+            (workload.foreign, workload.restored) = (!adopts, adopts);
+        }
+        world.settle();
+        assert!(world.is_deleted);
+        assert_eq!(world.workload.map(|workload| workload.replicas), Some(3));
+        assert_eq!(world.volumes.len(), 3);
+        assert!(world.volumes.values().all(|volume| !volume.deleting));
+    }
 }

@@ -79,17 +79,21 @@ pub fn adopt_volumes(kubectl: &Kubectl) -> Result<()> {
     cluster.wait_ready(3)?;
     expect_same_pods(&pods, &cluster.pods()?)?;
     expect_unchanged(&cluster, &id, &before)?;
+    cluster.patch(&when_deleted("Delete"))?;
     adopt_objects_without_owner(&cluster, &spec)?;
     expect_unchanged(&cluster, &id, &before)?;
     cluster.patch(&when_deleted("Delete"))?;
     cluster.delete()
 }
 
-/// The objects of the cluster lose their owner, as after a restore of the namespace with Velero. A new cluster with
-/// the same name must become their owner. Without an owner, the objects would stay when the new cluster is deleted.
+/// Deletes the cluster but orphans its objects. Its pods and volumes must stay, even with `whenDeleted: Delete`. The objects
+/// then have no owner, as after a restore of the namespace with Velero. A new cluster with the same name must become their
+/// owner. Without an owner, the objects would stay when the new cluster is deleted.
 fn adopt_objects_without_owner(cluster: &Cluster, spec: &Value) -> Result<()> {
+    let pods = cluster.pods()?;
     let delete = "delete msc adopted --cascade=orphan --timeout=180s";
     cluster.kubectl.run(delete)?;
+    expect_same_pods(&pods, &cluster.pods()?)?;
     for object in [
         "configmap adopted-members",
         "secret adopted-ca",
