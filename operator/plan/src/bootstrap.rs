@@ -31,8 +31,8 @@ pub(crate) fn obstacle(view: &ClusterView<'_>) -> Option<(Reason, String)> {
             let name = &view.observed.cluster.name;
             let message = format!(
                 "the ConfigMap {name}-members belongs to a former cluster of this name. Kubernetes deletes it with \
-                 that cluster. If it stays, a backup tool has restored it: set spec.bootstrap.adoptVolumes to true \
-                 to continue with the restored volumes, or delete the ConfigMap"
+                 that cluster. If it stays, it was orphaned or a backup tool has restored it: set \
+                 spec.bootstrap.adoptVolumes to true to continue with the volumes, or delete the ConfigMap"
             );
             (Reason::RecordForeign, message)
         });

@@ -44,7 +44,7 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         return activity_for("deleting the StatefulSet").with(Step::DeleteWorkload { uid });
     }
     let deletes_volumes =
-        view.observed.spec.storage.when_deleted == Retention::Delete && owns_volumes(view);
+        view.observed.spec.storage.when_deleted == Retention::Delete && may_delete_volumes(view);
     if deletes_volumes && our_volumes(view).next().is_some() {
         if !view.observed.pods.is_empty() {
             return activity_for("the pods are stopping; then the volumes are deleted").wait();
@@ -57,37 +57,37 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
     activity_for("the deletion is complete").with(Step::RemoveFinalizer)
 }
 
-/// Whether the user has asked Kubernetes to keep the objects of the cluster (`--cascade=orphan`). The MainstayCluster has
-/// the finalizer `orphan` only until Kubernetes has removed the owner references. So the operator also checks whether the
-/// record still has its owner.
+/// Whether the objects must stay because they are orphaned (`--cascade=orphan`). The MainstayCluster has the finalizer
+/// `orphan` only until Kubernetes has removed the owner references. So the operator also checks whether the cluster still owns
+/// its record. Without a record, it checks the StatefulSet.
 fn keeps_objects(view: &ClusterView<'_>) -> bool {
-    let stored = view.observed.record.as_ref();
-    let is_orphaned = view.record().is_some() && stored.is_some_and(|stored| stored.orphaned);
-    view.observed.cluster.orphaning || is_orphaned
+    let observed = view.observed;
+    let (stored, workload) = (observed.record.as_ref(), observed.workload.as_ref());
+    let is_orphaned = match view.record() {
+        Some(_) => stored.is_some_and(|stored| stored.orphaned),
+        None => workload.is_some_and(|workload| workload.foreign || workload.restored),
+    };
+    observed.cluster.orphaning || is_orphaned
 }
 
-/// Whether the volumes belong to this cluster. If their adoption is not complete, or if the record was lost before the
-/// deletion, they may belong to a former cluster, and the operator keeps them.
-fn owns_volumes(view: &ClusterView<'_>) -> bool {
+/// Whether the operator may delete [`our_volumes`]. It may not if their adoption is not complete, or if it has noticed before
+/// the deletion that the record is lost. Then they may belong to a former cluster.
+fn may_delete_volumes(view: &ClusterView<'_>) -> bool {
     match view.record() {
         Some(record) => !record.adopting,
-        None => owns_all_volumes(view),
+        None => owns_volumes(view),
     }
 }
 
 /// The value of `status.ownsVolumes`. A foreground deletion removes the record before the operator can delete the volumes. So
-/// the status keeps its last value during a deletion.
-pub(crate) fn owns_all_volumes(view: &ClusterView<'_>) -> bool {
+/// during a deletion, the status keeps its last value when the record is gone.
+pub(crate) fn owns_volumes(view: &ClusterView<'_>) -> bool {
     let observed = view.observed;
-    if let Some(record) = view.record() {
-        return !record.adopting && our_volumes(view).count() == observed.volumes.len();
-    }
-    // If the StatefulSet is no longer ours, the user wants to keep it, and it needs the volumes.
-    let workload = observed.workload.as_ref();
-    let is_workload_kept = workload.is_some_and(|workload| workload.foreign || workload.restored);
     let old_status = observed.status.as_ref();
-    let owned_before = old_status.is_some_and(|status| status.owns_volumes);
-    is_in_progress(view) && owned_before && !is_workload_kept
+    match view.record() {
+        Some(record) => !record.adopting && our_volumes(view).count() == observed.volumes.len(),
+        None => is_in_progress(view) && old_status.is_some_and(|status| status.owns_volumes),
+    }
 }
 
 /// Whether the cluster is being deleted, and deletion protection does not refuse that.

@@ -49,7 +49,7 @@ pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> Main
         },
         // The controller sets this field, because only the controller knows which clusters wait for each other.
         operator_upgrade: false,
-        owns_volumes: deletion::owns_all_volumes(view),
+        owns_volumes: deletion::owns_volumes(view),
         members: members(view),
         conditions,
     }

@@ -131,7 +131,7 @@ fn volumes_stay_while_the_stateful_set_of_somebody_else_uses_them() {
 
 /// The operator was down when the record was lost, and is back only after Kubernetes has orphaned the StatefulSet.
 #[test]
-fn volumes_stay_if_the_objects_are_orphaned_and_the_record_is_lost() {
+fn orphaned_objects_stay_even_if_the_record_is_lost() {
     for adopts in [false, true] {
         let mut world = running_cluster(3);
         world.spec.storage.when_deleted = Retention::Delete;
@@ -141,7 +141,7 @@ fn volumes_stay_if_the_objects_are_orphaned_and_the_record_is_lost() {
         let workload = world.workload.as_mut().unwrap();
         (workload.foreign, workload.restored) = (!adopts, adopts);
         world.settle();
-        assert!(world.is_deleted);
+        assert!(world.is_deleted && world.workload.is_some());
         assert_eq!(world.volumes.len(), 3);
     }
 }
