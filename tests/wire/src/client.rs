@@ -82,6 +82,7 @@ impl Fixture<'_> {
     /// Runs etcdctl, which must succeed, and returns its output.
     pub async fn etcdctl(&self, arguments: &[&str]) -> Result<String> {
         let mut etcdctl = Command::new(self.options.program("etcdctl")?);
+        etcdctl.args(command::ETCDCTL_TIMEOUTS);
         etcdctl.args(self.cluster.command_flags()).args(arguments);
         command::output(&mut etcdctl).await
     }

@@ -12,6 +12,10 @@ use tokio::time::timeout;
 /// The time limit of a command. Most commands take a few seconds, but can take much longer on a busy machine.
 pub const LIMIT: Duration = Duration::from_secs(300);
 
+/// Flags for etcdctl. By default, it allows 2 s to connect and log in, and 5 s for the command. Mainstay hashes passwords
+/// with a low priority, so that can take longer while other suites use all cores.
+pub const ETCDCTL_TIMEOUTS: [&str; 2] = ["--dial-timeout=15s", "--command-timeout=15s"];
+
 /// Runs a command with `input` as its standard input. Kills it if it does not exit within `limit`.
 pub async fn run(command: &mut Command, input: &str, limit: Duration) -> Result<CommandOutput> {
     let command_line = describe(command.as_std());

@@ -101,7 +101,8 @@ impl Side {
         let words = case.line.split(' ');
         let args: Vec<String> = words.map(|word| self.replace_placeholders(word)).collect();
         let mut etcdctl = Command::new(etcdctl);
-        // Put `--endpoints` first: `etcdctl watch` treats everything after `--` as a command to run.
+        // Put these flags first: `etcdctl watch` treats everything after `--` as a command to run.
+        etcdctl.args(command::ETCDCTL_TIMEOUTS);
         if !args.iter().any(|arg| arg.starts_with("--endpoints")) {
             etcdctl.arg(format!("--endpoints={}", self.endpoints));
         }

@@ -2,6 +2,7 @@ use anyhow::{Context, Result};
 
 use super::scenario::{GET_ALL, Scenario};
 use crate::cluster::{Cluster, Plan};
+use crate::command::ETCDCTL_TIMEOUTS;
 
 /// Discovery token: identifies the member list in the discovery cluster.
 const TOKEN: &str = "6c007a14875d53d9bf0ef5a6fc0257c817f0fb83";
@@ -109,7 +110,8 @@ pub async fn secure_registry(scenario: &mut Scenario) -> Result<()> {
     scenario.note_exit(3).await?;
     scenario.note_log(3, "invalid user ID or password");
     start_two(scenario).await?;
-    let get = format!("--user=root:secret {GET_ALL}");
+    let timeouts = ETCDCTL_TIMEOUTS.join(" ");
+    let get = format!("--user=root:secret {timeouts} {GET_ALL}");
     let all_keys = scenario.run_successfully(&flags, &get).await?;
     scenario.note_lines(&all_keys);
     Ok(())
