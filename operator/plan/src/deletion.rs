@@ -72,22 +72,20 @@ fn keeps_objects(view: &ClusterView<'_>) -> bool {
 
 /// Whether the operator may delete [`our_volumes`]. It may not if their adoption is not complete, or if it has noticed before
 /// the deletion that the record is lost. Then they may belong to a former cluster.
+///
+/// A foreground deletion removes the record before the operator can delete the volumes. So during a deletion, the last value of
+/// `status.ownsVolumes` decides when the record is gone.
 fn may_delete_volumes(view: &ClusterView<'_>) -> bool {
+    let old_status = view.observed.status.as_ref();
     match view.record() {
         Some(record) => !record.adopting,
-        None => owns_volumes(view),
+        None => is_in_progress(view) && old_status.is_some_and(|status| status.owns_volumes),
     }
 }
 
-/// The value of `status.ownsVolumes`. A foreground deletion removes the record before the operator can delete the volumes. So
-/// during a deletion, the status keeps its last value when the record is gone.
+/// The value of `status.ownsVolumes`: whether the operator may delete all volumes.
 pub(crate) fn owns_volumes(view: &ClusterView<'_>) -> bool {
-    let observed = view.observed;
-    let old_status = observed.status.as_ref();
-    match view.record() {
-        Some(record) => !record.adopting && our_volumes(view).count() == observed.volumes.len(),
-        None => is_in_progress(view) && old_status.is_some_and(|status| status.owns_volumes),
-    }
+    may_delete_volumes(view) && our_volumes(view).count() == view.observed.volumes.len()
 }
 
 /// Whether the cluster is being deleted, and deletion protection does not refuse that.

@@ -73,14 +73,20 @@ fn a_member_without_volume_gets_its_data_from_the_others() {
     }
 }
 
-#[test]
-fn with_a_minority_of_volumes_a_person_must_decide() {
+/// A cluster that cannot adopt its volumes, because two of the three are missing.
+pub(super) fn cluster_with_incomplete_adoption() -> World {
     let mut world = running_cluster(3);
     world.create_again();
     world.volumes.remove(&0);
     world.volumes.remove(&2);
     world.settle();
     assert_eq!(world.condition("QuorumLost"), "True VolumesLost");
+    world
+}
+
+#[test]
+fn with_a_minority_of_volumes_a_person_must_decide() {
+    let mut world = cluster_with_incomplete_adoption();
     assert!(world.message("QuorumLost").contains("1 of 3 voters"));
     world.annotate(annotation::RECOVER_QUORUM, "0");
     world.settle();

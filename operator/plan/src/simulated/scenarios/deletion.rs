@@ -3,6 +3,7 @@
 
 use mainstay_operator_api::storage::Retention;
 
+use super::adoption::cluster_with_incomplete_adoption;
 use super::assert_steps;
 use crate::observed::TlsView;
 use crate::simulated::driver::running_cluster;
@@ -29,17 +30,6 @@ fn delete_in_foreground(world: &mut World) {
     world.cluster.foreground = false;
     world.settle();
     assert!(world.is_deleted);
-}
-
-/// A cluster that cannot adopt its volumes, because two of the three are missing.
-fn cluster_with_incomplete_adoption() -> World {
-    let mut world = running_cluster(3);
-    world.create_again();
-    world.volumes.remove(&0);
-    world.volumes.remove(&2);
-    world.settle();
-    assert_eq!(world.condition("QuorumLost"), "True VolumesLost");
-    world
 }
 
 /// Usually the admission policy of the chart refuses the deletion, but the chart can be installed without that policy.
