@@ -43,7 +43,7 @@ pub enum Error {
         /// The checksum of the bytes as they are now.
         actual: u32,
     },
-    /// The checksums are valid, but the content is not: for example, an entry is missing or a record is unknown.
+    /// The checksums are valid, but the content is not: for example, an entry is missing.
     #[error("raft log is corrupt: {} at offset {offset}: {what}", file.display())]
     Malformed {
         /// Segment file.
@@ -53,9 +53,9 @@ pub enum Error {
         /// What is wrong.
         what: &'static str,
     },
-    /// Another version of this program wrote the segment, in a format that this version does not know.
+    /// A newer version of this program wrote the segment, in a format that this version does not know.
     #[error(
-        "{} has raft log format version {found}, this program reads version {supported}",
+        "a newer release wrote this log: {} has raft log format version {found}, this program reads version {supported}",
         file.display()
     )]
     Version {
@@ -65,6 +65,50 @@ pub enum Error {
         found: u8,
         /// The only version that this program reads.
         supported: u8,
+    },
+    /// A record has a valid checksum and a class that this version does not know.
+    #[error(
+        "a newer release wrote this log: {} has a record of an unknown class at offset {offset}",
+        file.display()
+    )]
+    UnknownRecord {
+        /// Segment file.
+        file: PathBuf,
+        /// Offset in bytes.
+        offset: u64,
+    },
+    /// The directory is missing or has no segment, but the member has had a log.
+    #[error("raft log is missing: {} contains no log, but this member has written one", dir.display())]
+    Missing {
+        /// The log's directory.
+        dir: PathBuf,
+    },
+    /// The log lacks a part that was durable according to its mark.
+    #[error("raft log in {} is incomplete or an older copy: {what}", dir.display())]
+    Incomplete {
+        /// The log's directory.
+        dir: PathBuf,
+        /// What is missing.
+        what: String,
+    },
+    /// The mark belongs to another log or to another member.
+    #[error("raft log in {} is not the log of this member, which {} describes", dir.display(), mark.display())]
+    Foreign {
+        /// The log's directory.
+        dir: PathBuf,
+        /// The file with the mark.
+        mark: PathBuf,
+    },
+    /// The log has had a mark, but the member has none.
+    #[error(
+        "raft log may belong to another data directory: {} is missing or damaged (if the log is \
+         certainly the right one and complete, delete {})", mark.display(), id_file.display()
+    )]
+    NoMark {
+        /// The file with the mark.
+        mark: PathBuf,
+        /// The file that shows that the log has had a mark.
+        id_file: PathBuf,
     },
     /// A segment in the middle of the log is missing.
     #[error("raft log is corrupt: segment {} is missing", file.display())]

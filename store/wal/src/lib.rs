@@ -17,6 +17,8 @@ mod index;
 mod inspect;
 #[cfg(test)]
 mod interleavings;
+mod mark;
+mod mark_writer;
 mod options;
 mod read;
 mod record;
@@ -36,10 +38,12 @@ mod writer;
 pub use entry::{Callback, Entry, EntryId, Recovery, State, TornTail};
 pub use error::Error;
 pub use inspect::{LogItem, LogRecord, inspect, last_entry};
+pub use mark::MarkOptions;
 #[cfg(feature = "planted-faults")]
 pub use options::Faults;
 pub use options::{
     BATCH_BYTES_MAX, NoObserver, Observer, Options, RECORD_BYTES_MAX, SEGMENT_BYTES,
     SEGMENT_BYTES_MAX, TAIL_BYTES_MAX,
 };
+pub use recovery::CheckedLog;
 pub use wal::Wal;

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::Error;
 use crate::batch::PAGE;
 use crate::storage::{Disk, Storage};
+use crate::{Error, MarkOptions};
 
 /// Default size of a segment in bytes, the same as in etcd. It is large enough that the syncs at the
 /// start of a new segment cost little, and small enough that a purge soon frees space.
@@ -44,6 +44,8 @@ pub struct Options {
     /// Whether a helper thread zeroes the next segment in advance, true by default. In a zeroed segment,
     /// the sync of a small batch takes about a third less time.
     pub zero_next_segment: bool,
+    /// The file that records how far the log was durable. Without it, a missing log is a new one.
+    pub mark: Option<MarkOptions>,
     /// Receives durations and sizes for metrics.
     pub observer: Arc<dyn Observer>,
     /// Deliberate faults that the chaos tests must detect.
@@ -61,6 +63,7 @@ impl Options {
             sync: true,
             zero_next_segment: true,
             storage: Arc::new(Disk),
+            mark: None,
             observer: Arc::new(NoObserver),
             #[cfg(feature = "planted-faults")]
             faults: Faults::default(),

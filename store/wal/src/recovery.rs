@@ -1,20 +1,43 @@
-//! Opens a log: reads every segment, removes a torn tail, and fails if the log is corrupt.
+//! Opens a log: reads every segment and fails if the log is corrupt or incomplete. Only then it
+//! removes a torn tail.
 //!
 //! A power cut can damage only the last batch, because every earlier one was synced. So a wrong checksum
 //! means corruption in two cases: the damaged bytes are not in the last segment, or a later batch of the
 //! same generation says that these bytes were durable.
 
 use std::collections::VecDeque;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
 use crate::batch::{self, BATCH_HEADER, PAGE};
+use crate::mark::{self, Mark, Position};
 use crate::replay::{Replay, ValidPart};
 use crate::segment::{FIRST_BATCH, FileName, Segment, SegmentHeader};
 use crate::segments::TrackedSegment;
 use crate::spare::{SPARES_MAX, Spare};
 use crate::window::Window;
-use crate::{BATCH_BYTES_MAX, Error, Options, Recovery, TornTail};
+use crate::{BATCH_BYTES_MAX, EntryId, Error, Options, Recovery, TornTail};
+
+/// A log that was read and found complete. No file has been changed yet; [`crate::Wal::open_checked`]
+/// does that.
+pub struct CheckedLog {
+    pub(crate) options: Options,
+    replay: Replay,
+    segments: VecDeque<TrackedSegment>,
+    /// `None` if the log has no segment.
+    tail: Option<Tail>,
+    spare_numbers: Vec<u64>,
+    /// The mark, unless a new one must be written.
+    pub(crate) mark: Option<Mark>,
+}
+
+/// The end of the last segment.
+struct Tail {
+    valid: ValidPart,
+    /// Offset where the batches after the valid ones end.
+    torn_end: u64,
+}
 
 /// The content of a log directory.
 pub(crate) struct RecoveredLog {
@@ -30,52 +53,115 @@ pub(crate) struct RecoveredLog {
     pub recovery: Recovery,
 }
 
-/// Reads the log in `options.dir`, which is created if missing.
-pub(crate) fn recover(options: &Options) -> Result<RecoveredLog, Error> {
-    let (sequences, spare_numbers) = list(options)?;
-    let segments = open_all(options, &sequences)?;
-    let mut replay = Replay::default();
-    let mut tracked = VecDeque::new();
-    let mut torn_tail = None;
-    let (mut end, mut recorded_durable_offset) = (FIRST_BATCH, 0);
-    for (at, segment) in segments.iter().enumerate() {
-        let mut window = Window::new(segment)?;
-        let limit = segments.get(at + 1).map(|next| next.header.previous_end);
-        let mut valid = replay.apply_segment(segment, &mut window, limit)?;
-        tracked.push_back(TrackedSegment {
-            segment: Arc::clone(segment),
-            max_index: replay.take_max_index(),
-        });
-        match (limit, valid.error.take()) {
-            (Some(_), Some(error)) => return Err(error),
-            (Some(_), None) => {}
-            (None, error) => {
-                (end, recorded_durable_offset) = (valid.end, valid.recorded_durable_offset);
-                torn_tail = repair_tail(options, segment, &mut window, &valid, error)?;
+impl CheckedLog {
+    /// Reads the log in `options.dir`, which may be missing. Passes the id, the kind and the payload
+    /// of each entry to `visit`, including entries that were truncated or purged later.
+    ///
+    /// # Errors
+    /// If the log is damaged, incomplete or of another format, or if a system call fails.
+    pub fn read(
+        options: Options,
+        mut visit: impl FnMut(EntryId, u8, &[u8]),
+    ) -> Result<CheckedLog, Error> {
+        let options = options.normalized();
+        let (sequences, spare_numbers) = list(&options)?;
+        let segments = open_all(&options, &sequences)?;
+        let mut log = CheckedLog {
+            options,
+            replay: Replay::default(),
+            segments: VecDeque::new(),
+            tail: None,
+            spare_numbers,
+            mark: None,
+        };
+        for (at, segment) in segments.iter().enumerate() {
+            let mut window = Window::new(segment)?;
+            let limit = segments.get(at + 1).map(|next| next.header.previous_end);
+            let replay = &mut log.replay;
+            let mut valid = replay.apply_segment(segment, &mut window, limit, &mut visit)?;
+            log.segments.push_back(TrackedSegment {
+                segment: Arc::clone(segment),
+                max_index: replay.take_max_index(),
+            });
+            match (limit, valid.error.take()) {
+                (Some(_), Some(error)) => return Err(error),
+                (Some(_), None) => {}
+                (None, error) => log.tail = Some(check_tail(segment, &mut window, valid, error)?),
             }
         }
+        log.replay.finish(&segments)?;
+        if let Some(mark) = &log.options.mark {
+            let headers: Vec<_> = segments.iter().map(|segment| segment.header).collect();
+            log.mark = mark::check(mark, &log.options.dir, &headers, log.end())?;
+        }
+        Ok(log)
     }
-    replay.finish(&segments)?;
-    let spares = open_spares(options, &spare_numbers)?;
-    let recovery = Recovery {
-        segments: segments.len(),
-        entries: replay.index.len() as u64,
-        torn_tail,
-    };
-    let spare_number = spare_numbers.iter().copied().max().unwrap_or(0);
-    Ok(RecoveredLog {
-        replay,
-        segments: tracked,
-        end,
-        recorded_durable_offset,
-        spares,
-        spare_number,
-        recovery,
-    })
+
+    /// Whether the directory has a segment.
+    pub fn exists(&self) -> bool {
+        self.tail.is_some()
+    }
+
+    /// Whether a vote was saved.
+    pub fn has_vote(&self) -> bool {
+        self.replay.meta.vote.is_some()
+    }
+
+    /// See [`crate::State::purged`].
+    pub fn purged(&self) -> Option<EntryId> {
+        self.replay.visible.purged()
+    }
+
+    /// See [`crate::State::last`].
+    pub fn last(&self) -> Option<EntryId> {
+        self.replay.visible.last()
+    }
+
+    /// See [`Position::max_index`]. A segment is released only when its entries are purged.
+    pub(crate) fn max_index(&self) -> u64 {
+        let in_segments = self.segments.iter().filter_map(|tracked| tracked.max_index);
+        let purged = self.purged().map(|purged| purged.index);
+        in_segments.chain(purged).max().unwrap_or(0)
+    }
+
+    fn end(&self) -> Option<Position> {
+        let header = self.segments.back()?.segment.header;
+        Some(Position {
+            sequence: header.sequence,
+            generation: header.generation,
+            offset: self.tail.as_ref()?.valid.end,
+            max_index: self.max_index(),
+        })
+    }
+
+    /// Creates the directory if it is missing, and removes a torn tail.
+    pub(crate) fn repair(self) -> Result<RecoveredLog, Error> {
+        let options = &self.options;
+        prepare_dir(options)?;
+        let (mut end, mut recorded_durable_offset, mut torn_tail) = (FIRST_BATCH, 0, None);
+        if let (Some(last), Some(tail)) = (self.segments.back(), &self.tail) {
+            (end, recorded_durable_offset) = (tail.valid.end, tail.valid.recorded_durable_offset);
+            torn_tail = repair_tail(options, &last.segment, tail)?;
+        } else {
+            mark::remove_id(&options.dir)?;
+        }
+        Ok(RecoveredLog {
+            spares: open_spares(options, &self.spare_numbers)?,
+            spare_number: self.spare_numbers.iter().copied().max().unwrap_or(0),
+            recovery: Recovery {
+                segments: self.segments.len(),
+                entries: self.replay.index.len() as u64,
+                torn_tail,
+            },
+            replay: self.replay,
+            segments: self.segments,
+            end,
+            recorded_durable_offset,
+        })
+    }
 }
 
-/// The numbers of the segments and of the spare files, ascending.
-fn list(options: &Options) -> Result<(Vec<u64>, Vec<u64>), Error> {
+fn prepare_dir(options: &Options) -> Result<(), Error> {
     let (dir, storage) = (&options.dir, &options.storage);
     storage
         .create_dir(dir)
@@ -91,7 +177,15 @@ fn list(options: &Options) -> Result<(Vec<u64>, Vec<u64>), Error> {
             .sync_dir(parent)
             .map_err(|e| Error::io("sync directory", parent, e))?;
     }
-    let names = storage.list(dir).map_err(|e| Error::io("list", dir, e))?;
+    Ok(())
+}
+
+/// The numbers of the segments and of the spare files, ascending.
+fn list(options: &Options) -> Result<(Vec<u64>, Vec<u64>), Error> {
+    let names = match options.storage.list(&options.dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+        names => names.map_err(|e| Error::io("list", &options.dir, e))?,
+    };
     let (mut sequences, mut spares) = (Vec::new(), Vec::new());
     for name in names {
         match FileName::parse(&name) {
@@ -143,27 +237,37 @@ fn open_all(options: &Options, sequences: &[u64]) -> Result<Vec<Arc<Segment>>, E
     Ok(segments)
 }
 
-/// Repairs the end of the last segment: checks that no durable batch is lost, zeroes a torn batch, and
-/// syncs the segment before anything is appended.
-fn repair_tail(
-    options: &Options,
+/// Checks that no durable batch is lost at the end of the last segment. `error` says why the batch
+/// after the valid part is invalid.
+fn check_tail(
     segment: &Segment,
     window: &mut Window<'_>,
-    valid: &ValidPart,
+    valid: ValidPart,
     error: Option<Error>,
-) -> Result<Option<TornTail>, Error> {
-    let io = |op| move |e| Error::io(op, &segment.path, e);
-    let mut zero_to = valid.end + BATCH_BYTES_MAX as u64;
+) -> Result<Tail, Error> {
+    let mut torn_end = valid.end + valid.torn_bytes;
     if let Some(error) = error {
         let later = later_batches(segment, window, valid.end)?;
         if later.proves_corruption {
             return Err(error);
         }
-        zero_to = zero_to.max(later.end);
+        torn_end = torn_end.max(later.end);
     }
-    zero_to = zero_to
-        .max(valid.end + valid.torn_bytes)
+    Ok(Tail { valid, torn_end })
+}
+
+/// Zeroes a torn batch, and syncs the segment before anything is appended.
+fn repair_tail(
+    options: &Options,
+    segment: &Segment,
+    tail: &Tail,
+) -> Result<Option<TornTail>, Error> {
+    let io = |op| move |e| Error::io(op, &segment.path, e);
+    let valid = &tail.valid;
+    let zero_to = (valid.end + BATCH_BYTES_MAX as u64)
+        .max(tail.torn_end)
         .min(segment.header.capacity);
+    let window = &mut Window::new(segment)?;
     let dirty_bytes = zero(segment, window, valid.end, zero_to).map_err(io("write"))?;
     let len = segment.file.len().map_err(io("get the length of"))?;
     if len < segment.header.capacity {

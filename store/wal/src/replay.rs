@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::Error;
 use crate::batch::{self, BATCH_HEADER, BatchHeader, BodyError};
 use crate::index::Index;
 use crate::record::{Mismatch, Record};
@@ -12,6 +11,7 @@ use crate::segment::{FIRST_BATCH, Segment};
 use crate::visible_log::VisibleLog;
 use crate::window::Window;
 use crate::writer::Meta;
+use crate::{EntryId, Error};
 
 /// The state after the records that were replayed.
 #[derive(Default)]
@@ -41,6 +41,7 @@ impl Replay {
         segment: &Arc<Segment>,
         window: &mut Window<'_>,
         limit: Option<u64>,
+        visit: &mut impl FnMut(EntryId, u8, &[u8]),
     ) -> Result<ValidPart, Error> {
         let generation = segment.header.generation;
         let mut valid = ValidPart {
@@ -68,7 +69,7 @@ impl Replay {
                 valid.torn_bytes = batch::padded(header.body_len) as u64;
                 return Ok(valid);
             }
-            self.apply_batch(segment, bytes, offset)?;
+            self.apply_batch(segment, bytes, offset, visit)?;
             valid.end = offset + batch::padded(header.body_len) as u64;
             valid.recorded_durable_offset = if header.count == 0 {
                 valid.end
@@ -83,14 +84,22 @@ impl Replay {
         Ok(valid)
     }
 
-    fn apply_batch(&mut self, segment: &Arc<Segment>, bytes: &[u8], at: u64) -> Result<(), Error> {
+    fn apply_batch(
+        &mut self,
+        segment: &Arc<Segment>,
+        bytes: &[u8],
+        at: u64,
+        visit: &mut impl FnMut(EntryId, u8, &[u8]),
+    ) -> Result<(), Error> {
         for (from, record) in batch::records(bytes) {
             let offset = at + from as u64;
             let Some(record) = record else {
-                return Err(malformed(segment, offset, "a record of an unknown class"));
+                let file = segment.path.clone();
+                return Err(Error::UnknownRecord { file, offset });
             };
             match record {
-                Record::Entry { id, payload, .. } => {
+                Record::Entry { id, kind, payload } => {
+                    visit(id, kind, payload);
                     let fits = self.visible.replay(id).is_ok()
                         && self.index.put(id.index, segment, offset, payload.len());
                     if !fits {

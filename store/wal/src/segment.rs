@@ -66,7 +66,7 @@ impl SegmentHeader {
             return Err(malformed("this is not a segment of the raft log"));
         }
         let found = page.get(8).copied().unwrap_or(0);
-        if found != VERSION {
+        if found > VERSION {
             let file = file.to_path_buf();
             return Err(Error::Version {
                 file,
@@ -170,7 +170,7 @@ mod tests {
         let mut page = EXAMPLE.encode();
         page[8] = 2;
         let error = SegmentHeader::decode(&page, Path::new("x")).unwrap_err();
-        let text = "x has raft log format version 2, this program reads version 1";
+        let text = "a newer release wrote this log: x has raft log format version 2, this program reads version 1";
         assert_eq!(error.to_string(), text);
     }
 

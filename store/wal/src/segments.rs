@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use crate::batch::PAGE;
+use crate::mark::{self, Mark, Position};
+use crate::mark_writer::MarkWriter;
 use crate::segment::{FIRST_BATCH, FileName, Segment, SegmentHeader};
 use crate::spare::{Spare, Spares};
 use crate::{Error, Options};
@@ -27,6 +29,9 @@ pub(crate) struct Segments {
     durable_offset: u64,
     /// The durable offset in the header of the newest batch. It can be lower than `durable_offset`.
     recorded_durable_offset: u64,
+    /// See [`Position::max_index`].
+    max_index: u64,
+    mark_writer: Option<MarkWriter>,
 }
 
 /// A segment and the highest entry index in it, including truncated entries.
@@ -54,6 +59,8 @@ impl Segments {
                 end,
                 durable_offset,
                 recorded_durable_offset,
+                max_index: 0,
+                mark_writer: None,
             });
         }
         let capacity = options.segment_bytes.min(FIRST_SEGMENT_BYTES);
@@ -79,7 +86,48 @@ impl Segments {
             end,
             durable_offset: durable_offset.min(FIRST_BATCH),
             recorded_durable_offset: 0,
+            max_index: 0,
+            mark_writer: None,
         })
+    }
+
+    /// Keeps the mark up to date from now on, if the options name one. `found` is the mark on disk;
+    /// without it a new one is written.
+    pub fn start_marking(&mut self, found: Option<Mark>, max_index: u64) -> Result<(), Error> {
+        self.max_index = max_index;
+        let (dir, Some(options)) = (&self.options.dir, &self.options.mark) else {
+            return Ok(());
+        };
+        let mark = match found {
+            Some(mark) => mark,
+            None => Mark {
+                owner: options.owner,
+                log_id: mark::id_or(dir, new_generation())?,
+                position: self.position(),
+            },
+        };
+        mark::link(&options.path, dir, &mark, found.is_none())?;
+        let writer = MarkWriter::start(options.path.clone(), mark, self.options.sync)?;
+        self.mark_writer = Some(writer);
+        self.advance_mark();
+        Ok(())
+    }
+
+    fn position(&self) -> Position {
+        let header = &self.active.segment.header;
+        Position {
+            sequence: header.sequence,
+            generation: header.generation,
+            offset: self.end,
+            max_index: self.max_index,
+        }
+    }
+
+    /// Call this only while everything that was written is durable.
+    fn advance_mark(&self) {
+        if let Some(writer) = &self.mark_writer {
+            writer.advance(self.position());
+        }
     }
 
     pub fn active(&self) -> &Arc<Segment> {
@@ -165,6 +213,7 @@ impl Segments {
             .push_back(std::mem::replace(&mut self.active, next));
         (self.end, self.recorded_durable_offset) = (FIRST_BATCH, 0);
         self.durable_offset = if self.options.sync { FIRST_BATCH } else { 0 };
+        self.advance_mark();
         self.options.observer.rolled();
         Ok(())
     }
@@ -182,20 +231,21 @@ impl Segments {
     /// Makes the written batches durable. Never retry after a failure: the kernel may have dropped the pages,
     /// and a second sync would succeed although the data is lost.
     pub fn sync(&mut self) -> Result<(), Error> {
-        if !self.options.sync {
-            return Ok(());
+        if self.options.sync {
+            let Segment { file, path, .. } = &*self.active.segment;
+            let start = Instant::now();
+            file.sync().map_err(|e| Error::io("sync", path, e))?;
+            self.options.observer.synced(start.elapsed());
+            self.durable_offset = self.end;
         }
-        let Segment { file, path, .. } = &*self.active.segment;
-        let start = Instant::now();
-        file.sync().map_err(|e| Error::io("sync", path, e))?;
-        self.options.observer.synced(start.elapsed());
-        self.durable_offset = self.end;
+        self.advance_mark();
         Ok(())
     }
 
     /// Updates the highest entry index in the active segment.
     pub fn update_max_index(&mut self, index: u64) {
         self.active.max_index = self.active.max_index.max(Some(index));
+        self.max_index = self.max_index.max(index);
     }
 
     /// Releases the oldest segments that have no entry after `purged`. Before the call, the purge must be durable,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::recovery::{self, RecoveredLog};
+use crate::recovery::{CheckedLog, RecoveredLog};
 use crate::segments::Segments;
 use crate::shared::{LogState, Op, Shared};
 use crate::spare::Spares;
@@ -30,11 +30,17 @@ impl Wal {
     /// caller must have locked the directory.
     ///
     /// # Errors
-    /// [`Error::Checksum`], [`Error::Malformed`] or [`Error::MissingSegment`] if durable bytes are
-    /// damaged; in that case no file is changed. [`Error::Version`] for another version of the format.
-    /// [`Error::Io`] or [`Error::NoSpace`] if a system call fails.
+    /// See [`CheckedLog::read`] and [`Wal::open_checked`].
     pub fn open(options: Options) -> Result<Self, Error> {
-        let options = options.normalized();
+        Self::open_checked(CheckedLog::read(options, |_, _, _| {})?)
+    }
+
+    /// Like [`Wal::open`], for a log that was already read.
+    ///
+    /// # Errors
+    /// [`Error::Io`] or [`Error::NoSpace`] if a system call fails.
+    pub fn open_checked(log: CheckedLog) -> Result<Self, Error> {
+        let (options, mark, max_index) = (log.options.clone(), log.mark, log.max_index());
         let RecoveredLog {
             replay,
             segments,
@@ -43,15 +49,16 @@ impl Wal {
             spares,
             spare_number,
             recovery,
-        } = recovery::recover(&options)?;
+        } = log.repair()?;
         let spares = Arc::new(Spares::new(&options, spares, spare_number));
-        let segments = Segments::open(
+        let mut segments = Segments::open(
             options.clone(),
             Arc::clone(&spares),
             segments,
             end,
             recorded_durable_offset,
         )?;
+        segments.start_marking(mark, max_index)?;
         let state = LogState {
             vote: replay.meta.vote.clone(),
             committed: replay.meta.committed.clone(),

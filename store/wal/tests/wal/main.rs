@@ -6,6 +6,7 @@ mod failure;
 #[cfg(feature = "planted-faults")]
 mod faults;
 mod log;
+mod mark;
 mod model;
 mod power_cut;
 mod readers;
