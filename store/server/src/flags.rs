@@ -15,6 +15,7 @@ mod env;
 mod gates;
 mod go;
 mod help;
+mod removed;
 mod rotation;
 mod table;
 mod telemetry;

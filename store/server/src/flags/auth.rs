@@ -11,11 +11,12 @@ use super::{FlagError, go};
 
 /// The costs that bcrypt supports.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u64> = 4..=31;
+const DEFAULT_BCRYPT_COST: u64 = 10;
 /// The default lifetime of a token, as in etcd. It applies to signed tokens if the option `ttl` is not set, and to simple
 /// tokens if `--auth-token-ttl` is 0.
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
 
-pub fn read(values: &Values) -> Result<LoginSettings, FlagError> {
+pub fn read(values: &mut Values) -> Result<LoginSettings, FlagError> {
     let attempts = values.unsigned("auth-attempts-per-minute");
     Ok(LoginSettings {
         tokens: token_kind(values.text("auth-token"))?,
@@ -26,21 +27,22 @@ pub fn read(values: &Values) -> Result<LoginSettings, FlagError> {
 }
 
 /// Lifetime of a simple token after its last use.
-pub fn token_ttl(values: &Values) -> Duration {
-    match values.unsigned("auth-token-ttl") {
+pub fn token_ttl(values: &mut Values) -> Duration {
+    match values.at_most("auth-token-ttl", u32::MAX) {
         0 => DEFAULT_TTL,
-        seconds => Duration::from_secs(seconds),
+        seconds => Duration::from_secs(seconds.into()),
     }
 }
 
-fn password_hash(values: &Values) -> Result<PasswordAlgorithm, FlagError> {
-    let cost = values.unsigned("bcrypt-cost");
+fn password_hash(values: &mut Values) -> Result<PasswordAlgorithm, FlagError> {
+    let mut cost = values.unsigned("bcrypt-cost");
     if !BCRYPT_COSTS.contains(&cost) {
-        return Err(FlagError::new(format!(
-            "invalid value \"{cost}\" for flag -bcrypt-cost: must be from {} to {}",
+        values.warnings.push(format!(
+            "--bcrypt-cost={cost} is not from {} to {}; using {DEFAULT_BCRYPT_COST}, as etcd does",
             BCRYPT_COSTS.start(),
             BCRYPT_COSTS.end()
-        )));
+        ));
+        cost = DEFAULT_BCRYPT_COST;
     }
     match values.text("password-hash") {
         "bcrypt" => Ok(PasswordAlgorithm::Bcrypt {
@@ -65,7 +67,9 @@ fn token_kind(flag_value: &str) -> Result<TokenKind, FlagError> {
             return Err(invalid(format_args!("{part:?} is not an option")));
         };
         if !["pub-key", "priv-key", "sign-method", "ttl"].contains(&name) {
-            return Err(invalid(format_args!("option {name:?} is not known")));
+            return Err(invalid(format_args!(
+                "option {name:?} is not known; remove it"
+            )));
         }
         if options.insert(name, value).is_some() {
             return Err(invalid(format_args!("option {name:?} is given twice")));
@@ -75,7 +79,7 @@ fn token_kind(flag_value: &str) -> Result<TokenKind, FlagError> {
         "" if options.is_empty() => Ok(TokenKind::None),
         "simple" if options.is_empty() => Ok(TokenKind::Simple),
         "jwt" => Ok(TokenKind::Jwt(Arc::new(jwt(&options)?))),
-        "" | "simple" => Err(invalid(format_args!("only jwt has options"))),
+        "" | "simple" => Err(invalid(format_args!("only jwt has options; remove them"))),
         other => Err(invalid(format_args!(
             "must be simple or jwt, not {other:?}"
         ))),
@@ -150,8 +154,6 @@ mod tests {
                 "--auth-token=jwt,sign-method=HS256,priv-key=/nonexistent",
                 "priv-key /nonexistent",
             ),
-            ("--bcrypt-cost=3", "must be from 4 to 31"),
-            ("--bcrypt-cost=32", "must be from 4 to 31"),
             ("--password-hash=md5", "must be bcrypt or argon2id"),
         ] {
             let error = error(flag);
@@ -166,6 +168,11 @@ mod tests {
         assert_eq!(defaults.token_ttl.as_secs(), 300);
         let bcrypt = mainstay_api::PasswordAlgorithm::Bcrypt { cost: 10 };
         assert_eq!(defaults.logins.password_hash, bcrypt);
+        for invalid in ["--bcrypt-cost=3", "--bcrypt-cost=32"] {
+            let replaced = settings(&[invalid], &[]).unwrap();
+            assert_eq!(replaced.logins.password_hash, bcrypt);
+            assert!(replaced.log.warnings[0].starts_with(invalid));
+        }
         assert!(!defaults.logins.by_certificate);
         let argon = settings(&["--password-hash=argon2id", "--auth-token="], &[]).unwrap();
         let argon2id = mainstay_api::PasswordAlgorithm::Argon2id;

@@ -20,9 +20,9 @@ use crate::settings::{
 const ELECTION_MS_MAX: u64 = 50_000;
 /// Largest `--max-request-bytes`: the largest record of the raft log, minus space for the other fields of an entry.
 /// With a larger value, the leader could accept a request that does not fit into the log, and would then stop.
-const REQUEST_BYTES_MAX: usize = mainstay_wal::RECORD_BYTES_MAX - (1 << 20);
+const REQUEST_BYTES_MAX: u32 = mainstay_wal::RECORD_BYTES_MAX as u32 - (1 << 20);
 /// Largest `--max-txn-ops`. Even the largest request holds fewer operations.
-const TXN_OPS_MAX: usize = 1 << 26;
+const TXN_OPS_MAX: u32 = 1 << 26;
 /// Largest `--client-threads`. Each thread needs three file descriptors.
 const CLIENT_THREADS_MAX: usize = 1024;
 /// The unit of `--auto-compaction-retention` if none is given.
@@ -80,25 +80,25 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
             .map(PathBuf::from),
         pre_vote: values.boolean("pre-vote"),
         quota_backend_bytes: values.integer("quota-backend-bytes"),
-        max_request_bytes: size(&values, "max-request-bytes", REQUEST_BYTES_MAX)?,
-        max_txn_ops: size(&values, "max-txn-ops", TXN_OPS_MAX)?,
+        max_request_bytes: values.at_most("max-request-bytes", REQUEST_BYTES_MAX) as usize,
+        max_txn_ops: values.at_most("max-txn-ops", TXN_OPS_MAX) as usize,
         max_concurrent_streams: in_range(
             &values,
             "max-concurrent-streams",
-            values.unsigned("max-concurrent-streams"),
+            unsigned_or_default(&values, "max-concurrent-streams"),
         )?,
         client_threads: client_threads(&values)?,
         keepalive: keepalive(&values),
         snapshot_count: unsigned_or_default(&values, "snapshot-count"),
         catchup_entries: unsigned_or_default(&values, "snapshot-catchup-entries"),
-        auto_compaction: compaction(&values)?,
+        auto_compaction: compaction(&mut values)?,
         corruption: corruption(&values, gates)?,
         features: gates.features(),
         watch_progress_interval: values.duration("watch-progress-notify-interval"),
         metrics_extensive: values.text("metrics") == "extensive",
         access: access::read(&values)?,
-        logins: auth::read(&values)?,
-        token_ttl: auth::token_ttl(&values),
+        logins: auth::read(&mut values)?,
+        token_ttl: auth::token_ttl(&mut values),
         tracing: telemetry::read(&values)?,
         unsafe_no_fsync: values.boolean("unsafe-no-fsync"),
         log: log(&mut values)?,
@@ -171,39 +171,46 @@ fn size(values: &Values, flag: &str, max: usize) -> Result<usize, FlagError> {
         })
 }
 
-fn compaction(values: &Values) -> Result<AutoCompaction, FlagError> {
+fn compaction(values: &mut Values) -> Result<AutoCompaction, FlagError> {
     let given = match values.text("auto-compaction-retention") {
-        "" => "0",
-        given => given,
+        "" => "0".to_owned(),
+        given => given.to_owned(),
     };
     let invalid = |reason: &str| {
         FlagError::new(format!(
             "invalid value {given:?} for flag -auto-compaction-retention: {reason}"
         ))
     };
-    match values.text("auto-compaction-mode") {
-        "periodic" => {
-            let period = match given.parse::<i64>() {
-                Ok(hours) => u32::try_from(hours)
-                    .map(|hours| HOUR * hours)
-                    .map_err(|_| invalid("value out of range"))?,
-                Err(_) => go::duration(given).map_err(invalid)?,
-            };
-            Ok(if period.is_zero() {
-                AutoCompaction::Off
-            } else {
-                AutoCompaction::Periodic(period)
-            })
-        }
-        "revision" => match given.parse::<i64>().map_err(|_| invalid("parse error"))? {
-            0 => Ok(AutoCompaction::Off),
-            revisions if revisions > 0 => Ok(AutoCompaction::Revisions(revisions)),
-            _ => Err(invalid("value out of range")),
-        },
-        other => Err(FlagError::new(format!(
-            "unknown auto-compaction-mode {other:?} for flag -auto-compaction-mode"
-        ))),
+    let number = given.parse::<i64>().ok();
+    if number.is_some_and(i64::is_negative) {
+        return Err(invalid("value out of range"));
     }
+    let mode = match (values.text("auto-compaction-mode"), number) {
+        ("periodic", Some(hours)) => {
+            AutoCompaction::Periodic(HOUR * u32::try_from(hours).unwrap_or(u32::MAX))
+        }
+        ("periodic", None) => AutoCompaction::Periodic(go::duration(&given).map_err(invalid)?),
+        ("revision", Some(revisions)) => AutoCompaction::Revisions(revisions),
+        ("revision", None) => {
+            let nanos = go::duration(&given).map_err(invalid)?.as_nanos();
+            values.warnings.push(format!(
+                "--auto-compaction-retention={given} keeps {nanos} revisions, as in etcd; to keep \
+                 the revisions of that time, set --auto-compaction-mode=periodic"
+            ));
+            AutoCompaction::Revisions(i64::try_from(nanos).unwrap_or(i64::MAX))
+        }
+        (other, _) => {
+            return Err(FlagError::new(format!(
+                "unknown auto-compaction-mode {other:?} for flag -auto-compaction-mode"
+            )));
+        }
+    };
+    Ok(match mode {
+        AutoCompaction::Periodic(Duration::ZERO) | AutoCompaction::Revisions(0) => {
+            AutoCompaction::Off
+        }
+        mode => mode,
+    })
 }
 
 fn corruption(values: &Values, gates: Gates) -> Result<CorruptionChecks, FlagError> {
@@ -404,8 +411,44 @@ mod tests {
         assert!(error_of(&["--listen-peer-urls=http://host:1"]).contains("expected IP in URL"));
         assert!(error_of(&["--auto-compaction-mode=x"]).contains("unknown auto-compaction-mode"));
         assert!(error_of(&["--initial-cluster-state=x"]).contains("initial-cluster-state"));
-        assert!(error_of(&["--max-request-bytes=70000000"]).contains("at most"));
         assert!(error_of(&["--log-level=loud"]).contains("-log-level"));
+    }
+
+    #[test]
+    fn no_number_is_too_large_unless_etcd_refuses_it_too() {
+        use super::super::table::{FLAGS, Kind};
+        let limited_in_etcd = [
+            "heartbeat-interval",
+            "election-timeout",
+            "max-concurrent-streams",
+        ];
+        for flag in FLAGS {
+            let largest = match flag.kind {
+                _ if limited_in_etcd.contains(&flag.name) || flag.name == "client-threads" => {
+                    continue;
+                }
+                Kind::Uint => u64::MAX.to_string(),
+                Kind::Int => i64::MAX.to_string(),
+                Kind::Duration => "2562047h".to_owned(),
+                _ if flag.name == "auto-compaction-retention" => i64::MAX.to_string(),
+                _ => continue,
+            };
+            let argument = format!("--{}={largest}", flag.name);
+            assert_eq!(read(&[&argument, "--peer-auto-tls"], &[]).err(), None);
+        }
+        let settings = read(
+            &["--max-request-bytes=104857600", "--max-txn-ops=16384"],
+            &[],
+        )
+        .unwrap();
+        assert_eq!(
+            (settings.max_request_bytes, settings.max_txn_ops),
+            (63 << 20, 16_384)
+        );
+        assert_eq!(
+            settings.log.warnings,
+            ["--max-request-bytes=104857600 is above the limit of Mainstay; using 66060288"]
+        );
     }
 
     #[test]
@@ -426,7 +469,9 @@ mod tests {
         let revision = "--auto-compaction-mode=revision";
         let kept = mode(&[revision, "--auto-compaction-retention=1000"]);
         assert_eq!(kept, AutoCompaction::Revisions(1000));
-        assert!(error_of(&[revision, "--auto-compaction-retention=5m"]).contains("retention"));
+        let nanos = mode(&[revision, "--auto-compaction-retention=5s"]);
+        assert_eq!(nanos, AutoCompaction::Revisions(5_000_000_000));
+        assert!(error_of(&[revision, "--auto-compaction-retention=x"]).contains("retention"));
         assert!(error_of(&["--auto-compaction-retention=-1"]).contains("out of range"));
     }
 

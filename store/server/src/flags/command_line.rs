@@ -67,7 +67,8 @@ fn without_dashes(argument: &str) -> Result<Option<&str>, FlagError> {
 }
 
 fn unknown_flag(name: &str) -> String {
-    format!("flag provided but not defined: -{name}")
+    let advice = super::removed::advice(name);
+    format!("flag provided but not defined: -{name}{advice}")
 }
 
 #[cfg(test)]
@@ -107,8 +108,8 @@ mod tests {
             "flag provided but not defined: -nmae"
         );
         assert_eq!(
-            error_of(&["--enable-v2"]),
-            "flag provided but not defined: -enable-v2"
+            error_of(&["--enable-v9"]),
+            "flag provided but not defined: -enable-v9"
         );
         assert_eq!(
             error_of(&["--experimental-x=1"]),

@@ -15,9 +15,10 @@ pub fn read(
 ) -> Result<(), FlagError> {
     for (variable, value) in environment.filter(|(name, _)| name.starts_with(PREFIX)) {
         let Some(flag) = FLAGS.iter().find(|flag| variable_of(flag.name) == variable) else {
-            values
-                .warnings
-                .push(format!("unrecognized environment variable {variable}"));
+            let name = variable.trim_start_matches(PREFIX).to_ascii_lowercase();
+            let advice = super::removed::advice(&name.replace('_', "-"));
+            let warning = format!("unrecognized environment variable {variable}{advice}");
+            values.warnings.push(warning);
             continue;
         };
         if values.is_set(flag.name) {

@@ -44,6 +44,19 @@ const PPROF: Status = Status::Replaced(
      process_resident_memory_bytes for the memory",
 );
 
+const MLOCK: Status = Status::Replaced(
+    "keys and values can be written to swap; set MemorySwapMax=0 in the systemd unit, or turn swap off",
+);
+
+/// The status of `--max-wals` and `--max-snapshots`. People raise them to keep old data.
+const OLD_FILES: Status =
+    Status::Replaced("old files are always deleted; run `mainstay snapshot save` to keep old data");
+
+const PEER_TIMEOUT: Status = Status::Replaced("on a slow network, raise --election-timeout");
+
+const DOWNGRADE: Status =
+    Status::Replaced("a downgrade stays active until `etcdctl downgrade cancel`");
+
 const fn flag(name: &'static str, default: &'static str, kind: Kind, status: Status) -> Flag {
     Flag {
         name,
@@ -67,9 +80,9 @@ pub const FLAGS: &[Flag] = &[
     flag("listen-peer-urls", "http://localhost:2380", Text, Used),
     flag("listen-client-urls", "http://localhost:2379", Text, Used),
     flag("listen-client-http-urls", "", Text, Used),
-    flag("max-snapshots", "5", Uint, Ignored),
-    flag("max-wals", "5", Uint, Ignored),
-    flag("memory-mlock", "false", Bool, Ignored),
+    flag("max-snapshots", "5", Uint, OLD_FILES),
+    flag("max-wals", "5", Uint, OLD_FILES),
+    flag("memory-mlock", "false", Bool, MLOCK),
     flag("quota-backend-bytes", "0", Int, Used),
     flag("backend-bbolt-freelist-type", "", Text, Ignored),
     flag("backend-batch-interval", "0s", Duration, Ignored),
@@ -81,10 +94,11 @@ pub const FLAGS: &[Flag] = &[
     flag("grpc-keepalive-interval", "2h0m0s", Duration, Used),
     flag("grpc-keepalive-timeout", "20s", Duration, Used),
     flag("socket-reuse-port", "false", Bool, Ignored),
-    flag("socket-reuse-address", "false", Bool, Ignored),
+    // Every listener has this socket option, whatever the value is. The same is true in etcd.
+    flag("socket-reuse-address", "false", Bool, Used),
     flag("enable-grpc-gateway", "true", Bool, Used),
-    flag("raft-read-timeout", "5s", Duration, Ignored),
-    flag("raft-write-timeout", "5s", Duration, Ignored),
+    flag("raft-read-timeout", "5s", Duration, PEER_TIMEOUT),
+    flag("raft-write-timeout", "5s", Duration, PEER_TIMEOUT),
     flag("feature-gates", "", Text, Used),
     // Clustering.
     flag("initial-advertise-peer-urls", "http://localhost:2380", Text, Used),
@@ -173,7 +187,7 @@ pub const FLAGS: &[Flag] = &[
     flag("watch-progress-notify-interval", "0s", Duration, Used),
     flag("bootstrap-defrag-threshold-megabytes", "0", Uint, Ignored),
     flag("max-learners", "1", Int, Used),
-    flag("downgrade-check-time", "5s", Duration, Ignored),
+    flag("downgrade-check-time", "5s", Duration, DOWNGRADE),
     flag("snapshot-catchup-entries", "5000", Uint, Used),
     // Unsafe.
     flag("force-new-cluster", "false", Bool, Used),

@@ -17,6 +17,7 @@ struct FlagNames {
     trusted_ca: &'static str,
     crl: &'static str,
     cert_auth: &'static str,
+    allowed_cn: &'static str,
     allowed_hostname: &'static str,
     auto: &'static str,
 }
@@ -29,6 +30,7 @@ const CLIENT: FlagNames = FlagNames {
     trusted_ca: "trusted-ca-file",
     crl: "client-crl-file",
     cert_auth: "client-cert-auth",
+    allowed_cn: super::config_file::CLIENT_ALLOWED_CN.name,
     allowed_hostname: "client-cert-allowed-hostname",
     auto: "auto-tls",
 };
@@ -41,6 +43,7 @@ const PEER: FlagNames = FlagNames {
     trusted_ca: "peer-trusted-ca-file",
     crl: "peer-crl-file",
     cert_auth: "peer-client-cert-auth",
+    allowed_cn: "peer-cert-allowed-cn",
     allowed_hostname: "peer-cert-allowed-hostname",
     auto: "peer-auto-tls",
 };
@@ -134,21 +137,7 @@ pub fn peer(
     let Some(mut settings) = tls_settings(values, &PEER, protocol, &[urls])? else {
         return Ok(None);
     };
-    let policy = &mut settings.policy;
-    policy.allowed_cns = names(values, "peer-cert-allowed-cn");
-    let has_ca =
-        matches!(&settings.certificate, TlsCertificate::Files(files) if files.trusted_ca.is_some());
-    if !policy.allowed_cns.is_empty() && !has_ca {
-        return Err(FlagError::new(
-            "--peer-cert-allowed-cn needs --peer-trusted-ca-file to verify certificates",
-        ));
-    }
-    policy.verify_source = !values.boolean("peer-skip-client-san-verification");
-    if !policy.allowed_cns.is_empty() && !policy.allowed_hostnames.is_empty() {
-        return Err(FlagError::new(
-            "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive",
-        ));
-    }
+    settings.policy.verify_source = !values.boolean("peer-skip-client-san-verification");
     Ok(Some(settings))
 }
 
@@ -219,9 +208,8 @@ fn certificate(
             })))
         }
         (None, None) if automatic => {
-            let years = values.unsigned("self-signed-cert-validity");
-            let years = u32::try_from(years).unwrap_or(u32::MAX);
-            if years == 0 || years > YEARS_MAX {
+            let years = values.at_most("self-signed-cert-validity", YEARS_MAX);
+            if years == 0 {
                 return Err(FlagError::new(format!(
                     "--self-signed-cert-validity must be from 1 to {YEARS_MAX} years"
                 )));
@@ -247,22 +235,30 @@ fn policy(
     certificate: &TlsCertificate,
 ) -> Result<TlsPolicy, FlagError> {
     let client_cert_auth = values.boolean(flags.cert_auth);
-    let has_ca = matches!(certificate, TlsCertificate::Files(files) if files.trusted_ca.is_some());
-    if client_cert_auth && !has_ca {
-        return Err(FlagError::new(format!(
-            "--{} needs --{} to verify certificates",
-            flags.cert_auth, flags.trusted_ca
-        )));
-    }
+    let allowed_cns = names(values, flags.allowed_cn);
     let allowed_hostnames = names(values, flags.allowed_hostname);
-    if !allowed_hostnames.is_empty() && !has_ca {
+    let has_ca = matches!(certificate, TlsCertificate::Files(files) if files.trusted_ca.is_some());
+    for (flag, is_set) in [
+        (flags.cert_auth, client_cert_auth),
+        (flags.allowed_hostname, !allowed_hostnames.is_empty()),
+        (flags.allowed_cn, !allowed_cns.is_empty()),
+    ] {
+        if is_set && !has_ca {
+            return Err(FlagError::new(format!(
+                "--{flag} needs --{} to verify certificates",
+                flags.trusted_ca
+            )));
+        }
+    }
+    if !allowed_cns.is_empty() && !allowed_hostnames.is_empty() {
         return Err(FlagError::new(format!(
-            "--{} needs --{} to verify certificates",
-            flags.allowed_hostname, flags.trusted_ca
+            "--{} and --{} are mutually exclusive",
+            flags.allowed_cn, flags.allowed_hostname
         )));
     }
     Ok(TlsPolicy {
         client_cert_auth,
+        allowed_cns,
         allowed_hostnames,
         min_version: protocol.min_version,
         max_version: protocol.max_version,

@@ -61,6 +61,17 @@ impl Values {
         go::unsigned(self.text(name)).unwrap_or_default()
     }
 
+    /// The value of a flag that has no upper limit in etcd. A value above `max` is lowered with a
+    /// warning, so that a generous setting does not stop the start.
+    pub fn at_most(&mut self, name: &str, max: u32) -> u32 {
+        let given = self.unsigned(name);
+        if given > u64::from(max) {
+            let warning = format!("--{name}={given} is above the limit of Mainstay; using {max}");
+            self.warnings.push(warning);
+        }
+        u32::try_from(given).map_or(max, |given| given.min(max))
+    }
+
     pub fn duration(&self, name: &str) -> Duration {
         go::duration(self.text(name)).unwrap_or_default()
     }
@@ -118,13 +129,18 @@ mod tests {
         let nothing: [&str; 0] = [];
         assert_eq!(warnings("max-wals", "5"), nothing);
         assert_eq!(
-            warnings("max-wals", "7"),
-            ["--max-wals has no effect in Mainstay"]
+            warnings("backend-batch-limit", "7"),
+            ["--backend-batch-limit has no effect in Mainstay"]
         );
         assert_eq!(warnings("raft-read-timeout", "5000ms"), nothing);
         assert_eq!(warnings("cert-file", "/x"), nothing);
-        let pprof = warnings("enable-pprof", "true");
-        assert!(pprof[0].contains("perf record"), "{pprof:?}");
+        for (name, value, advice) in [
+            ("enable-pprof", "true", "perf record"),
+            ("memory-mlock", "true", "MemorySwapMax=0"),
+            ("max-wals", "0", "snapshot save"),
+        ] {
+            assert!(warnings(name, value)[0].contains(advice), "{name}");
+        }
     }
 
     #[test]

@@ -122,7 +122,7 @@ async fn refuses_invalid_flags(options: &Options, dir: &Path) -> Result<()> {
         "--auth-token=jwt",
         "--auth-token=jwt,sign-method=RS256,priv-key=/nonexistent",
         "--auth-token=token",
-        "--bcrypt-cost=40",
+        "--bcrypt-cost=x",
         "--password-hash=md5",
     ] {
         let mut server = Command::new(options.subject());

@@ -24,6 +24,14 @@ const LINES: &[&str] = &[
     "client-transport-security: {cert-file: /no/such/file}",
     "discovery-token: t",
     "nonsense: {a: [1, 2]}",
+    "discovery-fallback: 'proxy'\nv2-deprecation: not-yet\ncors: ''\nlog-outputs: []\n\
+     initial-cluster-state: ''\nname: m0\nmax-concurrent-streams: 0\ncorrupt-check-time: 6e10\r",
+    // An election timeout of 1 is invalid, so the start shows which value counts.
+    "x: &x {election-timeout: 1}\n<<: *x\nelection-timeout: 500",
+    "x: &x {election-timeout: 1}\nelection-timeout: 500\n<<: *x",
+    "<<: [{election-timeout: 1}, {election-timeout: 500}]",
+    "election-timeout: 500\nelection-timeout: 1",
+    "election-timeout: 1\nElection-Timeout: 500",
     "---\nname: other",
     "# a comment\n\n",
 ];

@@ -28,9 +28,9 @@ const VALUES: &[(&str, &str)] = &[
     ("backend-bbolt-freelist-type", "map|array|x|"),
     ("backend-batch-interval", DURATIONS),
     ("backend-batch-limit", NUMBERS),
-    ("max-txn-ops", "1|10000|x"),
-    ("max-request-bytes", "1572864|10485760|x"),
-    ("max-concurrent-streams", "1|4294967295|4294967296|-1|"),
+    ("max-txn-ops", "1|10000|1000000000|x"),
+    ("max-request-bytes", "1572864|10485760|104857600|x"),
+    ("max-concurrent-streams", "0|1|4294967295|4294967296|-1|"),
     ("grpc-keepalive-min-time", DURATIONS),
     ("grpc-keepalive-interval", DURATIONS),
     ("grpc-keepalive-timeout", DURATIONS),
@@ -118,11 +118,7 @@ const VALUES: &[(&str, &str)] = &[
 ];
 
 /// Flags and values that only one of the servers accepts. The third column says what etcd does.
-const DIFFERENCES: &[(&str, &str, &str)] = &[
-    ("bcrypt-cost", "3", "etcd uses 10 instead"),
-    ("bcrypt-cost", "32", "etcd uses 10 instead"),
-    ("corrupt-check-time", "-1s", "etcd panics"),
-];
+const DIFFERENCES: &[(&str, &str, &str)] = &[("corrupt-check-time", "-1s", "etcd panics")];
 
 pub async fn values(options: &Options) -> Result<()> {
     let flag_values = VALUES
