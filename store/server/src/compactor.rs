@@ -7,7 +7,7 @@ use mainstay_apply::AppliedState;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::CompactionRequest;
 use mainstay_raft::Node;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
 
 use crate::settings::AutoCompaction;
 
@@ -52,7 +52,8 @@ async fn compact_periodically(retention: Duration, node: Node, applied_state: Ap
 }
 
 async fn compact_by_revision(kept_revisions: i64, node: Node, applied_state: AppliedState) {
-    let mut ticks = interval(REVISION_INTERVAL);
+    // Not at the start: watchers need time to reconnect and to read the revisions that they missed.
+    let mut ticks = interval_at(Instant::now() + REVISION_INTERVAL, REVISION_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
