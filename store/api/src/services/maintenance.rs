@@ -47,7 +47,9 @@ pub async fn alarm(
 /// The status of this member. It does not ask other members.
 pub async fn status(context: Arc<Context>, _: StatusRequest) -> Result<StatusResponse, Status> {
     let status = context.node.status();
-    let size = context.store().size();
+    // Tools for etcd compare the size with the quota and with the size in use. So both sizes are the
+    // logical bytes, to which the quota applies. They are never 0, because tools divide by them.
+    let size = context.store().size().logical_bytes.max(1);
     let mut errors = Vec::new();
     if status.leader.is_none() {
         errors.push(Error::NoLeader.text().to_owned());
@@ -56,14 +58,13 @@ pub async fn status(context: Arc<Context>, _: StatusRequest) -> Result<StatusRes
     Ok(StatusResponse {
         header: Some(context.header()),
         version: SERVER_VERSION.to_owned(),
-        db_size: size.files_bytes,
+        db_size: size,
         leader: status.leader.unwrap_or(0),
         raft_index: context.node.metrics().committed_index,
         raft_term: status.term,
         raft_applied_index: status.applied_index,
         errors,
-        // Never 0, because tools divide by this value.
-        db_size_in_use: size.logical_bytes.max(1),
+        db_size_in_use: size,
         is_learner: status.learner,
         storage_version: context.storage_version(),
         db_size_quota: context.quota_bytes,

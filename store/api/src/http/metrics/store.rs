@@ -19,16 +19,23 @@ fn disk(context: &Context, text: &mut MetricsText) {
     .buckets(&[], &context.storage_metrics.backend_commit);
     file_system(context, text);
     let size = context.store().size();
+    // Alerts and tools for etcd compare its size with the quota, and defragment if the size in use
+    // is much smaller. Our quota applies to the logical bytes, and defragmenting frees nothing.
     text.gauge(
         "etcd_mvcc_db_total_size_in_bytes",
-        "Total size of the underlying database physically allocated in bytes.",
+        "Size of the database in bytes. The quota applies to this size.",
     )
-    .value(size.files_bytes);
+    .value(size.logical_bytes.max(1));
     text.gauge(
         "etcd_mvcc_db_total_size_in_use_in_bytes",
         "Total size of the underlying database logically in use in bytes.",
     )
-    .value(size.logical_bytes);
+    .value(size.logical_bytes.max(1));
+    text.gauge(
+        "mainstay_db_files_size_bytes",
+        "Size of the compressed files of the database, and of its writes that are still in memory.",
+    )
+    .value(size.files_bytes);
 }
 
 /// Writes nothing if the size of the file system cannot be read.
