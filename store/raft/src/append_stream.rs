@@ -13,19 +13,20 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, stream};
 use mainstay_proto::peer;
 use openraft::errors::{NetworkError, RPCError, Unreachable};
-use openraft::network::RPCOption;
 use openraft::raft::StreamAppendResult;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::codec;
+use crate::health::Health;
 use crate::network::rpc_error;
 use crate::peer::dial::{Connection, Target, dial};
 use crate::peer::frame::{ConnectionKind, Frame, MessageKind, put_frame, read_frame, send};
 use crate::peer::{PeerError, SharedTraffic};
+use crate::snapshot::pins::LogPins;
 use crate::types::{AppendRequest, LogId, TypeConfig};
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
@@ -33,7 +34,12 @@ type AppendResult = RpcResult<StreamAppendResult<TypeConfig>>;
 
 /// The stream fails if appends wait for a response and none arrives within this time. The time is
 /// longer than any sync of a healthy disk.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The stream fails sooner if the follower has answered no probe either for this many election
+/// timeouts. When the link works again, a new connection is faster than TCP's next retransmission.
+const SILENCE_ELECTION_TIMEOUTS: u32 = 2;
+/// How often a stream that gets no response checks whether it must fail.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a stream tries to connect before it fails. After each failure openraft waits for up to a second, so a member
 /// that restarts within this time gets its entries sooner. A longer time would delay the compaction of the log, because
@@ -52,33 +58,74 @@ struct SentAppend {
 
 type SentAppends = Arc<Mutex<VecDeque<SentAppend>>>;
 
+/// The receiver of a stream, and what decides when the stream pauses or ends.
+pub struct Follower {
+    pub target: Target,
+    pub traffic: SharedTraffic,
+    pub pins: Arc<LogPins>,
+    pub health: Arc<Health>,
+}
+
+impl Follower {
+    /// A member does not respond to appends while it installs a snapshot. If the stream failed then,
+    /// openraft would forget that snapshot and send another one, again and again (openraft alpha.37).
+    fn gets_snapshot(&self) -> bool {
+        self.traffic.snapshots.load(Ordering::Relaxed) > 0
+    }
+
+    /// Fails if the follower lacks entries that the log must remove.
+    fn check_position(&self, last_confirmed: Option<LogId>) -> Result<(), PeerError> {
+        let index = last_confirmed.map_or(0, |id| id.index);
+        if self.pins.must_end_stream_at(index) && !self.gets_snapshot() {
+            return Err(PeerError::TooSlow {
+                member: self.target.to,
+            });
+        }
+        Ok(())
+    }
+
+    fn has_timed_out(&self, waiting_since: Instant) -> bool {
+        let now = Instant::now();
+        let silence_max = self.health.election_timeout * SILENCE_ELECTION_TIMEOUTS;
+        let is_silent = || {
+            !self
+                .traffic
+                .link
+                .contacts()
+                .has_answered_within(silence_max, now)
+        };
+        let waited = now - waiting_since;
+        waited >= RESPONSE_TIMEOUT || waited > silence_max && is_silent()
+    }
+}
+
 /// Opens a stream. Reads the first append before it connects. The reason is that `input` contains the
 /// back-off: after a failure, `input` waits before it returns an append. If this function failed without
 /// reading `input`, openraft would retry without a pause, and one dead member would cost the leader a
 /// whole core (measured with openraft 0.10.0-alpha.37).
-pub async fn open<'s, S>(
-    target: Target,
-    traffic: SharedTraffic,
-    mut input: S,
-    _option: RPCOption,
-) -> RpcResult<BoxStream<'s, AppendResult>>
+pub async fn open<'s, S>(follower: Follower, mut input: S) -> RpcResult<BoxStream<'s, AppendResult>>
 where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
 {
     let Some(first) = input.next().await else {
         return Ok(stream::empty().boxed());
     };
-    let connection = connect(&target, &traffic).await?;
+    let connection = connect(&follower, first.prev_log_id).await?;
     let input = stream::iter([first]).chain(input);
-    Ok(stream_over(connection, target.to, traffic, input))
+    Ok(stream_over(connection, follower, input))
 }
 
 /// Tries to connect for [`REDIAL_TIME`]. There is no time limit while the member receives a snapshot, because it may be too
 /// busy to accept connections.
-async fn connect(target: &Target, traffic: &SharedTraffic) -> RpcResult<Connection> {
+async fn connect(follower: &Follower, prev: Option<LogId>) -> RpcResult<Connection> {
+    let Follower {
+        target, traffic, ..
+    } = follower;
     let deadline = Instant::now() + REDIAL_TIME;
-    let should_retry =
-        || Instant::now() < deadline || traffic.snapshots.load(Ordering::Relaxed) > 0;
+    let should_retry = || {
+        (Instant::now() < deadline || follower.gets_snapshot())
+            && follower.check_position(prev).is_ok()
+    };
     loop {
         match dial(target, ConnectionKind::Append).await {
             Ok(connection) => return Ok(connection),
@@ -94,8 +141,7 @@ async fn connect(target: &Target, traffic: &SharedTraffic) -> RpcResult<Connecti
 /// Sends the appends of `input` over a connection and returns the responses.
 fn stream_over<'s, S>(
     connection: Connection,
-    member: u64,
-    traffic: SharedTraffic,
+    follower: Follower,
     input: S,
 ) -> BoxStream<'s, AppendResult>
 where
@@ -108,15 +154,15 @@ where
         writer,
         input,
         sent.clone(),
-        traffic.clone(),
+        follower.traffic.clone(),
+        follower.health.clone(),
         all_sent.clone(),
     );
     let responses = ResponseStream {
         reader,
         sent,
         all_sent,
-        member,
-        traffic,
+        follower,
         ended: false,
         _writer: AbortOnDrop(tokio::spawn(writing).abort_handle()),
     };
@@ -134,6 +180,7 @@ async fn write<W, S>(
     input: S,
     sent: SentAppends,
     traffic: SharedTraffic,
+    health: Arc<Health>,
     all_sent: CancellationToken,
 ) where
     W: tokio::io::AsyncWrite + Unpin,
@@ -142,6 +189,9 @@ async fn write<W, S>(
     let mut input = input;
     let mut out = BytesMut::new();
     while let Some(request) = input.next().await {
+        health
+            .wait_while_silent_in(request.vote.leader_id.term)
+            .await;
         sent.lock().push_back(SentAppend {
             sent_at: Instant::now(),
             prev: request.prev_log_id,
@@ -172,8 +222,7 @@ struct ResponseStream<R> {
     sent: SentAppends,
     /// Cancelled once openraft has ended the stream and all appends were sent.
     all_sent: CancellationToken,
-    member: u64,
-    traffic: SharedTraffic,
+    follower: Follower,
     ended: bool,
     _writer: AbortOnDrop,
 }
@@ -192,13 +241,16 @@ async fn next_response<R: tokio::io::AsyncRead + Unpin>(
     if responses.ended {
         return None;
     }
-    let member = responses.member;
+    let member = responses.follower.target.to;
     let frame = match read_response(&mut responses).await {
         Ok(Some(frame)) => frame,
         Ok(None) => return None,
         Err(error) => return responses.fail(error),
     };
-    responses.traffic.count_received(frame.payload.len());
+    responses
+        .follower
+        .traffic
+        .count_received(frame.payload.len());
     let append = responses.sent.lock().pop_front();
     let Some(append) = append else {
         return responses.fail(PeerError::Lost { member });
@@ -213,7 +265,7 @@ async fn next_response<R: tokio::io::AsyncRead + Unpin>(
         Err(error) => Err(NetworkError::new(&error).into()),
     };
     if let Ok(Ok(_)) = result {
-        responses.traffic.record_ack(append.sent_at);
+        responses.follower.traffic.link.record_ack(append.sent_at);
     }
     // After a conflict or a higher vote the stream ends.
     responses.ended = !matches!(result, Ok(Ok(_)));
@@ -228,11 +280,10 @@ async fn read_response<R: tokio::io::AsyncRead + Unpin>(
         reader,
         sent,
         all_sent,
-        member,
-        traffic,
+        follower,
         ..
     } = responses;
-    let member = *member;
+    let member = follower.target.to;
     // Keep the same future across timeouts. If it were dropped, the start of a frame could be lost.
     let mut read = pin!(read_frame(reader));
     let mut waiting_since = Instant::now();
@@ -241,8 +292,21 @@ async fn read_response<R: tokio::io::AsyncRead + Unpin>(
         if is_all_sent && sent.lock().is_empty() {
             return Ok(None);
         }
+        let oldest = sent.lock().front().copied();
+        match oldest {
+            Some(oldest) if !follower.gets_snapshot() => {
+                if oldest.last != oldest.prev {
+                    follower.check_position(oldest.prev)?;
+                }
+                // The time before this append was sent does not count.
+                if follower.has_timed_out(waiting_since.max(oldest.sent_at)) {
+                    return Err(PeerError::Timeout { member });
+                }
+            }
+            _ => waiting_since = Instant::now(),
+        }
         let read = tokio::select! {
-            read = timeout_at(waiting_since + RESPONSE_TIMEOUT, read.as_mut()) => read,
+            read = timeout(CHECK_INTERVAL, read.as_mut()) => read,
             () = all_sent.cancelled(), if !is_all_sent => continue,
         };
         match read {
@@ -250,26 +314,17 @@ async fn read_response<R: tokio::io::AsyncRead + Unpin>(
             // The follower closes the connection only after it has sent all responses, or after a failure.
             Ok(Ok(None)) if sent.lock().is_empty() => return Ok(None),
             Ok(_) => return Err(PeerError::Lost { member }),
-            Err(_) => {
-                let oldest = sent.lock().front().map(|append| append.sent_at);
-                waiting_since = match oldest {
-                    None => Instant::now(),
-                    // The time before this append was sent does not count.
-                    Some(at) if at > waiting_since => at,
-                    // A member does not respond to appends while it installs a snapshot. If the
-                    // stream failed here, openraft would forget that snapshot and send another one,
-                    // again and again (openraft alpha.37).
-                    Some(_) if traffic.snapshots.load(Ordering::Relaxed) > 0 => Instant::now(),
-                    Some(_) => return Err(PeerError::Timeout { member }),
-                };
-            }
+            Err(_) => {}
         }
     }
 }
 
 impl<R> ResponseStream<R> {
     fn fail(mut self, error: PeerError) -> Option<(AppendResult, ResponseStream<R>)> {
-        self.traffic.count_failure();
+        if let PeerError::TooSlow { .. } = error {
+            tracing::warn!(%error, "the log has reached its size limit; check that member's disk and link");
+        }
+        self.follower.traffic.count_failure();
         self.ended = true;
         Some((Err(rpc_error(error)), self))
     }
@@ -279,7 +334,6 @@ impl<R> ResponseStream<R> {
 mod tests {
     use tokio::io::{AsyncReadExt, BufReader, DuplexStream, duplex, split};
     use tokio::net::TcpListener;
-    use tokio::time::timeout;
 
     use super::*;
     use crate::peer::dial::{Dialler, Urls};
@@ -294,6 +348,27 @@ mod tests {
         }
     }
 
+    fn follower() -> Follower {
+        let target = Target {
+            dialler: Dialler {
+                resolver: mainstay_transport::Resolver::system().unwrap(),
+                tls: None,
+            },
+            cluster: 1,
+            from: 1,
+            to: 2,
+            urls: Urls::default(),
+            removal: Default::default(),
+            reachability: Default::default(),
+        };
+        Follower {
+            target,
+            traffic: SharedTraffic::default(),
+            pins: Arc::default(),
+            health: Arc::new(Health::new(RESPONSE_TIMEOUT)),
+        }
+    }
+
     /// Returns the responses to `input`, and the follower's side of the connection.
     fn start<S>(input: S) -> (BoxStream<'static, AppendResult>, DuplexStream)
     where
@@ -305,7 +380,7 @@ mod tests {
             reader: BufReader::new(Box::new(reader)),
             writer: Box::new(writer),
         };
-        let responses = stream_over(connection, 2, SharedTraffic::default(), input);
+        let responses = stream_over(connection, follower(), input);
         (responses, far)
     }
 
@@ -341,30 +416,17 @@ mod tests {
     #[tokio::test]
     async fn a_stream_tries_to_connect_again_before_it_fails() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let urls = Urls::default();
-        urls.set(&[format!("http://{}", listener.local_addr().unwrap())]);
-        let resolver = mainstay_transport::Resolver::system().unwrap();
-        let target = Target {
-            dialler: Dialler {
-                resolver,
-                tls: None,
-            },
-            cluster: 1,
-            from: 1,
-            to: 2,
-            urls,
-            removal: Default::default(),
-            reachability: Default::default(),
-        };
+        let follower = follower();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        follower.target.urls.set(&[url]);
         let mut attempts = 0;
         let close_connections = async {
             while listener.accept().await.is_ok() {
                 attempts += 1;
             }
         };
-        let traffic = SharedTraffic::default();
         tokio::select! {
-            result = connect(&target, &traffic) => assert!(result.is_err()),
+            result = connect(&follower, None) => assert!(result.is_err()),
             () = close_connections => panic!("cannot accept connections"),
         }
         assert!(attempts > 1, "{attempts} attempts");

@@ -7,7 +7,6 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use std::time::Instant;
 
 use bytes::Bytes;
 use futures::executor::block_on;
@@ -15,7 +14,9 @@ use futures::future::join_all;
 use mainstay_apply::{Applier, CommittedEntry, DecodedEntries, EntryPayload};
 use mainstay_threads::{Pool, Queue, STACK_BYTES, names, use_normal_priority};
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
+use crate::health::backlog::Backlog;
 use crate::observer::Observer;
 use crate::propose::raft_budget::{BudgetPermit, RaftBudget};
 
@@ -25,7 +26,8 @@ pub const BATCH_ENTRIES_MAX: usize = 1024;
 const READ_AHEAD_THREADS: usize = 4;
 
 enum Job {
-    Apply(Vec<CommittedEntry>, BudgetPermit),
+    /// With the time at which the first entry was queued.
+    Apply(Vec<CommittedEntry>, BudgetPermit, Instant),
     Run(Box<dyn FnOnce(&mut Applier) + Send>),
     Stop,
 }
@@ -41,12 +43,17 @@ pub struct ApplyThread {
 }
 
 impl ApplyThread {
-    pub fn start(applier: Applier, observer: Arc<dyn Observer>) -> io::Result<ApplyThread> {
+    pub fn start(
+        applier: Applier,
+        observer: Arc<dyn Observer>,
+        backlog: Arc<Backlog>,
+    ) -> io::Result<ApplyThread> {
         let jobs = Arc::new(Queue::default());
         let (failure_sender, failure) = watch::channel(None);
         let worker = Worker {
             applier,
             observer,
+            backlog,
             jobs: jobs.clone(),
             readers: Pool::new(names::READER, READ_AHEAD_THREADS)?,
         };
@@ -72,7 +79,7 @@ impl ApplyThread {
             EntryPayload::Command(bytes) | EntryPayload::Membership(bytes) => bytes.len(),
         });
         let permit = self.unless_failed(self.budget.acquire(sizes)).await?;
-        self.jobs.push(Job::Apply(entries, permit));
+        self.jobs.push(Job::Apply(entries, permit, Instant::now()));
         Ok(())
     }
 
@@ -128,6 +135,7 @@ impl Drop for ApplyThread {
 struct Worker {
     applier: Applier,
     observer: Arc<dyn Observer>,
+    backlog: Arc<Backlog>,
     jobs: Arc<Queue<Job>>,
     readers: Pool,
 }
@@ -136,7 +144,10 @@ impl Worker {
     fn run(mut self) -> Result<(), mainstay_apply::Error> {
         loop {
             match block_on(self.jobs.receive(next_job)) {
-                Some(Job::Apply(entries, _permit)) => self.apply(&entries)?,
+                Some(Job::Apply(entries, _permit, queued_at)) => {
+                    let _work = self.backlog.begin(queued_at, 0);
+                    self.apply(&entries)?;
+                }
                 Some(Job::Run(work)) => work(&mut self.applier),
                 Some(Job::Stop) | None => return Ok(()),
             }
@@ -173,9 +184,9 @@ impl Worker {
 /// until the batch is full.
 fn next_job(jobs: &mut VecDeque<Job>) -> Option<Job> {
     let mut job = jobs.pop_front()?;
-    while let Job::Apply(entries, permit) = &mut job
+    while let Job::Apply(entries, permit, _) = &mut job
         && entries.len() < BATCH_ENTRIES_MAX
-        && let Some(Job::Apply(more, more_permit)) =
+        && let Some(Job::Apply(more, more_permit, _)) =
             jobs.pop_front_if(|next| matches!(next, Job::Apply(..)))
     {
         entries.extend(more);
@@ -200,13 +211,17 @@ mod tests {
                 payload: EntryPayload::Blank,
             });
             let permit = budget.acquire([0].into_iter()).now_or_never().flatten();
-            Job::Apply(entries.collect(), permit.expect("the budget has room"))
+            Job::Apply(
+                entries.collect(),
+                permit.expect("the budget has room"),
+                Instant::now(),
+            )
         };
         let other_job = Job::Run(Box::new(|_| {}));
         let large = apply(10..10 + BATCH_ENTRIES_MAX as u64);
         let mut jobs = VecDeque::from([apply(1..3), apply(3..4), other_job, large, apply(0..1)]);
         let batches = std::iter::from_fn(|| next_job(&mut jobs)).map(|job| match job {
-            Job::Apply(entries, _) => entries.len(),
+            Job::Apply(entries, ..) => entries.len(),
             Job::Run(_) | Job::Stop => 0,
         });
         assert_eq!(batches.collect::<Vec<_>>(), [3, 0, BATCH_ENTRIES_MAX, 1]);

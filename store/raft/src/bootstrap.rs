@@ -71,6 +71,7 @@ impl ProbeResponder for BootstrapState {
             cluster: self.identity.cluster,
             formed: self.has_cluster.load(Ordering::Acquire),
             bootstrapped: self.applied_state.attributes(from).is_some(),
+            health: None,
         }
     }
 }

@@ -12,18 +12,21 @@ use tokio::sync::Semaphore;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::admission::Admission;
 use crate::applied;
 use crate::apply_thread::ApplyThread;
 use crate::bootstrap::BootstrapState;
 use crate::corruption::{CorruptionChecker, KeyHasher};
 use crate::former_leader::FormerLeader;
 use crate::handler::Handler;
+use crate::health::Health;
+use crate::health::monitor::Monitor;
 use crate::identity::Identity;
 use crate::leadership::{Leadership, track_leader};
 use crate::lease::local::LocalLeases;
 use crate::lease::{self, LeaseCalls};
 use crate::log::Log;
-use crate::log_compaction;
+use crate::log_compaction::LogCompaction;
 use crate::lost_entries::CommittedAtStart;
 use crate::membership::Members;
 use crate::membership::change::MembershipChanger;
@@ -61,6 +64,7 @@ pub(crate) struct Consensus {
     apply_thread: Arc<ApplyThread>,
     pins: Arc<LogPins>,
     leadership: Arc<Leadership>,
+    health: Arc<Health>,
     read_index: Arc<ReadIndex>,
     proposer: Arc<Proposer>,
     changer: Arc<MembershipChanger>,
@@ -82,12 +86,16 @@ impl Consensus {
         let peers = Peers::new(parts.dialler, cluster, member, parts.removal.clone());
         let peers = Arc::new(peers);
         let pins = Arc::new(LogPins::default());
+        let health = Arc::new(Health::new(settings.election_timeout));
         let factory = NetworkFactory {
+            health: health.clone(),
+            pre_vote: settings.pre_vote,
             peers: peers.clone(),
             pins: pins.clone(),
         };
         let applied_log_id = parts.applier.applied().log.as_ref().map(applied::log_id);
-        let apply_thread = ApplyThread::start(parts.applier, parts.observer.clone());
+        let apply_thread =
+            ApplyThread::start(parts.applier, parts.observer.clone(), health.apply.clone());
         let apply_thread = Arc::new(apply_thread.map_err(StartError::Apply)?);
         let machine = StateMachine {
             apply_thread: apply_thread.clone(),
@@ -97,17 +105,18 @@ impl Consensus {
             },
             observer: parts.observer,
         };
-        let log = Log::new(parts.wal.clone()).map_err(StartError::Log)?;
+        let log = Log::new(parts.wal.clone(), health.log.clone()).map_err(StartError::Log)?;
         let former_vote = log.vote();
         let committed_at_start = CommittedAtStart::read(&parts.wal, applied_log_id, former_vote);
         let committed_at_start = committed_at_start.map_err(StartError::Log)?;
         let raft = open_raft(settings, log, machine, factory).await?;
-        let leadership = Leadership::new(member, &raft, peers.clone(), settings.election_timeout);
+        let leadership = Leadership::new(member, &raft, peers.clone(), health.clone());
         let shared = Shared {
             leadership: Arc::new(leadership),
             members: Arc::new(Members::new(member, &raft)),
             raft,
             peers,
+            health,
             applied_state,
         };
         let changer = shared.membership_changer(settings, parts.removal.clone());
@@ -128,6 +137,7 @@ impl Consensus {
             raft: shared.raft,
             peers: shared.peers,
             leadership: shared.leadership,
+            health: shared.health,
             members: shared.members,
             applied_state: shared.applied_state,
         })
@@ -149,6 +159,15 @@ impl Consensus {
             tasks: tasks.clone(),
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),
+            health: self.health.clone(),
+            peers: self.peers.clone(),
+            admission: Admission {
+                raft: self.raft.clone(),
+                wal: self.wal.clone(),
+                applied_state: self.applied_state.clone(),
+                health: self.health.clone(),
+                log_bytes_max: settings.log_compaction.log_bytes_max,
+            },
             read_index: self.read_index.clone(),
             proposer: self.proposer.clone(),
             leases: self.local_leases.clone(),
@@ -166,16 +185,29 @@ impl Consensus {
         let leases = self.local_leases.leases.clone();
         let track_leader = track_leader(leadership.clone(), leases.clone(), self.term.clone());
         let revoke_expired = lease::revoke_expired(leadership, leases, proposer.clone());
-        let compact_log = log_compaction::run(
-            self.raft.clone(),
-            self.applied_state.clone(),
-            self.wal.clone(),
-            self.pins.clone(),
-            settings.log_compaction,
-        );
+        let log_compaction = LogCompaction {
+            raft: self.raft.clone(),
+            applied_state: self.applied_state.clone(),
+            wal: self.wal.clone(),
+            pins: self.pins.clone(),
+            peers: self.peers.clone(),
+            limits: settings.log_compaction,
+        };
+        let monitor = Monitor {
+            own_id: settings.identity.member,
+            health: self.health.clone(),
+            raft: self.raft.clone(),
+            leadership: self.leadership.clone(),
+            peers: self.peers.clone(),
+            transfer: self.changer.transfer.clone(),
+        };
         let connectivity = self.changer.connectivity.clone();
-        let check_connections =
-            connectivity::run(connectivity, self.members.clone(), self.peers.clone());
+        let check_connections = connectivity::run(
+            connectivity,
+            self.members.clone(),
+            self.peers.clone(),
+            settings.election_timeout,
+        );
         let own_id = settings.identity.member;
         let watch_removal = self
             .removal
@@ -189,7 +221,8 @@ impl Consensus {
         tasks.spawn("propose", proposer.run());
         tasks.spawn("follow the leader", track_leader);
         tasks.spawn("revoke expired leases", revoke_expired);
-        tasks.spawn("compact the log", compact_log);
+        tasks.spawn("compact the log", log_compaction.run());
+        tasks.spawn("monitor health", monitor.run());
         tasks.spawn("check connections", check_connections);
         tasks.spawn_until_done("wait for the removal of this member", watch_removal);
         tasks.spawn("promote joining members", promote);
@@ -216,6 +249,7 @@ impl Consensus {
             raft: self.raft,
             apply_thread: self.apply_thread,
             leadership: self.leadership,
+            health: self.health,
             peers: self.peers,
             proposer: self.proposer,
             read_index: self.read_index,
@@ -237,6 +271,7 @@ impl Consensus {
 struct Shared {
     raft: Raft,
     leadership: Arc<Leadership>,
+    health: Arc<Health>,
     members: Arc<Members>,
     peers: Arc<Peers>,
     applied_state: AppliedState,
@@ -248,6 +283,7 @@ impl Shared {
             own_id: settings.identity.member,
             request_bytes_max: settings.request_bytes_max,
             quota_bytes: settings.quota_bytes,
+            health: self.health.clone(),
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),
             members: self.members.clone(),
@@ -341,6 +377,9 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
         // entries that its followers have. If it continued to lead in the same term, it would write
         // different entries at the same positions.
         enable_leader_restore: Some(false),
+        // A follower whose disk was restored from an older copy gets its entries again. Without this
+        // setting, the leader would go on counting the entries that the follower has lost.
+        allow_log_reversion: Some(true),
         ..Config::default()
     };
     config

@@ -1,29 +1,37 @@
 //! Handles requests from other members.
 
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
 use mainstay_proto::peer;
+use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use prost::Message;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
+use crate::admission::Admission;
 use crate::codec::{self, DecodeError};
 use crate::corruption::KeyHasher;
 use crate::former_leader::FormerLeader;
+use crate::health::Health;
+use crate::heartbeat;
 use crate::leadership::Leadership;
 use crate::lease::local::LocalLeases;
 use crate::lost_entries::CommittedAtStart;
 use crate::membership::change::MembershipChanger;
 use crate::membership::list_members;
 use crate::peer::frame::MessageKind;
+use crate::peers::Peers;
 use crate::propose::Proposer;
 use crate::read_index::ReadIndex;
 use crate::tasks::Tasks;
-use crate::types::{AppendRequest, AppendResponse, Raft, TypeConfig};
+use crate::types::{AppendRequest, AppendResponse, Raft, TypeConfig, term_of};
 
 /// Before this member sends the member list to a joining member, it catches up with the leader, for
 /// at most this long.
@@ -41,6 +49,9 @@ pub trait ProbeResponder: Send + Sync {
 pub struct Handler {
     pub raft: Raft,
     pub leadership: Arc<Leadership>,
+    pub health: Arc<Health>,
+    pub peers: Arc<Peers>,
+    pub admission: Admission,
     pub read_index: Arc<ReadIndex>,
     pub proposer: Arc<Proposer>,
     pub leases: Arc<LocalLeases>,
@@ -67,6 +78,8 @@ pub enum HandleError {
     UnexpectedKind(MessageKind),
     #[error("raft has stopped: {0}")]
     Raft(String),
+    #[error("cannot accept the heartbeat: {0}")]
+    Heartbeat(String),
     #[error("this member has not joined a cluster yet")]
     NotJoined,
     #[error("the leader that this member followed before its restart still leads")]
@@ -85,7 +98,9 @@ impl Handler {
     pub async fn handle(&self, kind: MessageKind, payload: bytes::Bytes) -> EncodedResponse {
         if kind == MessageKind::Probe {
             let message = peer::ProbeRequest::decode(payload)?;
-            return Ok(self.probe_responder.probe(message.member).encode_to_vec());
+            let mut response = self.probe_responder.probe(message.member);
+            response.health = Some(self.health.report());
+            return Ok(response.encode_to_vec());
         }
         if matches!(kind, MessageKind::Vote | MessageKind::PreVote) {
             // The member that forms a cluster asks for votes before the others know the cluster.
@@ -189,17 +204,12 @@ impl Handler {
 
     async fn append(&self, payload: bytes::Bytes) -> EncodedResponse {
         let request = self.decode_append(payload)?;
-        let response = self.raft.append_entries(request).await;
-        let response = match response {
-            Ok(response) => {
-                if !matches!(response, AppendResponse::HigherVote(_)) {
-                    self.leadership.record_leader_contact();
-                }
-                codec::encode_append_response(&response)
-            }
-            Err(error) => return Err(HandleError::Raft(error.to_string())),
-        };
-        Ok(response.encode_to_vec())
+        let response = heartbeat::answer(&self.raft, &self.health, request).await;
+        let response = response.map_err(HandleError::Heartbeat)?;
+        if !matches!(response, AppendResponse::HigherVote(_)) {
+            self.leadership.record_leader_contact();
+        }
+        Ok(codec::encode_append_response(&response).encode_to_vec())
     }
 
     async fn vote(&self, payload: bytes::Bytes, is_pre_vote: bool) -> EncodedResponse {
@@ -207,11 +217,16 @@ impl Handler {
         let vote = codec::decode_vote(message.vote)?;
         let mut request: VoteRequest<TypeConfig> =
             VoteRequest::new(vote, message.last.map(codec::decode_log_id));
-        request.leadership_transfer = message.transfer;
+        // A leader that asks for an election gives up only its own lease, not that of a newer leader
+        // (openraft alpha.37 does not check this). Its successor has an entry of its term.
+        let own_vote = self.raft.server_metrics().borrow_watched().vote;
+        let last_term = request.last_log_id.as_ref().map_or(0, term_of);
+        let follows_newer_leader = own_vote.committed && own_vote.leader_id.term > last_term;
+        request.leadership_transfer = message.transfer && !follows_newer_leader;
         let still_leads =
             |leader| async move { self.read_index.ask_member(leader).await.is_some() };
         // In a leadership transfer the leader itself has asked for this election.
-        if !message.transfer && self.former_leader.still_leads(still_leads).await {
+        if !request.leadership_transfer && self.former_leader.still_leads(still_leads).await {
             return Err(HandleError::FormerLeaderLeads);
         }
         let response = if is_pre_vote {

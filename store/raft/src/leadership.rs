@@ -17,6 +17,7 @@ use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use tokio::time::Instant;
 
+use crate::health::Health;
 use crate::peers::Peers;
 use crate::types::{Raft, TypeConfig};
 
@@ -27,7 +28,7 @@ const SILENCE_ELECTION_TIMEOUTS: u32 = 2;
 /// A leader accepts no commands if no quorum has confirmed it for this many election timeouts.
 /// openraft's own limit is one election timeout. Our limit is lower, so that openraft does
 /// not refuse a command that this member has already accepted from a follower.
-const WRITABLE_ELECTION_TIMEOUTS: f32 = 0.8;
+pub const WRITABLE_ELECTION_TIMEOUTS: f32 = 0.8;
 
 type Watch<T> = WatchReceiverOf<TypeConfig, T>;
 
@@ -54,15 +55,12 @@ pub struct Leadership {
     transferred_term: AtomicU64,
     metrics: MetricsWatch,
     peers: Arc<Peers>,
+    health: Arc<Health>,
 }
 
 impl Leadership {
-    pub fn new(
-        own_id: u64,
-        raft: &Raft,
-        peers: Arc<Peers>,
-        election_timeout: Duration,
-    ) -> Leadership {
+    pub fn new(own_id: u64, raft: &Raft, peers: Arc<Peers>, health: Arc<Health>) -> Leadership {
+        let election_timeout = health.election_timeout;
         Leadership {
             own_id,
             silence_max: election_timeout.saturating_mul(SILENCE_ELECTION_TIMEOUTS),
@@ -73,10 +71,11 @@ impl Leadership {
             transferred_term: AtomicU64::new(0),
             metrics: raft.server_metrics(),
             peers,
+            health,
         }
     }
 
-    /// The leader, if this member has heard from it recently.
+    /// The leader, if this member has heard from it recently and can follow it.
     pub fn leader(&self) -> Option<u64> {
         let metrics = self.metrics.borrow_watched();
         let leader = metrics.current_leader?;
@@ -86,7 +85,7 @@ impl Leadership {
         } else {
             self.silence() < self.silence_max
         };
-        is_confirmed.then_some(leader)
+        (is_confirmed && !self.health.is_disk_hung()).then_some(leader)
     }
 
     /// The leader according to raft, even if it no longer responds. Requests for the leader are sent to
@@ -128,8 +127,18 @@ impl Leadership {
         }
         let term = metrics.vote.leader_id.term;
         drop(metrics);
-        let transferring = self.transferred_term.load(Ordering::Acquire) == term;
+        let transferring = self.has_started_transfer(term);
         (!transferring && self.confirmed_within(self.unconfirmed_max)).then_some(term)
+    }
+
+    pub fn has_started_transfer(&self, term: u64) -> bool {
+        self.transferred_term.load(Ordering::Acquire) == term
+    }
+
+    /// The voters: one list, or two during a joint consensus.
+    pub fn voters(&self) -> Vec<BTreeSet<u64>> {
+        let metrics = self.metrics.borrow_watched();
+        metrics.membership_config.get_joint_config().clone()
     }
 
     /// True if this member still leads in `term`, according to raft.
@@ -186,7 +195,7 @@ impl Leadership {
         let metrics = self.metrics.borrow_watched();
         let lists = metrics.membership_config.get_joint_config();
         quorum_of_each(lists, |id| {
-            id == self.own_id || self.peers.last_ack(id).is_some_and(&is_recent)
+            id == self.own_id || self.peers.link(id).contacts().ack.is_some_and(&is_recent)
         })
     }
 }
@@ -199,7 +208,7 @@ fn known_leader_in(metrics: &RaftServerMetrics<TypeConfig>) -> Option<KnownLeade
 
 /// True if more than half of each list of voters confirms. During a joint consensus there are two lists,
 /// and both must agree (section 6 of the Raft paper).
-fn quorum_of_each(lists: &[BTreeSet<u64>], confirms: impl Fn(u64) -> bool) -> bool {
+pub fn quorum_of_each(lists: &[BTreeSet<u64>], confirms: impl Fn(u64) -> bool) -> bool {
     let agrees = |voters: &BTreeSet<u64>| {
         let confirming = voters.iter().filter(|id| confirms(**id)).count();
         confirming > voters.len() / 2

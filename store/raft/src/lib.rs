@@ -13,11 +13,13 @@
 //! - the path of a write: `propose`
 //! - the path of a read: `read_index`
 //! - the path of an append: `peer/serve`, then `log`
+//! - hung disks and broken links: `health`
 //! - the path of a committed entry: `state_machine`, `apply_thread`, then `store/apply`
 
 #[cfg(test)]
 extern crate self as mainstay_raft;
 
+mod admission;
 mod append_stream;
 mod applied;
 mod apply_thread;
@@ -30,6 +32,8 @@ pub mod describe;
 mod force_new;
 mod former_leader;
 mod handler;
+mod health;
+mod heartbeat;
 pub mod identity;
 mod imported_log;
 mod join;

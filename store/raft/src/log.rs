@@ -13,8 +13,10 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::codec;
+use crate::health::backlog::Backlog;
 use crate::peer::frame::BATCH_BYTES_MAX;
 use crate::types::{Entry, LogId, TypeConfig, Vote, term_of};
 
@@ -29,10 +31,11 @@ pub struct Log {
     wal: Wal,
     vote: Arc<Mutex<Option<Vote>>>,
     readers: Arc<Pool>,
+    backlog: Arc<Backlog>,
 }
 
 impl Log {
-    pub fn new(wal: Wal) -> io::Result<Log> {
+    pub fn new(wal: Wal, backlog: Arc<Backlog>) -> io::Result<Log> {
         let vote = match wal.state().vote {
             Some(bytes) => Some(decode_vote(&bytes)?),
             None => None,
@@ -41,6 +44,7 @@ impl Log {
             wal,
             vote: Arc::new(Mutex::new(vote)),
             readers: Arc::new(Pool::new(names::READER, READER_THREADS_MAX)?),
+            backlog,
         })
     }
 
@@ -120,6 +124,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let bytes = codec::encode_vote(vote).encode_to_vec();
         let (done, durable) = oneshot::channel();
+        let _work = self.backlog.begin(Instant::now(), bytes.len());
         self.wal
             .save_vote(bytes.into(), Box::new(|result| drop(done.send(result))))
             .map_err(io::Error::other)?;
@@ -171,7 +176,10 @@ impl RaftLogStorage<TypeConfig> for Log {
                 }
             })
             .collect();
+        let bytes = entries.iter().map(|entry| entry.payload.len()).sum();
+        let work = self.backlog.begin(Instant::now(), bytes);
         let done = Box::new(move |result: Result<(), mainstay_wal::Error>| {
+            drop(work);
             callback.io_completed(result.map_err(io::Error::other));
         });
         // Do not wait here, because raft's task would be blocked. The number of entries that wait for
@@ -184,6 +192,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let (done, durable) = oneshot::channel();
         let index = last.map(|id| id.index);
+        let _work = self.backlog.begin(Instant::now(), 0);
         self.wal
             .truncate_after(index, Box::new(|result| drop(done.send(result))))
             .map_err(io::Error::other)?;

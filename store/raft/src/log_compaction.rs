@@ -1,5 +1,6 @@
 //! Removes old entries from the raft log. An entry can be removed once RocksDB has flushed the entry's
 //! effects to disk. The newest entries are kept longer, because slow followers may still need them.
+//! But no follower keeps the log above its size limit: such a follower gets a snapshot.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,15 +8,21 @@ use std::time::Duration;
 use mainstay_apply::AppliedState;
 use mainstay_mvcc::Store;
 use mainstay_wal::Wal;
-use tokio::time::{MissedTickBehavior, interval};
+use openraft::async_runtime::WatchReceiver;
+use tokio::time::{Instant, sleep};
 
 use crate::applied;
+use crate::peers::Peers;
 use crate::snapshot::pins::LogPins;
 use crate::types::{LogId, Raft};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Timeout of each of the two steps in `purge`. After a timeout, the next check tries again.
+/// The size of the log is checked more often, because a fast disk writes a segment in this time.
+const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Timeout of the first step in `request_purge`. After a timeout, the next check tries again.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The log keeps the entries for a follower that has answered within this time.
+const FOLLOWER_SILENCE_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -26,93 +33,125 @@ pub struct Limits {
     /// `--snapshot-catchup-entries`). Followers that are further behind get a snapshot.
     pub catchup_entries: u64,
     /// Maximum size of the log. A limit on the number of entries is not enough, because a few large
-    /// entries could fill the disk.
+    /// entries could fill the disk. While a larger snapshot is being sent, its size is the limit.
     pub log_bytes_max: u64,
 }
 
-pub async fn run(
-    raft: Raft,
-    applied_state: AppliedState,
-    wal: Wal,
-    pins: Arc<LogPins>,
-    limits: Limits,
-) {
-    let mut ticks = interval(CHECK_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut purged = 0_u64;
-    loop {
-        ticks.tick().await;
+pub struct LogCompaction {
+    pub raft: Raft,
+    pub applied_state: AppliedState,
+    pub wal: Wal,
+    pub pins: Arc<LogPins>,
+    pub peers: Arc<Peers>,
+    pub limits: Limits,
+}
+
+/// Raft has stopped.
+struct Stopped;
+
+impl LogCompaction {
+    pub async fn run(self) {
+        let (mut requested, mut logged) = (0, self.purged());
+        let mut checked_at = Instant::now();
+        loop {
+            sleep(SIZE_CHECK_INTERVAL).await;
+            // openraft postpones a purge while it is sending one of the entries.
+            let purged = self.purged();
+            if purged > logged {
+                tracing::info!(upto = purged, "compacted the raft log");
+                logged = purged;
+            }
+            let must_purge_upto = self.must_purge_upto();
+            if must_purge_upto > requested || checked_at.elapsed() >= CHECK_INTERVAL {
+                checked_at = Instant::now();
+                match self.compact(must_purge_upto, requested).await {
+                    Ok(upto) => requested = upto,
+                    Err(Stopped) => return,
+                }
+            }
+            self.pins.end_streams_before(must_purge_upto.min(requested));
+        }
+    }
+
+    /// Entries up to this index must be removed, because the log is too large.
+    fn must_purge_upto(&self) -> u64 {
+        let limit = self.limits.log_bytes_max;
+        let upto = |bytes| self.wal.purge_point_for_size(bytes).unwrap_or(0);
+        let for_snapshots = self.pins.lowest(|bytes| upto(bytes.max(limit)));
+        let upto = upto(limit).min(for_snapshots.unwrap_or(u64::MAX));
+        upto.min(self.applied_state.applied_index())
+    }
+
+    /// Asks raft to remove what is no longer needed. `requested` and the result are the last index
+    /// that raft was asked to remove.
+    async fn compact(&self, must_purge_upto: u64, requested: u64) -> Result<u64, Stopped> {
         // A snapshot from the leader may have replaced the store.
-        let store = applied_state.store();
-        let applied = applied_state.applied_index();
+        let store = self.applied_state.store();
+        let applied = self.applied_state.applied_index();
         let Some(mut flushed) = flushed_index(&store).await else {
-            continue;
+            sleep(CHECK_INTERVAL).await;
+            return Ok(requested);
         };
-        // Entries up to this index must be removed, because the log is too large.
-        let must_purge_upto = wal
-            .purge_point_for_size(limits.log_bytes_max)
-            .unwrap_or(0)
-            .min(applied);
-        if applied.saturating_sub(flushed) > limits.unflushed_entries_max
+        if applied.saturating_sub(flushed) > self.limits.unflushed_entries_max
             || must_purge_upto > flushed
         {
             let store_to_flush = store.clone();
             let result = tokio::task::spawn_blocking(move || store_to_flush.flush()).await;
             if let Ok(Err(error)) = result {
                 tracing::error!(%error, "cannot flush the store");
-                continue;
+                sleep(CHECK_INTERVAL).await;
+                return Ok(requested);
             }
             flushed = flushed_index(&store).await.unwrap_or(flushed);
         }
-        let upto = applied
-            .saturating_sub(limits.catchup_entries)
-            .max(must_purge_upto);
-        let upto = upto.min(flushed);
-        let upto = upto.min(pins.lowest().unwrap_or(upto));
+        let needed = [self.pins.lowest(|_| 0), self.slowest_follower()];
+        let unneeded = applied.saturating_sub(self.limits.catchup_entries);
+        let unneeded = needed.into_iter().flatten().fold(unneeded, u64::min);
+        let upto = unneeded.max(must_purge_upto).min(flushed);
         // Each purge writes a record to the log. So purge only when enough entries can be removed, or
         // when the log is too large.
-        let entries_min = match must_purge_upto > purged {
-            true => 0,
-            false => limits.catchup_entries / 10,
+        let entries_min = if must_purge_upto > requested {
+            0
+        } else {
+            self.limits.catchup_entries / 10
         };
-        if upto <= purged.saturating_add(entries_min) {
-            continue;
+        if upto > requested.saturating_add(entries_min) && self.request_purge(upto).await? {
+            return Ok(upto);
         }
-        match purge(&raft, upto).await {
-            Ok(index) => {
-                tracing::info!(upto = index, flushed, applied, "compacted the raft log");
-                purged = index;
-            }
-            Err(PurgeError::Stopped) => return,
-            // A snapshot is being installed, or the disk is slow. The next check tries again.
-            Err(PurgeError::Timeout) => {}
-        }
+        Ok(requested)
     }
-}
 
-/// Why the removal of entries was not confirmed.
-enum PurgeError {
-    Stopped,
-    Timeout,
-}
+    /// The last entry of the slowest follower that still answers and can catch up from the log.
+    fn slowest_follower(&self) -> Option<u64> {
+        let (now, metrics) = (Instant::now(), self.raft.data_metrics());
+        let metrics = metrics.borrow_watched();
+        let followers = metrics.replication.iter().flatten();
+        let followers = followers.filter(|(id, matched)| {
+            let contacts = self.peers.link(**id).contacts();
+            **matched >= metrics.purged && contacts.has_answered_within(FOLLOWER_SILENCE_MAX, now)
+        });
+        followers.map(|(_, matched)| index(matched)).min()
+    }
 
-/// Removes the entries up to `upto` and returns the last removed index. openraft removes entries
-/// only up to its last snapshot. In this crate, that snapshot is just a log position. openraft updates the
-/// position asynchronously, so this function first waits until the position is at or after `upto`.
-async fn purge(raft: &Raft, upto: u64) -> Result<u64, PurgeError> {
-    let stopped = |_| PurgeError::Stopped;
-    raft.trigger().snapshot().await.map_err(stopped)?;
-    raft.wait(Some(STEP_TIMEOUT))
-        .metrics(|now| index(&now.snapshot) >= upto, "the snapshot position")
-        .await
-        .map_err(|_| PurgeError::Timeout)?;
-    raft.trigger().purge_log(upto).await.map_err(stopped)?;
-    let metrics = raft
-        .wait(Some(STEP_TIMEOUT))
-        .metrics(|now| index(&now.purged) >= upto, "the purge of the log")
-        .await
-        .map_err(|_| PurgeError::Timeout)?;
-    Ok(index(&metrics.purged))
+    /// openraft removes entries only up to its last snapshot. In this crate, that snapshot is just a
+    /// log position. openraft updates the position asynchronously, so this function first waits until
+    /// the position is at or after `upto`. Returns false if that takes too long, because a snapshot
+    /// is being installed or the disk is slow.
+    async fn request_purge(&self, upto: u64) -> Result<bool, Stopped> {
+        let trigger = self.raft.trigger();
+        trigger.snapshot().await.map_err(|_| Stopped)?;
+        let wait = self.raft.wait(Some(STEP_TIMEOUT));
+        let wait = wait.metrics(|now| index(&now.snapshot) >= upto, "the snapshot position");
+        if wait.await.is_err() {
+            return Ok(false);
+        }
+        trigger.purge_log(upto).await.map_err(|_| Stopped)?;
+        Ok(true)
+    }
+
+    fn purged(&self) -> u64 {
+        index(&self.raft.data_metrics().borrow_watched().purged)
+    }
 }
 
 fn index(id: &Option<LogId>) -> u64 {

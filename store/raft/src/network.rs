@@ -18,13 +18,13 @@ use openraft::raft::{
 
 use crate::append_stream;
 use crate::codec;
+use crate::health::Health;
+use crate::heartbeat::HeartbeatSender;
 use crate::peer::PeerError;
 use crate::peer::client::PeerClient;
 use crate::peer::frame::MessageKind;
 use crate::peers::Peers;
 use crate::snapshot::{SnapshotData, pins::LogPins, send::send_snapshot};
-use tokio::time::Instant;
-
 use crate::types::{AppendRequest, AppendResponse, Peer, Snapshot, TypeConfig, Vote};
 
 /// Timeout of a request for a vote or a leadership transfer. If the election timeout is short, openraft
@@ -34,15 +34,18 @@ const VOTE_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct NetworkFactory {
     pub peers: Arc<Peers>,
     pub pins: Arc<LogPins>,
+    pub health: Arc<Health>,
+    pub pre_vote: bool,
 }
 
 /// The connection of one openraft task to one member.
 pub struct Network {
     client: PeerClient,
     pins: Arc<LogPins>,
-    /// False for heartbeats: they use the control connection, so that they need not wait behind
-    /// many entries.
-    pipelined: bool,
+    health: Arc<Health>,
+    pre_vote: bool,
+    /// Heartbeats use the control connection, so that they need not wait behind many entries.
+    heartbeats: Option<HeartbeatSender>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
@@ -52,15 +55,16 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
         Network {
             client: self.peers.client(target, node),
             pins: self.pins.clone(),
-            pipelined: true,
+            health: self.health.clone(),
+            pre_vote: self.pre_vote,
+            heartbeats: None,
         }
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &Peer) -> Network {
         Network {
-            client: self.peers.client(target, node),
-            pins: self.pins.clone(),
-            pipelined: false,
+            heartbeats: Some(HeartbeatSender::default()),
+            ..self.new_client(target, node).await
         }
     }
 }
@@ -75,23 +79,11 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: AppendRequest,
         option: RPCOption,
     ) -> RpcResult<AppendResponse> {
-        let message = codec::encode_append(&request);
-        let sent_at = Instant::now();
-        let response: peer::AppendResponse = self
-            .client
-            .call(MessageKind::Append, &message, option.soft_ttl())
+        let heartbeats = self.heartbeats.get_or_insert_default();
+        let wait = option.soft_ttl();
+        heartbeats
+            .send(&self.client, &self.health, request, wait)
             .await
-            .map_err(rpc_error)?;
-        match codec::decode_append_response(response) {
-            Ok(Ok(response)) => {
-                if !matches!(response, AppendResponse::HigherVote(_)) {
-                    self.client.traffic().record_ack(sent_at);
-                }
-                Ok(response)
-            }
-            Ok(Err(reason)) => Err(Unreachable::from_string(reason).into()),
-            Err(error) => Err(NetworkError::new(&error).into()),
-        }
     }
 
     fn stream_append<'s, S>(
@@ -102,13 +94,16 @@ impl RaftNetworkV2<TypeConfig> for Network {
     where
         S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
     {
-        if self.pipelined {
-            let target = self.client.target().clone();
-            let traffic = self.client.traffic().clone();
-            Box::pin(append_stream::open(target, traffic, input, option))
-        } else {
-            stream_append_sequential(self, input, option)
+        if self.heartbeats.is_some() {
+            return stream_append_sequential(self, input, option);
         }
+        let follower = append_stream::Follower {
+            target: self.client.target().clone(),
+            traffic: self.client.traffic().clone(),
+            pins: self.pins.clone(),
+            health: self.health.clone(),
+        };
+        Box::pin(append_stream::open(follower, input))
     }
 
     async fn vote(
@@ -195,10 +190,13 @@ impl Network {
             return Err(Unreachable::from_string(response.reason).into());
         }
         let vote = codec::decode_vote(response.vote).map_err(|error| NetworkError::new(&error))?;
+        // A candidate that sees a longer log waits two election timeouts more. But the member with
+        // that log may reach no quorum. With pre-vote, an attempt that fails disturbs nobody.
+        let last = response.last.filter(|_| !self.pre_vote);
         Ok(VoteResponse {
             vote,
             vote_granted: response.granted,
-            last_log_id: response.last.map(codec::decode_log_id),
+            last_log_id: last.map(codec::decode_log_id),
         })
     }
 }

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::apply_thread::ApplyThread;
 use crate::changes::ClusterChanges;
 use crate::corruption::CorruptionChecker;
+use crate::health::Health;
 use crate::leadership::Leadership;
 use crate::lease::{LeaseCalls, LeaseError};
 use crate::membership::change::{MembershipChangeError, MembershipChanger};
@@ -47,6 +48,7 @@ pub(crate) struct Inner {
     pub raft: Raft,
     pub apply_thread: Arc<ApplyThread>,
     pub leadership: Arc<Leadership>,
+    pub health: Arc<Health>,
     pub peers: Arc<Peers>,
     pub proposer: Arc<Proposer>,
     pub read_index: Arc<ReadIndex>,
@@ -122,6 +124,9 @@ impl Node {
         #[cfg(feature = "planted-faults")]
         if self.0.skip_read_index {
             return Ok(());
+        }
+        if self.0.health.is_disk_hung() {
+            return Err(ReadError::Timeout);
         }
         let index = self.0.read_index.index(deadline).await?;
         if self.0.applied_state.applied_index() >= index {

@@ -13,8 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::time::Instant;
+use crate::health::links::Link;
 
 /// Why a request to another member failed.
 #[derive(Debug, thiserror::Error)]
@@ -27,6 +26,8 @@ pub enum PeerError {
     Timeout { member: u64 },
     #[error("the request to member {member:x} was cancelled because it was no longer needed")]
     Cancelled { member: u64 },
+    #[error("member {member:x} is so far behind that it needs a snapshot")]
+    TooSlow { member: u64 },
     #[error("cannot decode the response of member {member:x}: {source}")]
     Decode {
         member: u64,
@@ -41,16 +42,13 @@ impl PeerError {
     }
 }
 
-/// The send time of the last append that a member has accepted from this leader.
-pub type LastAck = Arc<Mutex<Option<Instant>>>;
-
 /// Traffic with one member, for metrics.
 #[derive(Debug, Default)]
 pub struct Traffic {
     pub sent_bytes: AtomicU64,
     pub received_bytes: AtomicU64,
     pub sent_failures: AtomicU64,
-    last_ack: LastAck,
+    pub(crate) link: Arc<Link>,
     /// Snapshots that are being sent to the member or installed there.
     pub snapshots: AtomicU64,
     /// Round-trip times of requests: sum in microseconds, and count.
@@ -68,13 +66,6 @@ pub const ROUND_TRIP_BUCKETS: usize = 16;
 pub type SharedTraffic = Arc<Traffic>;
 
 impl Traffic {
-    pub fn with_last_ack(last_ack: LastAck) -> Traffic {
-        Traffic {
-            last_ack,
-            ..Traffic::default()
-        }
-    }
-
     pub fn count_sent(&self, bytes: usize) {
         self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
@@ -96,12 +87,6 @@ impl Traffic {
             }
             bound *= 2;
         }
-    }
-
-    /// Records that the member has accepted an append. `sent_at` is the send time of that append.
-    pub fn record_ack(&self, sent_at: Instant) {
-        let mut last_ack = self.last_ack.lock();
-        *last_ack = (*last_ack).max(Some(sent_at));
     }
 
     pub fn count_failure(&self) {

@@ -2,16 +2,17 @@
 //! heartbeats, read index and forwarded requests.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::time::Instant;
 
+use crate::health::links::Link;
 use crate::membership::removal::Removal;
 use crate::peer::client::PeerClient;
 use crate::peer::dial::{Dialler, Target, Urls};
 use crate::peer::reachability::Reachability;
-use crate::peer::{LastAck, SharedTraffic, Traffic};
+use crate::peer::{SharedTraffic, Traffic};
 use crate::status::PeerMetrics;
 use crate::types::Peer;
 
@@ -22,10 +23,10 @@ pub struct Peers {
     removal: Removal,
     runtime: Handle,
     clients: Mutex<HashMap<u64, PeerClient>>,
-    /// The last ack of each member. An entry stays when the member's client is removed from `clients`.
+    /// The link to each member. An entry stays when the member's client is removed from `clients`.
     /// The reason is that openraft may still use the old client, which records its acks in that entry. The
     /// entries of removed members do no harm, because ids are never reused.
-    acks: Mutex<HashMap<u64, LastAck>>,
+    links: Mutex<HashMap<u64, Arc<Link>>>,
 }
 
 impl Peers {
@@ -38,7 +39,7 @@ impl Peers {
             removal,
             runtime: Handle::current(),
             clients: Mutex::new(HashMap::new()),
-            acks: Mutex::new(HashMap::new()),
+            links: Mutex::new(HashMap::new()),
         }
     }
 
@@ -60,8 +61,10 @@ impl Peers {
             removal: self.removal.clone(),
             reachability: Reachability::default(),
         };
-        let last_ack = self.acks.lock().entry(id).or_default().clone();
-        let traffic = SharedTraffic::new(Traffic::with_last_ack(last_ack));
+        let traffic = SharedTraffic::new(Traffic {
+            link: self.link(id),
+            ..Traffic::default()
+        });
         let client = PeerClient::new(target, traffic, self.runtime.clone());
         clients.insert(id, client.clone());
         client
@@ -76,9 +79,16 @@ impl Peers {
         clients.retain(|id, _| members.iter().any(|(member, _)| member == id));
     }
 
-    /// The send time of the last append that the member has accepted.
-    pub fn last_ack(&self, id: u64) -> Option<Instant> {
-        *self.acks.lock().get(&id)?.lock()
+    /// Call this only with the id of a member, because the entry stays.
+    pub fn link(&self, id: u64) -> Arc<Link> {
+        self.links.lock().entry(id).or_default().clone()
+    }
+
+    /// Records that a request has arrived. `id` may be any number.
+    pub fn record_request(&self, id: u64) {
+        if let Some(link) = self.links.lock().get(&id) {
+            link.record_request();
+        }
     }
 
     /// Metrics of each member.
@@ -103,6 +113,7 @@ mod tests {
     use std::time::Duration;
 
     use mainstay_transport::Resolver;
+    use tokio::time::Instant;
 
     use super::*;
 
@@ -121,22 +132,19 @@ mod tests {
             tls: None,
         };
         let peers = Peers::new(dialler, 1, 1, Removal::default());
-        assert_eq!(peers.last_ack(2), None);
+        let last_ack = |id| peers.link(id).contacts().ack;
+        assert_eq!(last_ack(2), None);
         let old_client = peers.client(2, &peer(1));
         peers.update(&[]);
         let new_client = peers.client(2, &peer(1));
 
         let early = Instant::now();
-        old_client.traffic().record_ack(early);
-        assert_eq!(peers.last_ack(2), Some(early), "recorded by the old client");
+        old_client.traffic().link.record_ack(early);
+        assert_eq!(last_ack(2), Some(early), "recorded by the old client");
         let late = early + Duration::from_secs(1);
-        new_client.traffic().record_ack(late);
-        old_client.traffic().record_ack(early);
-        assert_eq!(
-            peers.last_ack(2),
-            Some(late),
-            "an older response changes nothing"
-        );
-        assert_eq!(peers.last_ack(3), None);
+        new_client.traffic().link.record_ack(late);
+        old_client.traffic().link.record_ack(early);
+        assert_eq!(last_ack(2), Some(late), "an older response changes nothing");
+        assert_eq!(last_ack(3), None);
     }
 }

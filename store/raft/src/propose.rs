@@ -35,6 +35,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use self::proposal_state::ProposalState;
 use self::raft_budget::{BudgetPermit, RaftBudget};
 use self::request_limits::{RequestLimits, RequestPermit};
+use crate::health::Health;
 use crate::leadership::{KnownLeader, Leadership};
 use crate::membership::Members;
 use crate::peer::client::PeerClient;
@@ -60,6 +61,9 @@ const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
 /// If raft is busy, the leader keeps a follower's frame for this long, then refuses it. The follower
 /// tries again. This time is well below the follower's `FORWARD_TIMEOUT`.
 const FORWARD_BUDGET_TIMEOUT: Duration = Duration::from_secs(1);
+/// The followers can commit entries that the leader has not written yet. The leader accepts no
+/// more commands while such entries take this much of its memory.
+const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
 /// Pause before the next attempt if there was no leader, or if the leader refused the commands.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How often a waiting request checks whether it can still succeed.
@@ -102,6 +106,7 @@ pub struct Proposer {
     quota_bytes: i64,
     raft: Raft,
     leadership: Arc<Leadership>,
+    health: Arc<Health>,
     members: Arc<Members>,
     peers: Arc<Peers>,
     waiters: Waiters,
@@ -122,6 +127,7 @@ pub struct Parts {
     pub quota_bytes: i64,
     pub raft: Raft,
     pub leadership: Arc<Leadership>,
+    pub health: Arc<Health>,
     pub members: Arc<Members>,
     pub peers: Arc<Peers>,
     pub waiters: Waiters,
@@ -136,6 +142,7 @@ impl Proposer {
             quota_bytes: parts.quota_bytes,
             raft: parts.raft,
             leadership: parts.leadership,
+            health: parts.health,
             members: parts.members,
             peers: parts.peers,
             waiters: parts.waiters,
@@ -171,6 +178,10 @@ impl Proposer {
         if body.encoded_len() + ETCD_HEADER_BYTES > self.request_bytes_max {
             return Err(ProposeError::TooLarge);
         }
+        if self.health.is_disk_hung() {
+            self.failed.fetch_add(1, Ordering::Relaxed);
+            return Err(ProposeError::NoLeader);
+        }
         let request = self.next_request.fetch_add(1, Ordering::Relaxed);
         let bytes = mainstay_apply::encode(self.own_id, request, caller, self.quota_bytes, body)?;
         let permit = self.limits.acquire(bytes.len())?;
@@ -193,7 +204,7 @@ impl Proposer {
                 Ok(Err(_)) => return Err(ProposeError::Stopped),
                 Err(_) => {}
             }
-            let is_late = Instant::now() >= deadline;
+            let is_late = Instant::now() >= deadline || self.health.is_disk_hung();
             if let Some(error) = state.give_up(self.applied_state.applied_term(), is_late) {
                 self.failed.fetch_add(1, Ordering::Relaxed);
                 return Err(error);
@@ -219,7 +230,7 @@ impl Proposer {
         let Ok(commands) = commands else {
             return;
         };
-        let Some(_permit) = self.acquire_budget(&commands).await else {
+        let Some(_permit) = self.acquire_budget(sizes(&commands)).await else {
             return;
         };
         let Ok(mut results) = self.raft.client_write_many(commands).await else {
@@ -237,7 +248,11 @@ impl Proposer {
     pub async fn accept_forward(&self, commands: Vec<Bytes>) -> Option<u64> {
         let term = self.leadership.leading_term()?;
         let commands = check_forwarded(commands).await?;
-        let permit = timeout(FORWARD_BUDGET_TIMEOUT, self.acquire_budget(&commands)).await;
+        let permit = timeout(
+            FORWARD_BUDGET_TIMEOUT,
+            self.acquire_budget(sizes(&commands)),
+        )
+        .await;
         let permit = permit.ok()??;
         // The leadership may have changed in the meantime.
         let term = self.leadership.leading_term().filter(|now| *now == term)?;
@@ -263,8 +278,10 @@ impl Proposer {
         Some(term)
     }
 
-    async fn acquire_budget(&self, commands: &[Command]) -> Option<BudgetPermit> {
-        let sizes = commands.iter().map(|command| command.0.len());
+    async fn acquire_budget(&self, sizes: impl Iterator<Item = usize>) -> Option<BudgetPermit> {
+        while self.health.log.bytes() > UNWRITTEN_BYTES_MAX {
+            sleep(RETRY_PAUSE).await;
+        }
         self.budget.acquire(sizes).await
     }
 
@@ -338,7 +355,7 @@ impl Proposer {
         let sizes = batch.iter().map(|request| request.bytes.len());
         let permit = tokio::select! {
             biased;
-            permit = self.budget.acquire(sizes) => permit,
+            permit = self.acquire_budget(sizes) => permit,
             () = self.leadership.wait_until_changed(leader) => None,
         };
         let Some(permit) = permit else {
@@ -413,6 +430,10 @@ impl Proposer {
         sleep(RETRY_PAUSE).await;
         self.return_to_queue(batch);
     }
+}
+
+fn sizes(commands: &[Command]) -> impl Iterator<Item = usize> {
+    commands.iter().map(|command| command.0.len())
 }
 
 fn take_batch(queue: &mut VecDeque<QueuedRequest>) -> Vec<QueuedRequest> {

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::leadership::Leadership;
 use crate::membership::Members;
-use crate::types::{Raft, TypeConfig, Vote};
+use crate::types::{LogId, Raft, TypeConfig, Vote};
 
 /// How often to check whether the transfer has finished.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
@@ -88,20 +88,9 @@ impl LeadershipTransfer {
     /// 2. This member starts an election in `term + 2`. So it wins even if the target starts its
     ///    own election late.
     async fn regain_leadership(&self, term: u64, target: u64) {
-        let vote = Vote::new(term.saturating_add(1), target);
-        let last_log_id = self.raft.data_metrics().borrow_watched().last_log;
-        let mut request: VoteRequest<TypeConfig> = VoteRequest::new(vote, last_log_id);
-        request.leadership_transfer = true;
-        match self.raft.vote(request).await {
-            Ok(response) if response.vote == vote => {}
-            // The target or another member leads after all.
-            other => {
-                return tracing::info!(
-                    ?other,
-                    "another member has taken over leadership in the meantime"
-                );
-            }
-        }
+        let Some((vote, last_log_id)) = self.end_term(term, target).await else {
+            return;
+        };
         let transfer = TransferLeaderRequest::new(vote, self.members.own_id(), last_log_id);
         match self.raft.handle_transfer_leader(transfer).await {
             Ok(_) => tracing::warn!(
@@ -109,6 +98,35 @@ impl LeadershipTransfer {
                 "the target did not take over leadership; this member starts an election again"
             ),
             Err(error) => tracing::warn!(%error, "cannot regain leadership"),
+        }
+    }
+
+    /// Step 1 of [`LeadershipTransfer::regain_leadership`]. Returns the new vote and the last entry,
+    /// or `None` if the target or another member leads after all.
+    async fn end_term(&self, term: u64, target: u64) -> Option<(Vote, Option<LogId>)> {
+        let vote = Vote::new(term.saturating_add(1), target);
+        let last_log_id = self.raft.data_metrics().borrow_watched().last_log;
+        let mut request: VoteRequest<TypeConfig> = VoteRequest::new(vote, last_log_id);
+        request.leadership_transfer = true;
+        match self.raft.vote(request).await {
+            Ok(response) if response.vote == vote => Some((vote, last_log_id)),
+            other => {
+                tracing::info!(
+                    ?other,
+                    "another member has taken over leadership in the meantime"
+                );
+                None
+            }
+        }
+    }
+
+    /// Transfers the leadership of a member that is not fit to lead. If `target` does not take over,
+    /// or cannot tell this member that it did, this member becomes a follower anyway.
+    pub async fn give_up(&self, term: u64, target: u64) {
+        if self.transfer_to(target).await == Err(TransferError::Timeout)
+            && self.leadership.is_leader_of(term)
+        {
+            self.end_term(term, target).await;
         }
     }
 

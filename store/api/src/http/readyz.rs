@@ -72,6 +72,9 @@ pub async fn try_read(context: &Context, serializable: bool) -> Result<(), Error
             .read_barrier(context.deadline())
             .await
             .map_err(Error::from)?;
+        // With a link that works in one direction, a member can ask the leader but gets no entries.
+        // Its reads then succeed only until the next write.
+        context.node.leader().ok_or(Error::NoLeader)?;
     }
     let request = RangeRequest {
         keys_only: true,

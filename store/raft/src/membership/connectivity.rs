@@ -1,22 +1,26 @@
 //! Checks which other members this one can reach, and since when. etcd allows some membership
 //! changes only if enough members are connected. Every member sends every other one a small request
-//! twice per second.
+//! at least twice per second. The responses also say how healthy the members are (`health`).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use mainstay_proto::peer;
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::Members;
+use crate::peer::client::PeerClient;
 use crate::peer::frame::MessageKind;
 use crate::peers::Peers;
 
-/// Interval of the requests to one member.
+/// Longest interval of the requests to one member.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval is shorter if there would be fewer requests than this in an election timeout.
+const CHECKS_PER_ELECTION_TIMEOUT: u32 = 4;
 /// A member that takes longer to respond counts as unreachable.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A member is healthy after it was reachable for this long (etcd's `HealthInterval`).
@@ -44,22 +48,39 @@ impl Connectivity {
         since.is_some_and(|at| now.saturating_duration_since(*at) > HEALTHY_AFTER)
     }
 
-    fn record(&self, responses: &[(u64, bool)], now: Instant) {
+    fn record(&self, id: u64, has_answered: bool, now: Instant) {
         let mut reachable_since = self.reachable_since.lock();
-        reachable_since.retain(|id, _| responses.contains(&(*id, true)));
-        for (id, _) in responses.iter().filter(|(_, answered)| *answered) {
-            reachable_since.entry(*id).or_insert(now);
+        if has_answered {
+            reachable_since.entry(id).or_insert(now);
+        } else {
+            reachable_since.remove(&id);
         }
+    }
+
+    fn keep_only(&self, is_member: impl Fn(u64) -> bool) {
+        self.reachable_since.lock().retain(|id, _| is_member(*id));
     }
 }
 
 /// Checks the connections until the member stops, and keeps the addresses of the other members up
-/// to date.
-pub async fn run(connectivity: Arc<Connectivity>, members: Arc<Members>, peers: Arc<Peers>) {
-    let mut ticks = interval(CHECK_INTERVAL);
+/// to date. A member that does not answer does not delay the requests to the others.
+pub async fn run(
+    connectivity: Arc<Connectivity>,
+    members: Arc<Members>,
+    peers: Arc<Peers>,
+    election_timeout: Duration,
+) {
+    let mut ticks = interval(CHECK_INTERVAL.min(election_timeout / CHECKS_PER_ELECTION_TIMEOUT));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let time_limit = RESPONSE_TIMEOUT.max(election_timeout);
+    let (mut probes, mut probed) = (FuturesUnordered::new(), HashSet::new());
     loop {
         tokio::select! {
+            Some((id, has_answered)) = probes.next() => {
+                probed.remove(&id);
+                connectivity.record(id, has_answered, Instant::now());
+                continue;
+            }
             _ = ticks.tick() => {}
             is_running = members.changed() => {
                 if !is_running {
@@ -74,21 +95,25 @@ pub async fn run(connectivity: Arc<Connectivity>, members: Arc<Members>, peers: 
         let others = members.others();
         // Use new addresses immediately, not only with the next request.
         peers.update(&others);
-        let request = peer::ProbeRequest {
-            member: members.own_id(),
-        };
-        let requests = others.iter().map(|(id, node)| {
-            let client = peers.client(*id, node);
-            let request = &request;
-            async move {
-                let response: Result<peer::ProbeResponse, _> = client
-                    .call(MessageKind::Probe, request, RESPONSE_TIMEOUT)
-                    .await;
-                (*id, response.is_ok())
-            }
-        });
-        connectivity.record(&join_all(requests).await, Instant::now());
+        connectivity.keep_only(|id| others.iter().any(|(other, _)| *other == id));
+        for (id, node) in others.iter().filter(|(id, _)| probed.insert(*id)) {
+            probes.push(probe(peers.client(*id, node), time_limit));
+        }
     }
+}
+
+/// Returns the id of the member, and whether it has answered.
+async fn probe(client: PeerClient, time_limit: Duration) -> (u64, bool) {
+    let request = peer::ProbeRequest {
+        member: client.target().from,
+    };
+    let sent_at = Instant::now();
+    let response = client.call(MessageKind::Probe, &request, time_limit);
+    let response: Result<peer::ProbeResponse, _> = response.await;
+    if let Ok(response) = &response {
+        client.traffic().link.record_probe(sent_at, response.health);
+    }
+    (client.target().to, response.is_ok())
 }
 
 #[cfg(test)]
@@ -99,17 +124,19 @@ mod tests {
     fn a_member_is_healthy_after_five_seconds_without_an_error() {
         let connectivity = Connectivity::default();
         let start = Instant::now();
-        connectivity.record(&[(1, true), (2, false)], start);
+        connectivity.record(1, true, start);
+        connectivity.record(2, false, start);
         assert!(connectivity.is_reachable(1) && !connectivity.is_reachable(2));
         assert!(!connectivity.is_healthy_at(1, start + HEALTHY_AFTER));
         let later = start + HEALTHY_AFTER + CHECK_INTERVAL;
-        connectivity.record(&[(1, true), (2, true)], later);
+        connectivity.record(1, true, later);
+        connectivity.record(2, true, later);
         assert!(connectivity.is_healthy_at(1, later) && !connectivity.is_healthy_at(2, later));
-        connectivity.record(&[(1, false), (2, true)], later);
-        connectivity.record(&[(1, true), (2, true)], later);
+        connectivity.record(1, false, later);
+        connectivity.record(1, true, later);
         assert!(!connectivity.is_healthy_at(1, later));
         // Removed members are forgotten.
-        connectivity.record(&[(2, true)], later);
+        connectivity.keep_only(|id| id == 2);
         assert!(!connectivity.is_reachable(1));
     }
 }

@@ -183,6 +183,7 @@ where
             if handler.applied_state.is_removed(from) {
                 return;
             }
+            handler.peers.record_request(from);
             let Ok(permit) = limit.clone().acquire_owned().await else {
                 return;
             };
@@ -239,7 +240,15 @@ async fn read_appends<R: AsyncRead + Unpin>(
     requests: mpsc::Sender<AppendRequest>,
 ) {
     let budget = Arc::new(Semaphore::new(APPENDS_KIB_MAX as usize));
+    let mut is_first = true;
     while let Ok(Some(frame)) = read_frame(&mut reader).await {
+        if !handler
+            .admission
+            .wait_for_room(std::mem::take(&mut is_first))
+            .await
+        {
+            return;
+        }
         let kib = u32::try_from(frame.payload.len() >> 10).unwrap_or(u32::MAX);
         let share = kib.saturating_add(1).min(APPENDS_KIB_MAX);
         let Ok(permit) = budget.clone().acquire_many_owned(share).await else {

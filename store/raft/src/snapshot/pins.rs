@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -17,7 +18,11 @@ const RELEASE_DELAY: Duration = Duration::from_secs(30);
 const PIN_DURATION_MAX: Duration = Duration::from_secs(3600);
 
 #[derive(Default)]
-pub struct LogPins(Mutex<Inner>);
+pub struct LogPins {
+    inner: Mutex<Inner>,
+    /// See [`LogPins::end_streams_before`].
+    streams_from: AtomicU64,
+}
 
 #[derive(Default)]
 struct Inner {
@@ -27,6 +32,7 @@ struct Inner {
 
 struct PinnedIndex {
     index: u64,
+    snapshot_bytes: u64,
     keep_until: Instant,
 }
 
@@ -38,34 +44,63 @@ pub struct LogPin {
 
 impl LogPins {
     pub fn pin(self: &Arc<Self>, index: u64) -> LogPin {
-        let mut inner = self.0.lock();
+        let mut inner = self.inner.lock();
         let number = inner.next_number;
         inner.next_number += 1;
         let keep_until = Instant::now() + PIN_DURATION_MAX;
-        inner
-            .pinned
-            .insert(number, PinnedIndex { index, keep_until });
+        let pinned = PinnedIndex {
+            index,
+            snapshot_bytes: 0,
+            keep_until,
+        };
+        inner.pinned.insert(number, pinned);
         LogPin {
             pins: self.clone(),
             number,
         }
     }
 
-    /// Entries after this index must stay in the log.
-    pub fn lowest(&self) -> Option<u64> {
-        self.lowest_at(Instant::now())
+    /// Entries after this index must stay in the log. `too_old` gets the size of a snapshot, and
+    /// returns the last entry that is not worth keeping for it.
+    pub fn lowest(&self, too_old: impl Fn(u64) -> u64) -> Option<u64> {
+        self.lowest_at(Instant::now(), too_old)
     }
 
-    fn lowest_at(&self, now: Instant) -> Option<u64> {
-        let mut inner = self.0.lock();
-        inner.pinned.retain(|_, pin| pin.keep_until > now);
+    fn lowest_at(&self, now: Instant, too_old: impl Fn(u64) -> u64) -> Option<u64> {
+        let mut inner = self.inner.lock();
+        // A pin whose first entry must go is useless: the receiver needs another snapshot anyway.
+        let is_useful = |pin: &PinnedIndex| pin.index >= too_old(pin.snapshot_bytes);
+        inner
+            .pinned
+            .retain(|_, pin| pin.keep_until > now && is_useful(pin));
         inner.pinned.values().map(|pin| pin.index).min()
+    }
+
+    /// Ends the append streams whose follower lacks the entry `index`. openraft purges nothing
+    /// while a stream may still need a purged entry.
+    pub fn end_streams_before(&self, index: u64) {
+        self.streams_from.store(index, Ordering::Relaxed);
+    }
+
+    /// True if a stream must end because its follower has only the entries up to `index`.
+    pub fn must_end_stream_at(&self, index: u64) -> bool {
+        index < self.streams_from.load(Ordering::Relaxed)
+    }
+}
+
+impl LogPin {
+    /// The log may grow to this size for the receiver. A larger log would take longer to send than
+    /// a new snapshot.
+    pub fn set_snapshot_bytes(&self, bytes: u64) {
+        if let Some(pin) = self.pins.inner.lock().pinned.get_mut(&self.number) {
+            pin.snapshot_bytes = bytes;
+        }
     }
 }
 
 impl Drop for LogPin {
     fn drop(&mut self) {
-        if let Some(pin) = self.pins.0.lock().pinned.get_mut(&self.number) {
+        if let Some(pin) = self.pins.inner.lock().pinned.get_mut(&self.number) {
             pin.keep_until = pin.keep_until.min(Instant::now() + RELEASE_DELAY);
         }
     }
@@ -78,16 +113,30 @@ mod tests {
     #[test]
     fn the_lowest_pin_counts_until_some_time_after_its_release() {
         let pins = Arc::new(LogPins::default());
-        assert_eq!(pins.lowest(), None);
+        assert_eq!(pins.lowest(|_| 0), None);
         let first = pins.pin(7);
         let second = pins.pin(9);
-        assert_eq!(pins.lowest(), Some(7));
+        assert_eq!(pins.lowest(|_| 0), Some(7));
         drop(first);
-        assert_eq!(pins.lowest(), Some(7));
+        assert_eq!(pins.lowest(|_| 0), Some(7));
         let later = Instant::now() + RELEASE_DELAY;
-        assert_eq!(pins.lowest_at(later), Some(9));
-        assert_eq!(pins.lowest_at(later + PIN_DURATION_MAX), None);
+        assert_eq!(pins.lowest_at(later, |_| 0), Some(9));
+        assert_eq!(pins.lowest_at(later + PIN_DURATION_MAX, |_| 0), None);
         drop(second);
-        assert_eq!(pins.lowest(), None);
+        assert_eq!(pins.lowest(|_| 0), None);
+    }
+
+    #[test]
+    fn a_pin_ends_when_the_log_is_larger_than_its_snapshot() {
+        let pins = Arc::new(LogPins::default());
+        let (small, large) = (pins.pin(7), pins.pin(9));
+        small.set_snapshot_bytes(10);
+        large.set_snapshot_bytes(100);
+        // The log ends with the entry `last`, and each entry has one byte.
+        let lowest = |last: u64| pins.lowest(|bytes| last.saturating_sub(bytes));
+        assert_eq!(
+            [17, 18, 109, 110].map(lowest),
+            [Some(7), Some(9), Some(9), None]
+        );
     }
 }

@@ -88,12 +88,14 @@ pub async fn send_snapshot(
     let _in_progress = SnapshotInProgress::new(&traffic);
     // After the snapshot, openraft sends the entries that follow `last_log_id`, even if the files already
     // contain some of them. So these entries must stay in the log.
-    let _pin = pins.pin(snapshot.meta.last_log_id.map_or(0, |id| id.index));
+    let pin = pins.pin(snapshot.meta.last_log_id.map_or(0, |id| id.index));
     let linked = link_files(source).await?;
+    let bytes = linked.info.files.iter().map(|file| file.size).sum();
+    pin.set_snapshot_bytes(bytes);
     tracing::info!(
         member = format!("{:x}", target.to),
         files = linked.info.files.len(),
-        bytes = linked.info.files.iter().map(|file| file.size).sum::<u64>(),
+        bytes,
         "sending a snapshot"
     );
     transfer(&mut writer, &traffic, vote, &linked).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mainstay_raft::TransferError;
 
-use crate::support::{Member, cluster};
+use crate::support::{CPU, Member, cluster};
 
 const ROUNDS: u64 = 4;
 const PUT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -14,6 +14,7 @@ const PUT_TIMEOUT: Duration = Duration::from_secs(30);
 /// does, a few milliseconds decide whether it wins. So the test repeats the transfer several times.
 #[test]
 fn the_leader_stays_leader_if_the_target_of_a_transfer_is_frozen() {
+    let _cpu = CPU.lock();
     let members = cluster(3);
     let (leader, others) = members.split_first().expect("three members");
     let target = &others[0];

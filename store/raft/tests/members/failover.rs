@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::support::{Member, cluster};
+use crate::support::{CPU, Member, cluster};
 
 /// Writers per follower: enough that the follower reaches its limit of concurrent frames to the leader.
 const WRITERS: usize = 24;
@@ -14,6 +14,7 @@ const RESUMES_WITHIN: Duration = Duration::from_millis(950);
 
 #[test]
 fn writes_through_followers_continue_as_soon_as_there_is_a_new_leader() {
+    let _cpu = CPU.lock();
     let members = cluster(3);
     for member in &members {
         member

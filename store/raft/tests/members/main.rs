@@ -2,6 +2,7 @@
 //! So a test can freeze a member at any moment, as if its machine had vanished.
 
 mod backlog;
+mod disks;
 mod failed_transfer;
 mod failover;
 mod restored_disks;

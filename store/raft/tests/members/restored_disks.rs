@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::timeout;
 
-use crate::support::{Member, StoppedMember, cluster};
+use crate::support::{Member, StoppedMember, cluster, wait_until};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -49,4 +49,20 @@ fn failure_of(member: &Member) -> String {
     let failure = async { timeout(LIMIT, member.node.wait_for_failure()).await };
     let failure = member.runtime.block_on(failure);
     failure.expect("the member did not stop")
+}
+
+#[test]
+fn a_follower_with_an_older_copy_of_its_disk_gets_its_entries_again() {
+    let mut members = cluster(3);
+    members.iter().for_each(|member| put(member, 1));
+    let follower = members.remove(2);
+    let old_copy = follower.copy_data();
+    put(&follower, 20);
+    let (term, applied) = (members[0].node.term(), follower.node.status().applied_index);
+    let follower = follower.stop().start(old_copy);
+    wait_until("the follower has its entries again", || {
+        follower.node.status().applied_index >= applied
+    });
+    put(&follower, 1);
+    assert_eq!(members[0].node.term(), term);
 }

@@ -1,5 +1,8 @@
 //! Members that communicate over loopback, with stores in temporary directories.
 
+#[path = "slow_disk.rs"]
+mod slow_disk;
+
 use std::net::TcpListener;
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
@@ -24,7 +27,13 @@ use mainstay_watch::{CancelReasons, HeaderIds, Hub};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Handle};
 
+use self::slow_disk::SlowDisk;
+
 pub const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+pub const LOG_BYTES_MAX: u64 = 8 << 20;
+
+/// Held by tests that keep the processors busy, and by tests that such a load would disturb.
+pub static CPU: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
 pub struct NoopObserver;
 
@@ -37,6 +46,7 @@ pub struct Member {
     pub runtime: Handle,
     /// Directory of the member's log and store.
     pub dir: TempDir,
+    pub log_disk: SlowDisk,
     peer: Peer,
     initial: InitialCluster,
 }
@@ -103,6 +113,13 @@ impl Member {
         copy
     }
 
+    pub fn log_bytes(&self) -> u64 {
+        let files = std::fs::read_dir(self.dir.path().join("wal")).expect("a log");
+        // A file may be removed in the meantime.
+        let sizes = files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len()));
+        sizes.sum()
+    }
+
     pub fn stop(self) -> StoppedMember {
         self.runtime.block_on(self.node.stop());
         StoppedMember {
@@ -128,6 +145,14 @@ impl StoppedMember {
         let (sender, receiver) = mpsc::channel();
         spawn(self.peer, self.initial, listener, dir, sender);
         receiver.recv().expect("the member starts")
+    }
+}
+
+pub fn wait_until(what: &str, mut is_true: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !is_true() {
+        assert!(Instant::now() < deadline, "waited in vain until {what}");
+        thread::sleep(Duration::from_millis(10));
     }
 }
 
@@ -207,9 +232,13 @@ async fn start(peer: Peer, initial: InitialCluster, listener: TcpListener, dir: 
         member: initial.member_id(&peer),
         cluster: 7,
     };
+    let log_disk = SlowDisk::default();
     let wal = Wal::open(mainstay_wal::Options {
         // There are no power cuts in these tests, and without syncs commits are faster.
         sync: false,
+        storage: Arc::new(log_disk.clone()),
+        segment_bytes: LOG_BYTES_MAX / 8,
+        zero_next_segment: false,
         ..mainstay_wal::Options::new(path.join("wal"))
     })
     .expect("a log");
@@ -274,6 +303,7 @@ async fn start(peer: Peer, initial: InitialCluster, listener: TcpListener, dir: 
         leases,
         runtime: Handle::current(),
         dir,
+        log_disk,
         peer,
         initial,
     }
@@ -302,7 +332,7 @@ fn settings(
         log_compaction: LogCompactionLimits {
             unflushed_entries_max: 100_000,
             catchup_entries: 5000,
-            log_bytes_max: 256 << 20,
+            log_bytes_max: LOG_BYTES_MAX,
         },
         store,
         scratch_dir: dir.join("transfer"),

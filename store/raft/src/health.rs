@@ -1,0 +1,84 @@
+//! A member that cannot do its job gives it up, and says why.
+//!
+//! Raft replaces a leader only when its heartbeats stop. But a leader with a hung disk, or with too
+//! few working links, still sends heartbeats. So each member measures its disks (`backlog`) and its
+//! links (`links`), and tells the others in its responses to their probes. `rules` compares these
+//! reports, and `monitor` acts on the result. None of this affects safety: the worst effect of a
+//! wrong decision is an election.
+
+pub mod backlog;
+pub mod links;
+pub mod monitor;
+mod rules;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use mainstay_proto::peer;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use self::backlog::Backlog;
+
+/// What this member knows about its own condition.
+pub struct Health {
+    pub election_timeout: Duration,
+    /// Changes of the log that are not on disk yet.
+    pub log: Arc<Backlog>,
+    /// Committed entries that are not applied yet.
+    pub apply: Arc<Backlog>,
+    /// See [`peer::Health::has_quorum`].
+    has_quorum: AtomicBool,
+    is_disk_hung: AtomicBool,
+    /// The term in which this member leads but must send nothing.
+    silent_term: watch::Sender<Option<u64>>,
+}
+
+impl Health {
+    pub fn new(election_timeout: Duration) -> Health {
+        Health {
+            election_timeout,
+            log: Arc::new(Backlog::new(election_timeout)),
+            apply: Arc::new(Backlog::new(election_timeout)),
+            has_quorum: AtomicBool::new(false),
+            is_disk_hung: AtomicBool::new(false),
+            silent_term: watch::Sender::new(None),
+        }
+    }
+
+    /// What this member tells the others.
+    pub fn report(&self) -> peer::Health {
+        let delay = self.recent_delay(Instant::now());
+        peer::Health {
+            delay_millis: u64::try_from(delay.as_millis()).unwrap_or(u64::MAX),
+            has_quorum: self.has_quorum.load(Ordering::Relaxed),
+        }
+    }
+
+    /// True while this member waits for its disk and other members do not wait for theirs. Requests
+    /// then fail at once, so that clients try another member.
+    pub fn is_disk_hung(&self) -> bool {
+        self.is_disk_hung.load(Ordering::Relaxed)
+    }
+
+    /// True while this member leads in `term` but reaches no quorum. It must then send neither
+    /// heartbeats nor entries: a follower that hears from a leader votes for nobody else, and the
+    /// others may need that vote.
+    pub fn is_silent_in(&self, term: u64) -> bool {
+        *self.silent_term.borrow() == Some(term)
+    }
+
+    /// Waits while [`Health::is_silent_in`] is true.
+    pub async fn wait_while_silent_in(&self, term: u64) {
+        if self.is_silent_in(term) {
+            let mut silent_term = self.silent_term.subscribe();
+            // Cannot fail: `self` owns the sender.
+            let _ = silent_term.wait_for(|silent| *silent != Some(term)).await;
+        }
+    }
+
+    fn recent_delay(&self, now: Instant) -> Duration {
+        self.log.recent_delay(now).max(self.apply.recent_delay(now))
+    }
+}
