@@ -51,7 +51,8 @@ impl ValuePool {
         self.0.slice(..1 << 10)
     }
 
-    fn value(&self, length: usize, random: &mut StdRng) -> Bytes {
+    /// A random part of the buffer.
+    pub fn value(&self, length: usize, random: &mut StdRng) -> Bytes {
         let at = random.random_range(0..POOL_BYTES - length);
         self.0.slice(at..at + length)
     }

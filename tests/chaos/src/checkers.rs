@@ -20,6 +20,10 @@ pub struct Check {
 /// run.
 #[must_use]
 pub fn run(history: &History) -> Vec<Check> {
+    run_with_notes(history, &mut Tally::default())
+}
+
+fn run_with_notes(history: &History, tally: &mut Tally) -> Vec<Check> {
     let check = |name, violations| Check { name, violations };
     let guided = check("revision-guided linearizability", guided::check(history));
     let Ok(timeline) = Timeline::build(&history.members) else {
@@ -29,7 +33,9 @@ pub fn run(history: &History) -> Vec<Check> {
     let ownership = ownership::assign(history, &timeline, &seen);
     let windows = wgl::windows(history, &timeline, &ownership);
     let (window_count, expiry_count) = (windows.len(), ownership.expiries.len());
-    println!("{window_count} windows searched, {expiry_count} lease expiries observed");
+    tally.note(format!(
+        "{window_count} windows searched, {expiry_count} lease expiries observed"
+    ));
     let search_violations = windows.iter().filter_map(|window| wgl::check(window).err());
     let leases = lease::check(history, &timeline, &ownership, &seen);
     vec![
@@ -43,15 +49,15 @@ pub fn run(history: &History) -> Vec<Check> {
 /// Checks a history, prints the results and returns all violations. `known` lists the rules that this
 /// server is known to break. Violations of these rules are printed but do not count.
 pub fn report(history: &History, known: &[Rule], tally: &mut Tally) -> Vec<Violation> {
-    println!("{}", summary(history));
+    tally.note(summary(history));
     let start = Instant::now();
-    let checks = run(history);
-    println!("checked in {:.1} s", start.elapsed().as_secs_f64());
+    let checks = run_with_notes(history, tally);
+    tally.note(format!("checked in {:.1} s", start.elapsed().as_secs_f64()));
     let mut violations = Vec::new();
     for mut check in checks {
         let found = &mut check.violations;
         let defects = found.extract_if(.., |violation| known.contains(&violation.rule));
-        defects.for_each(|defect| println!("known defect of this server: {defect}"));
+        defects.for_each(|defect| tally.note(format!("known defect of this server: {defect}")));
         tally.check(check.name, &check.violations);
         violations.extend(check.violations);
     }

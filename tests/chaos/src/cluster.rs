@@ -3,24 +3,34 @@
 use std::{path::Path, time::Duration};
 
 use anyhow::{Context, bail};
+use futures::future::join_all;
 use mainstay_harness::{
     member::{Member, new_cluster_flags},
-    ports::free_port,
+    ports::{Block, free_port},
 };
 use mainstay_proto::etcdserverpb as pb;
-use tokio::time::Instant;
+use tokio::{sync::Semaphore, time::Instant};
 
 use crate::{
     connection::Connection,
     convert,
     disk::{Disk, IMAGE_MIB},
+    links::Links,
+    name_server::{self, NameServer, Names},
     options::Options,
-    relay::Relay,
+    relay::{Relay, Target},
+    storage::{Layout, Storage},
 };
 
 /// Short timeouts, so that a run contains many elections.
 const HEARTBEAT_MILLIS: u32 = 50;
 const ELECTION_MILLIS: u32 = 500;
+
+/// The election timeout of etcd and Mainstay if no flag sets it.
+pub const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// With the default election timeout, a healthy majority must serve this soon after a fault.
+pub const FAILOVER_LIMIT: Duration = DEFAULT_ELECTION_TIMEOUT.saturating_mul(5);
 
 /// All members must serve requests within this time after the faults have ended.
 pub const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -38,8 +48,16 @@ pub struct Cluster {
     probes: Vec<Connection>,
     /// The disk of each member.
     pub disks: Vec<Disk>,
+    /// The directories and volumes of each member.
+    pub storage: Vec<Storage>,
+    /// `None` unless [`Setup::names`] is set.
+    pub name_server: Option<NameServer>,
     /// Empty unless [`Setup::uses_relays`] is set.
     relays: Vec<Relay>,
+    /// Has no effect unless [`Setup::uses_relays`] is set.
+    pub links: Links,
+    /// `None` if the cluster uses the ports of the whole program.
+    ports: Option<Block>,
 }
 
 /// How a scenario starts its cluster.
@@ -53,6 +71,13 @@ pub struct Setup {
     pub environment: Vec<(String, String)>,
     /// Members reach each other through TCP relays.
     pub uses_relays: bool,
+    pub layout: Layout,
+    /// Members reach each other by host names, and have their own name server.
+    pub names: Option<Names>,
+    /// Use the server's default timing, not the short timeouts.
+    pub has_default_timing: bool,
+    /// Other clusters start at the same time, so this one needs its own block of ports.
+    pub has_own_ports: bool,
 }
 
 impl Setup {
@@ -64,6 +89,30 @@ impl Setup {
             mounted_members: Some(Vec::new()),
             ..Setup::default()
         }
+    }
+
+    /// For a run that measures times, beside other runs. The members do not wait for the machine's disk.
+    #[must_use]
+    pub fn timed(options: &Options, members: u32) -> Setup {
+        let (layout, flags) = if options.flags.has_volumes() {
+            (Layout::Volumes, Vec::new())
+        } else {
+            (Layout::Together, vec!["--unsafe-no-fsync".to_owned()])
+        };
+        Setup {
+            layout,
+            flags,
+            has_default_timing: true,
+            has_own_ports: true,
+            ..Setup::without_mounts(members)
+        }
+    }
+}
+
+impl Drop for Cluster {
+    /// A member that waits for a hung volume cannot be killed.
+    fn drop(&mut self) {
+        self.storage.iter().for_each(Storage::repair);
     }
 }
 
@@ -77,9 +126,15 @@ impl Cluster {
         setup: &Setup,
         directory: &Path,
     ) -> anyhow::Result<Cluster> {
+        // A start needs much CPU time. Many at once would disturb the clusters that already run.
+        static STARTS: Semaphore = Semaphore::const_new(2);
+        let _turn = STARTS.acquire().await?;
         let mut cluster = Cluster::prepare(options, setup, directory)?;
         let started = cluster.recover().await;
         started.context("the cluster did not start")?;
+        if setup.uses_relays {
+            cluster.links.set_ids(cluster.ids().await?);
+        }
         Ok(cluster)
     }
 
@@ -88,15 +143,22 @@ impl Cluster {
     /// # Errors
     /// If there are not enough free ports, or a disk cannot be created.
     pub fn prepare(options: &Options, setup: &Setup, directory: &Path) -> anyhow::Result<Cluster> {
+        let mut cluster = Cluster::default();
+        cluster.ports = setup.has_own_ports.then(Block::reserve).transpose()?;
         let mut ports = Vec::new();
         for _ in 0..setup.members {
-            ports.push((free_port()?, free_port()?));
+            ports.push((cluster.free_port()?, cluster.free_port()?));
         }
         let url = |port| format!("http://127.0.0.1:{port}");
+        let peer_url = |index: usize, port: u16| match setup.names {
+            Some(_) => format!("http://{}:{port}", name_server::host(index)),
+            None => url(port),
+        };
+        let start_name_server = |names| NameServer::start(directory, names, ports.len());
+        cluster.name_server = setup.names.map(start_name_server).transpose()?;
         let peers = ports.iter().enumerate();
-        let peers = peers.map(|(index, (_, peer))| format!("m{index}={}", url(*peer)));
+        let peers = peers.map(|(index, (_, peer))| format!("m{index}={}", peer_url(index, *peer)));
         let initial_cluster = peers.collect::<Vec<_>>().join(",");
-        let mut cluster = Cluster::default();
         for (index, (client, peer)) in (0..).zip(ports) {
             let name = format!("m{index}");
             let home = directory.join(&name);
@@ -111,25 +173,58 @@ impl Cluster {
             let mut member = Member::new(&options.bin, name, (client, peer), flags, directory);
             member.set_flags([
                 format!("--initial-cluster-token=chaos-{}", options.seed),
-                format!("--heartbeat-interval={HEARTBEAT_MILLIS}"),
-                format!("--election-timeout={ELECTION_MILLIS}"),
+                format!(
+                    "--initial-advertise-peer-urls={}",
+                    peer_url(index as usize, peer)
+                ),
             ]);
+            if !setup.has_default_timing {
+                member.set_flags([
+                    format!("--heartbeat-interval={HEARTBEAT_MILLIS}"),
+                    format!("--election-timeout={ELECTION_MILLIS}"),
+                ]);
+            }
             if !options.is_etcd() {
                 // Test with several client threads on every machine. By default a member on two cores has only one.
                 member.set_flags(["--client-threads=3".to_owned()]);
             }
             if setup.uses_relays {
-                let port_behind_relay = free_port()?;
-                member.set_flags([format!("--listen-peer-urls={}", url(port_behind_relay))]);
-                cluster.relays.push(Relay::start(peer, port_behind_relay)?);
+                let target = Target {
+                    member: index as usize,
+                    port: cluster.free_port()?,
+                    links: cluster.links.clone(),
+                    seed: options.seed ^ (u64::from(index) << 48),
+                };
+                member.set_flags([format!("--listen-peer-urls={}", url(target.port))]);
+                cluster.relays.push(Relay::start(peer, target)?);
             }
             member.set_flags(setup.flags.iter().cloned());
             member.environment = setup.environment.clone();
+            if let Some(name_server) = &cluster.name_server {
+                name_server.attach(&mut member);
+            }
+            cluster
+                .storage
+                .push(Storage::prepare(&mut member, setup.layout)?);
             cluster.members.push(member);
             cluster.disks.push(disk);
             cluster.probes.push(Connection::new(index, client)?);
         }
         Ok(cluster)
+    }
+
+    fn free_port(&mut self) -> anyhow::Result<u16> {
+        self.ports.as_mut().map_or_else(free_port, Block::free_port)
+    }
+
+    /// The id of each member.
+    async fn ids(&self) -> anyhow::Result<Vec<u64>> {
+        let mut ids = Vec::new();
+        for probe in &self.probes {
+            let status = probe.maintenance().status(pb::StatusRequest {}).await?;
+            ids.push(status.into_inner().header.context("no header")?.member_id);
+        }
+        Ok(ids)
     }
 
     /// Opens a new connection to each member.
@@ -145,27 +240,30 @@ impl Cluster {
 
     /// The member that reports itself as the leader. If two do, the one with the higher term.
     pub async fn leader(&self) -> Option<usize> {
-        let mut best = None;
-        for (index, probe) in self.probes.iter().enumerate() {
-            let mut maintenance = probe.maintenance();
-            let status = maintenance.status(pb::StatusRequest {});
-            let Ok(Ok(status)) = tokio::time::timeout(PROBE_TIMEOUT, status).await else {
-                continue;
-            };
-            let status = status.into_inner();
-            let id = status.header.map_or(0, |header| header.member_id);
-            if status.leader == id && id != 0 {
-                best = best.max(Some((status.raft_term, index)));
-            }
-        }
-        best.map(|(_, index)| index)
+        self.leadership().await.map(|(_, index)| index)
     }
 
-    /// Resumes paused members and starts dead ones.
+    /// The term and the index of [`Cluster::leader`].
+    pub async fn leadership(&self) -> Option<(u64, usize)> {
+        let claims = self.probes.iter().map(|probe| async move {
+            let mut maintenance = probe.maintenance();
+            let status = maintenance.status(pb::StatusRequest {});
+            let status = tokio::time::timeout(PROBE_TIMEOUT, status).await;
+            let status = status.ok()?.ok()?.into_inner();
+            let id = status.header.map_or(0, |header| header.member_id);
+            (status.leader == id && id != 0).then_some((status.raft_term, probe.member as usize))
+        });
+        join_all(claims).await.into_iter().flatten().max()
+    }
+
+    /// Repairs links, volumes and the name server, resumes paused members and starts dead ones.
     ///
     /// # Errors
     /// If a program cannot be started.
     pub fn heal(&mut self) -> anyhow::Result<()> {
+        self.links.repair();
+        self.storage.iter().for_each(Storage::repair);
+        self.name_server.iter().for_each(NameServer::repair);
         for member in &mut self.members {
             member.resume()?;
             member.start()?;
@@ -180,6 +278,30 @@ impl Cluster {
     pub async fn recover(&mut self) -> anyhow::Result<()> {
         self.heal()?;
         self.wait_healthy(HEAL_TIMEOUT).await
+    }
+
+    /// Like [`Cluster::recover`], after the disks of some members gave errors. Such a member may exit
+    /// a moment after the repair, so it is started once more.
+    ///
+    /// # Errors
+    /// See [`Cluster::recover`].
+    pub async fn recover_from_errors(&mut self, members: &[usize]) -> anyhow::Result<()> {
+        self.heal()?;
+        for &member in members {
+            let served = self.wait_serving(&[member], HEAL_TIMEOUT).await;
+            if self.members[member].exit_status().is_none() {
+                served?;
+            }
+            self.members[member].start()?;
+        }
+        self.wait_healthy(HEAL_TIMEOUT).await
+    }
+
+    /// A report for each member that has exited by itself, unless it is one of `except`.
+    pub fn exits(&mut self, except: &[usize]) -> Vec<String> {
+        let members = self.members.iter_mut().enumerate();
+        let members = members.filter(|(index, _)| !except.contains(index));
+        Vec::from_iter(members.filter_map(|(_, member)| member.exit_report()))
     }
 
     /// Waits until every member answers a linearizable read.

@@ -7,8 +7,10 @@
 //! never retry a request: if a response is lost, the outcome is recorded as unknown.
 //!
 //! Read next: [`session`] for the steps of a run, [`faults`] for the injected faults, [`disk`] for
-//! power cuts, [`scenario`] for the scenarios.
+//! power cuts, [`scenario`] for the scenarios. Half-failures are in [`links`], [`volume`], [`damage`] and
+//! [`name_server`]; [`progress`] and [`bounds`] are their checkers.
 
+pub mod bounds;
 pub mod bulk;
 pub mod call;
 pub mod checkers;
@@ -17,16 +19,23 @@ pub mod cluster;
 pub mod collector;
 pub mod connection;
 pub mod convert;
+pub mod damage;
 pub mod disk;
 pub mod faults;
 pub mod lease_load;
+pub mod links;
 pub mod load;
+pub mod name_server;
 pub mod options;
+pub mod pattern;
+pub mod progress;
 pub mod recorder;
 pub mod relay;
 pub mod scenario;
 pub mod session;
+pub mod storage;
 pub mod tally;
+pub mod volume;
 pub mod watch_load;
 
 /// Runs the scenarios that the command line selects.

@@ -49,6 +49,20 @@ impl Default for LoadConfig {
     }
 }
 
+impl LoadConfig {
+    /// Needs so little CPU time that many clusters can run side by side.
+    #[must_use]
+    pub fn light() -> LoadConfig {
+        LoadConfig {
+            clients: 4,
+            pause: 150,
+            watchers: 0,
+            leases: false,
+            ..LoadConfig::default()
+        }
+    }
+}
+
 /// Leases that any client may attach keys to.
 #[derive(Clone, Debug, Default)]
 pub struct SharedLeases(Arc<Mutex<Vec<i64>>>);

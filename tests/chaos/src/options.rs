@@ -7,7 +7,7 @@ use clap::Args;
 use mainstay_model::Rule;
 use xtask::{server, setup};
 
-use crate::disk;
+use crate::{disk, links::Break, pattern::Selection, volume};
 
 /// The flags of the command line, besides those of every Rust test. The names in parentheses are the suites that use a flag.
 #[derive(Args, Clone, Debug)]
@@ -15,7 +15,7 @@ pub struct Flags {
     /// Seed of all random choices; by default it comes from the clock
     #[arg(long)]
     pub seed: Option<u64>,
-    /// How long faults are injected (run, quorum)
+    /// How long faults are injected (run, quorum, half)
     #[arg(long, default_value_t = 60)]
     pub seconds: u64,
     /// Size of the cluster (run, planted, malformed, disk-full)
@@ -27,12 +27,24 @@ pub struct Flags {
     /// Size of the data (snapshot)
     #[arg(long, default_value_t = 200)]
     pub megabytes: u64,
-    /// Ten times as many clients for ten times as long (abuse, unauthenticated)
+    /// Ten times as many clients for ten times as long (abuse, unauthenticated); more cases (disks)
     #[arg(long)]
     pub long: bool,
     /// Send a heartbeat every 10 ms, and fail after 50 ms without one; needs an idle machine (abuse, unauthenticated)
     #[arg(long)]
     pub strict_heartbeats: bool,
+    /// How many schedules run; their seeds count up from --seed (half)
+    #[arg(long, default_value_t = 3)]
+    pub seeds: u64,
+    /// How many clusters run at the same time (patterns, half, disks, files, names)
+    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..=24))]
+    pub jobs: u32,
+    /// all, three, five, one-way, named, a name such as chained, or broken links such as '3:AB,C>A'; can be repeated (patterns)
+    #[arg(long = "pattern", default_value = "named", value_parser = Selection::parse)]
+    pub patterns: Vec<Selection>,
+    /// How links break: cut, black-hole, slow or lossy; can be repeated (patterns)
+    #[arg(long = "break", default_values = ["cut", "black-hole"], value_parser = Break::parse)]
+    pub breaks: Vec<Break>,
     /// The `history.jsonl` of a failed run (check)
     #[arg(long, value_name = "FILE")]
     pub history: Option<PathBuf>,
@@ -52,6 +64,12 @@ impl Flags {
     #[must_use]
     pub fn can_mount(&self) -> bool {
         !self.no_mounts && disk::can_mount()
+    }
+
+    /// Whether members can get volumes that are slow, hung, full or failing.
+    #[must_use]
+    pub fn has_volumes(&self) -> bool {
+        !self.no_mounts && volume::is_available()
     }
 }
 

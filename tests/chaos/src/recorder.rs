@@ -3,12 +3,15 @@
 use std::{
     sync::{
         Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicI64, Ordering},
+        atomic::{AtomicI64, AtomicU32, Ordering},
     },
     time::Instant,
 };
 
 use mainstay_model::{Fault, History, Operation, Watcher};
+
+/// Lower ids are for clients with a fixed id.
+const FIRST_NEW_CLIENT: u32 = 1000;
 
 /// The history of a run that is still in progress.
 #[derive(Debug)]
@@ -17,6 +20,7 @@ pub struct Recorder {
     history: Mutex<History>,
     /// The highest revision that any client has seen.
     revision: AtomicI64,
+    next_client: AtomicU32,
 }
 
 impl Default for Recorder {
@@ -25,6 +29,7 @@ impl Default for Recorder {
             start: Instant::now(),
             history: Mutex::new(History::default()),
             revision: AtomicI64::new(1),
+            next_client: AtomicU32::new(FIRST_NEW_CLIENT),
         }
     }
 }
@@ -41,6 +46,11 @@ impl Recorder {
     #[must_use]
     pub fn revision(&self) -> i64 {
         self.revision.load(Ordering::Relaxed)
+    }
+
+    /// A client id that nobody has used yet.
+    pub fn new_client(&self) -> u32 {
+        self.next_client.fetch_add(1, Ordering::Relaxed)
     }
 
     pub fn add_operation(&self, operation: Operation) {

@@ -3,11 +3,17 @@
 pub mod abuse;
 pub mod bootstrap;
 pub mod disk_full;
+pub mod disks;
 pub mod faults;
+pub mod files;
+pub mod half;
 pub mod malformed;
 pub mod members;
+pub mod names;
+pub mod patterns;
 pub mod planted;
 pub mod quorum;
+mod side_by_side;
 pub mod snapshot;
 
 use std::{fs, future::Future, io::BufReader, sync::LazyLock, time::Duration};
@@ -18,7 +24,7 @@ use mainstay_model::History;
 use tokio::{runtime::Runtime, time::sleep};
 
 use crate::{
-    checkers,
+    checkers, name_server,
     options::{Flags, Options},
     tally::Tally,
 };
@@ -31,6 +37,34 @@ pub const SUITES: &[Suite] = &[
         name: "run",
         about: "members are killed and paused and lose power under load; then the history is checked",
         cases: |_| vec![scenario("faults under load", faults::run)],
+    },
+    Suite {
+        name: "patterns",
+        about: "some links between the members break; a majority that is still connected must serve",
+        cases: |_| vec![scenario("broken links", patterns::run)],
+    },
+    Suite {
+        name: "disks",
+        about: "a disk is slow, hung, full or failing, or a follower is slow; the other members must go on",
+        cases: disks::cases,
+    },
+    Suite {
+        name: "files",
+        about: "each file of a member is missing, empty or older; it must have its writes or refuse to vote",
+        cases: |_| vec![scenario("damaged data", files::run)],
+    },
+    Suite {
+        name: "names",
+        about: "the name server is slow or silent, and the leader dies",
+        cases: |flags| {
+            let can_run = !flags.no_mounts && name_server::is_available();
+            vec![scenario("broken name server", names::run).needs("root", can_run)]
+        },
+    },
+    Suite {
+        name: "half",
+        about: "random schedules of broken links, disks, files and name servers, with kills and pauses",
+        cases: |_| vec![scenario("random schedules", half::run)],
     },
     Suite {
         name: "planted",

@@ -170,7 +170,7 @@ impl Session {
         let mut reread_logs = Vec::new();
         let mut converged = healed;
         if healed {
-            let settle_result = self.settle(&mut reread_logs).await;
+            let settle_result = self.settle(&mut reread_logs, tally).await;
             converged = tally.outcome("all members have equal events and hashes", settle_result);
         }
         self.stop_collectors.send_replace(true);
@@ -185,6 +185,10 @@ impl Session {
         let violations = checkers::report(&history, self.known_defects, tally);
         if !no_panic || !converged || !violations.is_empty() {
             self.save_failure(&history, &violations)?;
+            tally.note(format!(
+                "history and logs are in {}",
+                self.directory.display()
+            ));
         }
         Ok(Findings {
             history,
@@ -195,7 +199,11 @@ impl Session {
 
     /// Waits until all leases have expired and every collector has the last revision. Then compares
     /// the HashKV of the members, reads all events again, and adds them to `reread_logs`.
-    async fn settle(&mut self, reread_logs: &mut Vec<MemberLog>) -> anyhow::Result<()> {
+    async fn settle(
+        &mut self,
+        reread_logs: &mut Vec<MemberLog>,
+        tally: &mut Tally,
+    ) -> anyhow::Result<()> {
         if self.config.leases {
             let what = "all leases expire after the load has ended";
             wait_async(what, SETTLE_TIMEOUT, sleep, async || {
@@ -213,7 +221,9 @@ impl Session {
             .await?;
         }
         let hashes = self.cluster.hashes(last).await?;
-        println!("(HashKV at revision {last}, compacted revision) of each member: {hashes:?}");
+        tally.note(format!(
+            "(HashKV at revision {last}, compacted revision) of each member: {hashes:?}"
+        ));
         if hashes.iter().any(|hash| *hash != hashes[0]) {
             bail!("HashKV differs at revision {last}: {hashes:?}");
         }
@@ -255,7 +265,6 @@ impl Session {
         let lines = violations.iter().map(|violation| format!("{violation}\n"));
         let lines: String = lines.collect();
         fs::write(self.directory.join("violations.txt"), lines)?;
-        println!("history and logs are in {}", self.directory.display());
         Ok(())
     }
 }

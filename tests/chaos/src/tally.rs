@@ -16,14 +16,33 @@ pub struct Tally {
     pub failed: u32,
     /// The run has a planted fault, so failed checks are expected.
     pub expects_failure: bool,
+    /// If this is `Some`, lines are collected here and not printed.
+    pub held_lines: Option<Vec<String>>,
 }
 
 impl Tally {
+    /// A tally that prints nothing, for a run beside other runs.
+    #[must_use]
+    pub fn quiet() -> Tally {
+        Tally {
+            held_lines: Some(Vec::new()),
+            ..Tally::default()
+        }
+    }
+
+    /// Prints a line that is not a check.
+    pub fn note(&mut self, line: String) {
+        match &mut self.held_lines {
+            Some(lines) => lines.push(line),
+            None => println!("{line}"),
+        }
+    }
+
     /// Records a check. The check has passed if `problems` is empty. Returns true if it has passed.
     pub fn check<T: Display>(&mut self, name: &str, problems: &[T]) -> bool {
         if problems.is_empty() {
             self.passed += 1;
-            println!("ok      {name}");
+            self.note(format!("ok      {name}"));
             return true;
         }
         self.failed += 1;
@@ -31,14 +50,14 @@ impl Tally {
             true => ("broken", 1),
             false => ("FAILED", MAX_LINES),
         };
-        println!("{word}  {name}: {} found", problems.len());
+        self.note(format!("{word}  {name}: {} found", problems.len()));
         for problem in problems.iter().take(lines) {
             // With `#` the text of an error contains its causes.
             let line: String = format!("{problem:#}")
                 .chars()
                 .take(MAX_LINE_CHARS)
                 .collect();
-            println!("        {line}");
+            self.note(format!("        {line}"));
         }
         false
     }

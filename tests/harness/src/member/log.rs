@@ -13,7 +13,12 @@ const SERVING: &str = "ready to serve client requests";
 impl Member {
     /// Whether the member has logged, since its last start, that it serves clients.
     pub fn is_serving(&self) -> Result<bool> {
-        Ok(read_from(&self.log, self.log_start)?.contains(SERVING))
+        Ok(self.log_since_start()?.contains(SERVING))
+    }
+
+    /// What the member has logged since its last start.
+    pub fn log_since_start(&self) -> Result<String> {
+        read_from(&self.log, self.log_start)
     }
 
     /// The last lines of the log.
