@@ -393,9 +393,8 @@ fn remove(inner: &Inner, target: i64) -> Result<bool, Error> {
 }
 
 enum Removal {
-    /// A superseded record is removed. The fields are the newer record and the revision of the removed
-    /// one.
-    Version(Record, Revision),
+    /// A superseded record, by key and revision.
+    Version(Vec<u8>, Revision),
     Tombstone(Record),
 }
 
@@ -420,7 +419,8 @@ fn step(
             && let Some(prev) = record.prev
         {
             batch.delete(record_key(prev));
-            removals.push(Removal::Version(record.clone(), prev));
+            // A copy of the key, because a slice of the record would keep its value in memory.
+            removals.push(Removal::Version(record.key.to_vec(), prev));
         }
         if record.tombstone && record.revision.main < goal.tombstones_below {
             batch.delete(record_key(record.revision));
@@ -446,7 +446,7 @@ fn step(
         let index = &mut inner.shared.write().index;
         for removal in chunk {
             match removal {
-                Removal::Version(newer, older) => index.forget_version(&newer.key, *older),
+                Removal::Version(key, revision) => index.forget_version(key, *revision),
                 Removal::Tombstone(record) => index.forget_tombstone(&record.key, record.revision),
             }
         }

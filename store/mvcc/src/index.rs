@@ -9,6 +9,7 @@ pub(crate) mod checkpoint_schedule;
 mod keys;
 pub(crate) mod leaf;
 pub(crate) mod tree;
+mod version_list;
 pub(crate) mod versions;
 
 use std::ops::ControlFlow;
@@ -16,7 +17,8 @@ use std::ops::ControlFlow;
 pub(crate) use leaf::Latest;
 
 use tree::Tree;
-use versions::{ReadStart, Version, Versions};
+use version_list::Version;
+use versions::{ReadStart, Versions};
 
 use crate::{range::Bounds, record::Record, revision::Revision};
 

@@ -356,8 +356,8 @@ impl Reader<'_> {
     pub fn count(&self, bounds: &Bounds<'_>, read_revision: &ReadRevision) -> Result<u64, Error> {
         let (writes, main) = self.uncommitted_writes(bounds, read_revision);
         let mut count = self.count_committed(bounds, main)?;
-        let shared = self.inner.shared.read();
         for write in writes {
+            let shared = self.inner.shared.read();
             let existed = shared
                 .index
                 .get(&write.record.key)

@@ -8,7 +8,6 @@
 //! - No tombstone after that revision is removed before the next checkpoint (`compaction.rs`).
 
 use std::{
-    collections::VecDeque,
     fs::{self, File},
     io::{BufReader, BufWriter, Read, Write},
     ops::ControlFlow,
@@ -18,7 +17,8 @@ use std::{
 use super::{
     Index, Latest,
     tree::TreeBuilder,
-    versions::{Version, Versions},
+    version_list::{Version, VersionList},
+    versions::Versions,
 };
 use crate::{Error, directory, range::Bounds, revision::Revision, store::Inner, varint};
 
@@ -79,16 +79,16 @@ pub(crate) fn write(inner: &Inner, database: &Path) -> Result<i64, Error> {
 /// Encodes a block of keys that starts at `from`. Also returns the last key.
 fn encode_block(inner: &Inner, from: &[u8]) -> (Vec<u8>, Option<Vec<u8>>) {
     let (mut block, mut last, mut keys) = (Vec::new(), None::<Vec<u8>>, 0);
+    // The lists of versions, each with its position in the block. They can be long, so they are
+    // encoded after the lock is released.
+    let mut lists = Vec::new();
     let shared = inner.shared.read();
     let index = &shared.index;
     index.walk(&Bounds::Span { from, end: None }, false, |key, latest| {
-        encode(
-            &mut block,
-            last.as_deref().unwrap_or_default(),
-            key,
-            latest,
-            &index.versions,
-        );
+        encode(&mut block, last.as_deref().unwrap_or_default(), key, latest);
+        let list = index.versions.list(key);
+        varint::put(&mut block, list.map_or(0, VersionList::len) as u64);
+        lists.extend(list.map(|list| (block.len(), list.clone())));
         let previous = last.get_or_insert_default();
         previous.clear();
         previous.extend_from_slice(key);
@@ -98,17 +98,27 @@ fn encode_block(inner: &Inner, from: &[u8]) -> (Vec<u8>, Option<Vec<u8>>) {
             false => ControlFlow::Break(()),
         }
     });
-    (block, last)
+    drop(shared);
+    (insert_lists(&block, &lists), last)
+}
+
+fn insert_lists(block: &[u8], lists: &[(usize, VersionList)]) -> Vec<u8> {
+    let (mut out, mut copied) = (Vec::with_capacity(block.len()), 0);
+    for (position, list) in lists {
+        out.extend_from_slice(block.get(copied..*position).unwrap_or_default());
+        copied = *position;
+        for version in list.iter() {
+            let Revision { main, sub } = version.revision;
+            varint::put(&mut out, main.unsigned_abs());
+            varint::put(&mut out, u64::from(sub) << 1 | u64::from(version.tombstone));
+        }
+    }
+    out.extend_from_slice(block.get(copied..).unwrap_or_default());
+    out
 }
 
 /// Encodes a key without the prefix that it shares with the previous key of its block.
-fn encode(
-    out: &mut Vec<u8>,
-    previous_key: &[u8],
-    key: &[u8],
-    latest: &Latest,
-    versions: &Versions,
-) {
+fn encode(out: &mut Vec<u8>, previous_key: &[u8], key: &[u8], latest: &Latest) {
     let prefix_len = previous_key
         .iter()
         .zip(key)
@@ -125,14 +135,6 @@ fn encode(
     varint::put(out, latest.sub.into());
     varint::put(out, latest.value_len.into());
     varint::put(out, latest.record_count.into());
-    varint::put(out, versions.list(key).count() as u64);
-    for version in versions.list(key) {
-        varint::put(out, version.revision.main.unsigned_abs());
-        varint::put(
-            out,
-            u64::from(version.revision.sub) << 1 | u64::from(version.tombstone),
-        );
-    }
 }
 
 fn put_block(file: &mut impl Write, block: &[u8]) -> Result<(), Error> {
@@ -219,7 +221,7 @@ pub(crate) fn read(
     }))
 }
 
-fn decode(input: &mut &[u8], key: &mut Vec<u8>) -> Result<(Latest, VecDeque<Version>), Error> {
+fn decode(input: &mut &[u8], key: &mut Vec<u8>) -> Result<(Latest, VersionList), Error> {
     let prefix_len = usize::try_from(varint::take(input)?).unwrap_or(usize::MAX);
     let suffix_len = usize::try_from(varint::take(input)?).unwrap_or(usize::MAX);
     if prefix_len > key.len() {
@@ -238,14 +240,14 @@ fn decode(input: &mut &[u8], key: &mut Vec<u8>) -> Result<(Latest, VecDeque<Vers
         value_len: varint::take_u32(input)?,
         record_count: varint::take_u32(input)?,
     };
-    let mut list = VecDeque::new();
+    let mut list = VersionList::default();
     // If the number of versions is damaged, the loop ends with an error at the end of the block.
     for _ in 0..varint::take(input)? {
         let main = varint::take_i64(input)?;
         let packed = varint::take(input)?;
         let sub = u32::try_from(packed >> 1).unwrap_or(u32::MAX);
         let revision = Revision::new(main, sub);
-        list.push_back(Version {
+        list.push(Version {
             revision,
             tombstone: packed & 1 == 1,
         });

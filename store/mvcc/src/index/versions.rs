@@ -5,19 +5,13 @@
 //! binary search. If the needed version is older than all versions in the list, the read also follows
 //! at most `LIST_ABOVE` links.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 
+use super::version_list::{Version, VersionList};
 use crate::revision::Revision;
 
 /// A key with more uncompacted versions than this gets a list.
 pub(crate) const LIST_ABOVE: u32 = 32;
-
-/// A version in a list: 16 bytes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Version {
-    pub revision: Revision,
-    pub tombstone: bool,
-}
 
 /// Where a read at an older revision starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,16 +24,16 @@ pub(crate) enum ReadStart {
 
 #[derive(Debug, Default)]
 pub(crate) struct Versions {
-    lists: HashMap<Box<[u8]>, VecDeque<Version>>,
+    lists: HashMap<Box<[u8]>, VersionList>,
 }
 
 impl Versions {
     /// Adds a new version of a key that now has `record_count` uncompacted versions.
     pub fn add(&mut self, key: &[u8], record_count: u32, version: Version) {
         if let Some(list) = self.lists.get_mut(key) {
-            list.push_back(version);
+            list.push(version);
         } else if record_count > LIST_ABOVE {
-            self.lists.insert(Box::from(key), VecDeque::from([version]));
+            self.lists.entry(Box::from(key)).or_default().push(version);
         }
     }
 
@@ -49,10 +43,9 @@ impl Versions {
         let Some(list) = self.lists.get(key) else {
             return ReadStart::Follow(latest);
         };
-        let after = list.partition_point(|v| v.revision.main <= main);
-        match after.checked_sub(1).and_then(|at| list.get(at)) {
-            Some(version) => ReadStart::Exact(*version),
-            None => ReadStart::Follow(list.front().map_or(latest, |v| v.revision)),
+        match list.at(main) {
+            Some(version) => ReadStart::Exact(version),
+            None => ReadStart::Follow(list.iter().next().map_or(latest, |v| v.revision)),
         }
     }
 
@@ -62,23 +55,19 @@ impl Versions {
         let Some(list) = self.lists.get_mut(key) else {
             return;
         };
-        while list.front().is_some_and(|v| v.revision <= through) {
-            list.pop_front();
-        }
+        list.forget(through);
         if list.len() < LIST_ABOVE as usize / 2 {
             self.lists.remove(key);
-        } else {
-            list.shrink_to(list.len() * 2);
         }
     }
 
-    pub fn list(&self, key: &[u8]) -> impl Iterator<Item = &Version> {
-        self.lists.get(key).into_iter().flatten()
+    pub fn list(&self, key: &[u8]) -> Option<&VersionList> {
+        self.lists.get(key)
     }
 
     /// Restores a list that was read from a checkpoint.
-    pub fn restore(&mut self, key: &[u8], list: VecDeque<Version>) {
-        if !list.is_empty() {
+    pub fn restore(&mut self, key: &[u8], list: VersionList) {
+        if list.len() > 0 {
             self.lists.insert(Box::from(key), list);
         }
     }
