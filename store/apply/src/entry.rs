@@ -150,9 +150,9 @@ impl DecodedEntries {
         Ok(decoded)
     }
 
-    /// The keys whose values these entries might read. `want_prev` says whether watchers need the previous
-    /// value of each change.
-    pub(crate) fn value_reads(&self, want_prev: bool) -> Vec<&Bytes> {
+    /// The keys whose values these entries might read. `want_prev` selects the keys whose previous
+    /// values watchers need.
+    pub(crate) fn value_reads(&self, want_prev: Option<mainstay_mvcc::KeyFilter>) -> Vec<&Bytes> {
         let mut reads = ValueReads {
             want_prev,
             keys: Vec::new(),

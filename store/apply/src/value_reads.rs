@@ -1,6 +1,7 @@
 //! Finds out which values a command reads when it is applied.
 
 use bytes::Bytes;
+use mainstay_mvcc::KeyFilter;
 use mainstay_proto::{
     entry::command::Body,
     etcdserverpb::{
@@ -11,8 +12,8 @@ use mainstay_proto::{
 /// Collects the keys whose values are read when commands are applied. For a range, it collects only the
 /// start key.
 pub(crate) struct ValueReads<'a> {
-    /// Whether watchers need the previous value of each change.
-    pub want_prev: bool,
+    /// The keys whose previous values watchers need.
+    pub want_prev: Option<KeyFilter>,
     pub keys: Vec<&'a Bytes>,
 }
 
@@ -26,14 +27,18 @@ impl<'a> ValueReads<'a> {
         }
     }
 
+    fn is_watched(&self, key: &[u8]) -> bool {
+        self.want_prev.as_ref().is_some_and(|watched| watched(key))
+    }
+
     fn add_put(&mut self, put: &'a PutRequest) {
-        if self.want_prev || put.prev_kv || put.ignore_value {
+        if put.prev_kv || put.ignore_value || self.is_watched(&put.key) {
             self.keys.push(&put.key);
         }
     }
 
     fn add_delete(&mut self, delete: &'a DeleteRangeRequest) {
-        if self.want_prev || delete.prev_kv {
+        if delete.prev_kv || self.is_watched(&delete.key) {
             self.keys.push(&delete.key);
         }
     }

@@ -7,10 +7,11 @@ use mainstay_proto::{etcdserverpb::RangeRequest, mvccpb::KeyValue};
 use mainstay_rocksdb::WriteBatch;
 
 use crate::{
-    Change, Error, KeyMeta, Mutation, RangeResult,
+    Change, Error, KeyFilter, KeyMeta, Mutation, RangeResult,
     db::after_prefix,
     index::Latest,
     pending::{Pending, PendingWrite},
+    previous::PrevBudget,
     range,
     reader::{BatchState, Reader},
     schema,
@@ -22,7 +23,7 @@ use crate::{
 pub struct Writer {
     handle: Arc<Handle>,
     state: State,
-    want_prev: bool,
+    want_prev: Option<KeyFilter>,
     /// Set by a failed commit: the content of RocksDB is unknown until the store is opened again.
     failed: bool,
     /// Encoding buffer, reused for each record.
@@ -43,7 +44,7 @@ pub struct Batch<'a> {
 pub(crate) struct Core {
     pub pending: Pending,
     pub state: State,
-    pub want_prev: bool,
+    pub prev_budget: PrevBudget,
     pub txns: u64,
 }
 
@@ -74,7 +75,7 @@ impl Writer {
         Writer {
             handle,
             state,
-            want_prev: false,
+            want_prev: None,
             failed: false,
             buffer: Vec::new(),
             #[cfg(feature = "planted-faults")]
@@ -89,11 +90,10 @@ impl Writer {
 
     /// Begins a batch. Dropping it without a commit discards its writes.
     pub fn begin(&mut self) -> Batch<'_> {
-        let (state, want_prev) = (self.state, self.want_prev);
         let core = Core {
             pending: Pending::default(),
-            state,
-            want_prev,
+            state: self.state,
+            prev_budget: PrevBudget::new(self.want_prev.clone()),
             txns: 0,
         };
         Batch {
@@ -103,10 +103,10 @@ impl Writer {
         }
     }
 
-    /// With `true`, every [`Change`] contains the previous record of its key, even if no request asks for
-    /// that record. Watchers may need it.
-    pub fn set_want_prev(&mut self, want: bool) {
-        self.want_prev = want;
+    /// The [`Change`]s of these keys contain the previous record, up to a limit for each commit.
+    /// [`crate::PrevReader`] reads the others.
+    pub fn set_want_prev(&mut self, keys: Option<KeyFilter>) {
+        self.want_prev = keys;
     }
 
     pub(crate) fn inner(&self) -> &Inner {

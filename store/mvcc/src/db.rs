@@ -1,5 +1,6 @@
 //! RocksDB as this crate uses it: one column family, no WAL, records decoded as they are read.
 
+mod copy;
 mod record_reader;
 
 use std::path::{Path, PathBuf};
@@ -11,8 +12,9 @@ use mainstay_rocksdb::{
     ReadTier, SstFileWriter, WriteBatch, WriteOptions, properties,
 };
 
+pub(crate) use self::record_reader::RecordReader;
 use crate::{
-    Error, Options,
+    Error, Options, links,
     record::Record,
     revision::Revision,
     schema::{self, record_key, record_revision},
@@ -246,11 +248,15 @@ impl Db {
     pub fn add_table(&self, table: Table<'_>) -> Result<(), Error> {
         let Table { mut writer, path } = table;
         writer.finish()?;
-        let mut options = IngestExternalFileOptions::default();
-        options.set_move_files(true);
-        Ok(self
-            .rocks
-            .ingest_external_file_opts(&options, vec![&path])?)
+        let ingest = |by_link: bool| {
+            let mut options = IngestExternalFileOptions::default();
+            options.set_move_files(by_link);
+            self.rocks.ingest_external_file_opts(&options, vec![&path])
+        };
+        links::link_or_else(|| ingest(true), || ingest(false))?;
+        // The file is left only if it was copied. If this fails, the next table replaces it.
+        drop(std::fs::remove_file(&path));
+        Ok(())
     }
 
     /// Makes all earlier writes durable. If the disk was full and has space again, RocksDB recovers
@@ -270,11 +276,6 @@ impl Db {
     pub fn bytes(&self) -> u64 {
         self.int_property(properties::TOTAL_SST_FILES_SIZE)
             + self.int_property(properties::SIZE_ALL_MEM_TABLES)
-    }
-
-    /// Flushes, and copies the database into `dir` by hard links.
-    pub fn checkpoint(&self, dir: &Path) -> Result<(), Error> {
-        Ok(mainstay_rocksdb::checkpoint::Checkpoint::new(&self.rocks)?.create_checkpoint(dir)?)
     }
 
     /// A snapshot of the current state. Later writes do not change it.

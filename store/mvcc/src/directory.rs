@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::Error;
+use crate::{Error, links};
 
 /// The file with the name of the current database. Every store has one. It is replaced atomically by a rename.
 pub const POINTER: &str = "CURRENT_DB";
@@ -73,12 +73,12 @@ pub(crate) fn find(dir: &Path) -> Result<PathBuf, Error> {
     }
 }
 
-/// Moves the database at `received` into `dir` and gives it a new number. Both paths must be on the same
-/// file system. Call [`set_current`] to make it the current database. Otherwise the next start removes it.
+/// Moves the database at `received` into `dir` and gives it a new number.
+/// Call [`set_current`] to make it the current database. Otherwise the next start removes it.
 pub(crate) fn adopt(dir: &Path, received: &Path) -> Result<u64, Error> {
     fs::create_dir_all(dir)?;
     let mut number = current(dir)?.unwrap_or(0) + 1;
-    while let Err(error) = fs::rename(received, database_path(dir, number)) {
+    while let Err(error) = links::move_dir(received, &database_path(dir, number)) {
         let name_taken_errors = [ErrorKind::DirectoryNotEmpty, ErrorKind::AlreadyExists];
         if !name_taken_errors.contains(&error.kind()) {
             return Err(error.into());

@@ -1,5 +1,7 @@
 //! Changes between two revisions, for watchers that have fallen behind.
 
+use std::ops::ControlFlow;
+
 use mainstay_proto::mvccpb::KeyValue;
 
 use crate::{Error, record::Record, revision::Revision, store::Inner};
@@ -16,6 +18,18 @@ pub struct Change {
     pub prev: Option<KeyValue>,
 }
 
+impl Change {
+    fn of(record: Record, prev: Option<KeyValue>) -> Change {
+        Change {
+            revision: record.revision.main,
+            sub: record.revision.sub.into(),
+            delete: record.tombstone,
+            kv: record.into_kv(),
+            prev,
+        }
+    }
+}
+
 pub(crate) fn history(
     inner: &Inner,
     from: i64,
@@ -24,42 +38,62 @@ pub(crate) fn history(
     want_prev: bool,
 ) -> Result<Vec<Change>, Error> {
     let compact_revision = inner.compact_revision();
-    if from < compact_revision {
+    let mut changes: Vec<Change> = Vec::new();
+    let mut bytes = 0;
+    walk(inner, from, to, |record| {
+        let is_same_revision = |last: &Change| last.revision == record.revision.main;
+        if bytes > bytes_max && !changes.last().is_some_and(is_same_revision) {
+            return Ok(ControlFlow::Break(()));
+        }
+        let prev = match want_prev {
+            true => previous(inner, &record, compact_revision)?,
+            false => None,
+        };
+        bytes += record.key.len() + record.value.len();
+        bytes += prev.as_ref().map_or(0, |prev| prev.value.len());
+        changes.push(Change::of(record, prev));
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(changes)
+}
+
+pub(crate) fn visit(
+    inner: &Inner,
+    from: i64,
+    to: i64,
+    mut visit: impl FnMut(Change) -> ControlFlow<()>,
+) -> Result<(), Error> {
+    walk(inner, from, to, |record| {
+        Ok(visit(Change::of(record, None)))
+    })
+}
+
+fn walk(
+    inner: &Inner,
+    from: i64,
+    to: i64,
+    mut visit: impl FnMut(Record) -> Result<ControlFlow<()>, Error>,
+) -> Result<(), Error> {
+    if from < inner.compact_revision() {
         return Err(Error::Compacted);
     }
     let (first, last) = (
         Revision::new(from.max(0), 0),
         Revision::last_of(to.min(inner.revision())),
     );
-    let mut changes: Vec<Change> = Vec::new();
-    let (mut bytes, mut previous_main) = (0, 0);
     if first > last {
-        return Ok(changes);
+        return Ok(());
     }
     for record in inner.db.records(first, last) {
-        let record = record?;
-        if record.revision.main != previous_main && bytes > bytes_max {
+        if visit(record?)?.is_break() {
             break;
         }
-        previous_main = record.revision.main;
-        bytes += record.key.len() + record.value.len();
-        let prev = match want_prev {
-            true => previous(inner, &record, compact_revision)?,
-            false => None,
-        };
-        changes.push(Change {
-            revision: record.revision.main,
-            sub: record.revision.sub.into(),
-            delete: record.tombstone,
-            kv: record.into_kv(),
-            prev,
-        });
     }
     // Check again: a compaction may have removed records during the walk.
     if from < inner.compact_revision() {
         Err(Error::Compacted)
     } else {
-        Ok(changes)
+        Ok(())
     }
 }
 

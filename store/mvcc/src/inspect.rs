@@ -10,7 +10,9 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use crate::{Error, db::Db, directory, record::Record, revision::Revision, schema, state::State};
+use crate::{
+    Error, db::Db, directory, links, record::Record, revision::Revision, schema, state::State,
+};
 
 /// A store's database, opened read-only.
 pub struct Inspector {
@@ -59,7 +61,7 @@ impl Inspector {
         for entry in fs::read_dir(&path)? {
             let from = entry?.path();
             if let (Some(TABLE), Some(name)) = (extension(&from), from.file_name()) {
-                link_or_copy(&from, &scratch.join(name))?;
+                links::link_or_copy(&from, &scratch.join(name))?;
                 tables += 1;
             }
         }
@@ -161,12 +163,6 @@ impl Inspector {
 
 fn extension(path: &Path) -> Option<&str> {
     path.extension()?.to_str()
-}
-
-/// Links a file, or copies it if that fails. A link is safe because RocksDB never changes a table
-/// file.
-fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
-    fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))
 }
 
 fn record_info(record: Record) -> RecordInfo {

@@ -8,7 +8,7 @@ use crate::{
     accounting::Accounting,
     batch::Core,
     range::{self, Bounds},
-    reader::{ReadRevision, Reader},
+    reader::{Hit, ReadRevision, Reader},
     record::Record,
     revision::Revision,
     store::Inner,
@@ -75,7 +75,7 @@ impl<'a> Mutation<'a> {
     }
 
     /// Writes a key and returns its previous state, if it existed. The previous value is included only
-    /// with `want_value` or after [`crate::Writer::set_want_prev`], because it costs a read from disk.
+    /// with `want_value` or for a watcher, because it costs a read from disk.
     /// The new `value` is copied at commit.
     pub fn put(
         &mut self,
@@ -87,10 +87,11 @@ impl<'a> Mutation<'a> {
         let reader = self.latest_reader();
         let latest_or_tombstone = reader.latest(key);
         let live_state = latest_or_tombstone.filter(|latest| !latest.is_tombstone());
-        let want_value = want_value || self.core.want_prev;
+        let budget = &self.core.prev_budget;
+        let is_watched = live_state.is_some_and(|latest| budget.admit(key, latest.value_len));
         let key = Bytes::copy_from_slice(key);
         let prev_kv = match &live_state {
-            Some(latest) if want_value => Some(reader.kv(&key, latest)?),
+            Some(latest) if want_value || is_watched => Some(reader.kv(&key, latest)?),
             Some(latest) => Some(KeyValue {
                 lease: latest.lease,
                 ..latest.keys_only_kv(key.clone())
@@ -117,12 +118,12 @@ impl<'a> Mutation<'a> {
         };
         self.core
             .pending
-            .push(record, prev_kv.clone().filter(|_| want_value));
+            .push(record, prev_kv.clone().filter(|_| is_watched));
         Ok(prev_kv)
     }
 
     /// Deletes the keys of a range (bounds as in a range request) and returns their previous state
-    /// in key order. Values are included only with `want_values` or after [`crate::Writer::set_want_prev`].
+    /// in key order. Values are included only with `want_values`.
     pub fn delete_range(
         &mut self,
         key: &[u8],
@@ -130,7 +131,6 @@ impl<'a> Mutation<'a> {
         want_values: bool,
     ) -> Result<Vec<KeyValue>, Error> {
         let bounds = Bounds::new(key, range_end);
-        let want_values = want_values || self.core.want_prev;
         let reader = self.latest_reader();
         let current = self.current_revision();
         let read_revision = ReadRevision {
@@ -139,6 +139,13 @@ impl<'a> Mutation<'a> {
         };
         let hits = reader.gather(&bounds, &read_revision, usize::MAX)?;
         let states: Vec<_> = hits.iter().map(|hit| hit.latest).collect();
+        let budget = &self.core.prev_budget;
+        let is_watched = |hit: &&Hit| budget.admit(&hit.key, hit.latest.value_len);
+        let watched = hits.iter().filter(is_watched).cloned().collect();
+        let mut watched = reader
+            .fetch(watched, &read_revision)?
+            .into_iter()
+            .peekable();
         let prev_kvs: Vec<KeyValue> = match want_values {
             true => reader.fetch(hits, &read_revision)?,
             false => hits
@@ -157,9 +164,8 @@ impl<'a> Mutation<'a> {
                 latest.revision(),
                 self.core.state.accounting.compactable_bytes(),
             );
-            self.core
-                .pending
-                .push(record, want_values.then(|| kv.clone()));
+            let before = watched.next_if(|watched| watched.key == kv.key);
+            self.core.pending.push(record, before);
         }
         Ok(prev_kvs)
     }

@@ -39,14 +39,15 @@ pub struct SnapshotInfo {
     pub files: Vec<SnapshotFile>,
 }
 
-/// Flushes the store and creates links to its files in `dir`. Reads all files to compute their checksums.
+/// Flushes the store and links or copies its files into `dir`. Reads all files to compute their checksums.
 /// Also verifies them, so that the sender finds damage before the receiver does. This work takes time, so
 /// do not call this function on a thread that other tasks need.
 ///
 /// Errors: `Corrupt` if this store is damaged.
 pub(crate) fn snapshot_to(inner: &Inner, dir: &Path) -> Result<SnapshotInfo, Error> {
-    inner.db.checkpoint(dir)?;
+    inner.db.copy_to(dir)?;
     let copy = open_verified(dir)?;
+    copy.remove_unused_tables()?;
     let applied = copy.get(APPLIED)?.unwrap_or_default();
     let state = match copy.get(STATE)? {
         Some(row) => State::decode(&row)?,
@@ -85,8 +86,8 @@ pub struct ReceivedSnapshot {
 }
 
 impl ReceivedSnapshot {
-    /// Verifies the files in `received`, moves this directory into `options.dir` (on the same file
-    /// system), and opens the new store there. The current store is not changed, even if the files are
+    /// Verifies the files in `received`, moves this directory into `options.dir`, and opens the new
+    /// store there. The current store is not changed, even if the files are
     /// damaged. This function reads all files, so do not call it on a thread that other tasks need.
     ///
     /// Errors: `Corrupt` if a file is missing, is not listed or differs from `info`, or if the
@@ -204,11 +205,7 @@ fn verify_files(received: &Path, info: &SnapshotInfo) -> Result<(), Error> {
 /// Whether a file belongs to the snapshot. The lock file and the log file that RocksDB leaves when it
 /// opens the copy do not belong to it.
 fn is_snapshot_file(name: &str) -> bool {
-    name == "CURRENT"
-        || name.starts_with("MANIFEST-")
-        || name.starts_with("OPTIONS-")
-        || name.ends_with(".sst")
-        || name.ends_with(".blob")
+    name == "CURRENT" || name.starts_with("MANIFEST-") || name.ends_with(".sst")
 }
 
 fn size_and_checksum(path: &Path) -> Result<(u64, u32), Error> {

@@ -281,6 +281,17 @@ impl Store {
         history::history(self.inner(), from, to, bytes_max, want_prev)
     }
 
+    /// Like [`Store::history`] without previous records, but passes the changes to `visit` one by
+    /// one and keeps none. After the error `Compacted`, some changes may have been left out.
+    pub fn visit_history(
+        &self,
+        from: i64,
+        to: i64,
+        visit: impl FnMut(Change) -> ControlFlow<()>,
+    ) -> Result<(), Error> {
+        history::visit(self.inner(), from, to, visit)
+    }
+
     /// etcd's HashKV. A `revision` of 0 means the latest revision.
     pub fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
         hash::hash_kv(self.inner(), revision)

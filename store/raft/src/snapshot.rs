@@ -1,8 +1,8 @@
 //! Snapshots that members send to each other: RocksDB's files.
 //!
 //! For openraft a snapshot is just a position: all entries up to it are in RocksDB's files, so they
-//! can be removed from the log. The files are hard-linked when a snapshot is sent. By then they may
-//! contain more entries than openraft asked for, so the sender also sends the real position.
+//! can be removed from the log. The files are linked or copied when a snapshot is sent. By then they
+//! may contain more entries than openraft asked for, so the sender also sends the real position.
 
 pub mod pins;
 pub mod receive;

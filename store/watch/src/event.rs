@@ -44,74 +44,64 @@ pub(crate) struct Event {
 
 #[derive(Debug)]
 enum WithPrev {
-    /// The key had no previous record, or that record is compacted.
+    /// The key had no previous record.
     Absent,
     Encoded(Bytes),
-    /// The previous record was not read when the change was applied. The history of the store has
-    /// it.
-    Unknown,
+    /// The previous record was not read. The store finds it by the sub revision of the event.
+    Unread {
+        sub: u32,
+    },
 }
 
-/// Groups changes by revision and encodes them. `prev_known` says whether the previous records were read.
-/// It decides what `None` in [`Change::prev`] means:
-/// - If they were read, the key had no previous record.
-/// - If they were not read, the previous record is unknown, unless the change created the key.
-pub(crate) fn encode(mut changes: Vec<Change>, prev_known: bool) -> Vec<Revision> {
-    use_prev_before_revision(&mut changes);
-    let mut revisions: Vec<Revision> = Vec::new();
+/// An event that was collected for one watch.
+#[derive(Debug)]
+pub(crate) struct Collected {
+    pub encoded: Bytes,
+    pub revision: i64,
+    /// The sub revision of the event, if `encoded` still lacks a previous record that the watch wants.
+    pub unread_sub: Option<u32>,
+}
+
+/// Groups changes by revision and encodes them.
+pub(crate) fn encode(changes: Vec<Change>) -> Vec<Revision> {
+    let mut revisions = Vec::new();
     for change in changes {
-        let main = change.revision;
-        let event = Event::encode(&change, prev_known);
-        let bytes = event.bytes();
-        match revisions.last_mut() {
-            Some(last) if last.main == main => {
-                last.events.push(event);
-                last.bytes += bytes;
-            }
-            _ => revisions.push(Revision {
-                main,
-                events: vec![event],
-                bytes,
-            }),
-        }
+        push(&mut revisions, &change);
     }
     revisions
 }
 
-/// In etcd, the previous record of an event is the record of the key before the whole revision. If a
-/// txn changes a key twice, the second change gets the same previous record as the first.
-fn use_prev_before_revision(changes: &mut [Change]) {
-    for at in 1..changes.len() {
-        let (earlier, rest) = changes.split_at_mut(at);
-        let Some(change) = rest.first_mut() else {
-            return;
-        };
-        let is_same_revision = |prev: &KeyValue| prev.mod_revision == change.revision;
-        if change.prev.as_ref().is_some_and(is_same_revision) {
-            change.prev = earlier
-                .iter()
-                .find(|first| first.revision == change.revision && first.kv.key == change.kv.key)
-                .and_then(|first| first.prev.clone());
+/// Encodes a change that follows the changes in `revisions`, and adds it to them.
+pub(crate) fn push(revisions: &mut Vec<Revision>, change: &Change) {
+    let main = change.revision;
+    let event = Event::encode(change);
+    let bytes = event.bytes();
+    match revisions.last_mut() {
+        Some(last) if last.main == main => {
+            last.events.push(event);
+            last.bytes += bytes;
         }
-    }
-}
-
-impl Revision {
-    /// Whether the previous record of at least one event is [`WithPrev::Unknown`].
-    pub(crate) fn lacks_prev(&self) -> bool {
-        self.events
-            .iter()
-            .any(|event| matches!(event.with_prev, WithPrev::Unknown))
+        _ => revisions.push(Revision {
+            main,
+            events: vec![event],
+            bytes,
+        }),
     }
 }
 
 impl Event {
-    fn encode(change: &Change, prev_known: bool) -> Event {
+    fn encode(change: &Change) -> Event {
         let without_prev = encode_event(change, None);
         let with_prev = match &change.prev {
-            Some(prev) => WithPrev::Encoded(encode_event(change, Some(prev))),
-            None if prev_known || is_creation(change) => WithPrev::Absent,
-            None => WithPrev::Unknown,
+            // In etcd, the previous record is the one before the whole revision, even if a txn
+            // changes the key twice.
+            Some(prev) if prev.mod_revision < change.revision => {
+                WithPrev::Encoded(encode_event(change, Some(prev)))
+            }
+            _ if is_creation(change) => WithPrev::Absent,
+            _ => WithPrev::Unread {
+                sub: u32::try_from(change.sub).unwrap_or(u32::MAX),
+            },
         };
         let key = key_within(&without_prev, change);
         Event {
@@ -122,21 +112,24 @@ impl Event {
         }
     }
 
-    /// The encoded event for a watch. `None` if the watch needs the previous record and that record
-    /// is [`WithPrev::Unknown`].
-    pub(crate) fn encoded(&self, want_prev: bool) -> Option<&Bytes> {
-        match &self.with_prev {
-            _ if !want_prev => Some(&self.without_prev),
-            WithPrev::Absent => Some(&self.without_prev),
-            WithPrev::Encoded(bytes) => Some(bytes),
-            WithPrev::Unknown => None,
+    /// The event for one watch. `revision` is the main revision of the event.
+    pub(crate) fn collect(&self, revision: i64, want_prev: bool) -> Collected {
+        let (encoded, unread_sub) = match &self.with_prev {
+            WithPrev::Encoded(bytes) if want_prev => (bytes, None),
+            WithPrev::Unread { sub } if want_prev => (&self.without_prev, Some(*sub)),
+            _ => (&self.without_prev, None),
+        };
+        Collected {
+            encoded: encoded.clone(),
+            revision,
+            unread_sub,
         }
     }
 
     fn bytes(&self) -> usize {
         let with_prev = match &self.with_prev {
             WithPrev::Encoded(bytes) => bytes.len(),
-            WithPrev::Absent | WithPrev::Unknown => 0,
+            WithPrev::Absent | WithPrev::Unread { .. } => 0,
         };
         EVENT_OVERHEAD + self.without_prev.len() + with_prev
     }
@@ -147,10 +140,6 @@ fn is_creation(change: &Change) -> bool {
 }
 
 fn encode_event(change: &Change, prev: Option<&KeyValue>) -> Bytes {
-    let field_len = |kv: &KeyValue| {
-        let len = kv.encoded_len();
-        1 + encoded_len_varint(len as u64) + len
-    };
     let type_len = if change.delete { 2 } else { 0 };
     let len = type_len + field_len(&change.kv) + prev.map_or(0, field_len);
     let mut out = BytesMut::with_capacity(1 + encoded_len_varint(len as u64) + len);
@@ -166,7 +155,27 @@ fn encode_event(change: &Change, prev: Option<&KeyValue>) -> Bytes {
     out.freeze()
 }
 
-fn put_nested(out: &mut BytesMut, tag: u8, kv: &KeyValue) {
+/// Appends an encoded event that has no previous record, and adds this one to it.
+pub(crate) fn append_with_prev(out: &mut Vec<u8>, event: &[u8], prev: &KeyValue) {
+    // Skip the tag and the length. Only the last byte of a varint is below 0x80.
+    let length_bytes = 1 + event
+        .iter()
+        .skip(1)
+        .take_while(|byte| **byte >= 0x80)
+        .count();
+    let fields = event.get(1 + length_bytes..).unwrap_or_default();
+    out.put_u8(EVENTS_TAG);
+    encode_varint((fields.len() + field_len(prev)) as u64, out);
+    out.put_slice(fields);
+    put_nested(out, PREV_KV_TAG, prev);
+}
+
+fn field_len(kv: &KeyValue) -> usize {
+    let len = kv.encoded_len();
+    1 + encoded_len_varint(len as u64) + len
+}
+
+fn put_nested(out: &mut impl BufMut, tag: u8, kv: &KeyValue) {
     out.put_u8(tag);
     encode_varint(kv.encoded_len() as u64, out);
     kv.encode_raw(out);
@@ -210,7 +219,10 @@ mod tests {
     #[test]
     fn an_encoded_event_can_be_decoded_by_prost() {
         for (value_len, key) in [(0, &b"k"[..]), (200, b"key"), (20_000, &[b'x'; 300])] {
-            let prev = kv(b"k", value_len, 1);
+            let prev = KeyValue {
+                mod_revision: 4,
+                ..kv(b"k", value_len, 1)
+            };
             let change = Change {
                 revision: 9,
                 sub: 0,
@@ -221,36 +233,16 @@ mod tests {
                 },
                 prev: Some(prev.clone()),
             };
-            let event = Event::encode(&change, false);
+            let event = Event::encode(&change);
             assert_eq!(event.key, key);
-            let plain = decoded(event.encoded(false).expect("without prev"));
+            let [plain, full] = [false, true].map(|want_prev| event.collect(9, want_prev).encoded);
+            let mut completed = Vec::new();
+            append_with_prev(&mut completed, &plain, &prev);
+            assert_eq!(completed, full);
+            let plain = decoded(&plain);
             assert_eq!((plain.kv, plain.prev_kv), (Some(change.kv.clone()), None));
-            let full = decoded(event.encoded(true).expect("with prev"));
+            let full = decoded(&full);
             assert_eq!((full.kv, full.prev_kv), (Some(change.kv), Some(prev)));
-        }
-    }
-
-    #[test]
-    fn both_changes_of_a_key_in_one_revision_have_the_same_previous_record() {
-        let old = KeyValue {
-            mod_revision: 4,
-            ..kv(b"k", 1, 1)
-        };
-        let put = |sub, version, prev| Change {
-            revision: 9,
-            sub,
-            delete: false,
-            kv: kv(b"k", 2, version),
-            prev,
-        };
-        let changes = vec![
-            put(0, 2, Some(old.clone())),
-            put(1, 3, Some(kv(b"k", 2, 2))),
-        ];
-        let revisions = encode(changes, true);
-        for event in &revisions[0].events {
-            let prev_kv = decoded(event.encoded(true).expect("known")).prev_kv;
-            assert_eq!(prev_kv, Some(old.clone()));
         }
     }
 
@@ -268,12 +260,12 @@ mod tests {
             kv: tombstone.clone(),
             prev: None,
         };
-        let event = Event::encode(&change, false);
+        let event = Event::encode(&change);
         assert_eq!(event.key, "k");
-        let plain = decoded(event.encoded(false).expect("without prev"));
+        let plain = decoded(&event.collect(9, false).encoded);
         assert_eq!(plain.r#type, mvccpb::event::EventType::Delete as i32);
         assert_eq!(plain.kv, Some(tombstone));
-        assert!(event.encoded(true).is_none());
-        assert!(Event::encode(&change, true).encoded(true).is_some());
+        assert_eq!(event.collect(9, true).unread_sub, Some(0));
+        assert_eq!(event.collect(9, false).unread_sub, None);
     }
 }

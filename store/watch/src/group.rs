@@ -9,10 +9,11 @@ use crate::{
     event::Revision,
     matcher::Matcher,
     response::{Outgoing, WatchEvents},
+    unread_prev::UnreadEvents,
     watcher::Watcher,
 };
 
-/// Maximum number of references to events (32 bytes each) collected at a time, for all watches of a
+/// Maximum number of references to events (48 bytes each) collected at a time, for all watches of a
 /// stream. A batch may exceed this limit, because its last revision is always collected completely.
 const BATCH_EVENTS_MAX: usize = 16 << 10;
 
@@ -21,8 +22,6 @@ const BATCH_EVENTS_MAX: usize = 16 << 10;
 pub(crate) struct Group {
     pub id: u64,
     pub watches: HashSet<i64>,
-    /// Number of watches that need previous records.
-    pub want_prev_count: usize,
     /// The ids of the watches, by key or range.
     by_scope: Matcher<Vec<i64>>,
 }
@@ -52,7 +51,6 @@ impl Group {
         watcher.group = self.id;
         self.by_scope.entry(&watcher.scope).push(watch_id);
         self.watches.insert(watch_id);
-        self.want_prev_count += usize::from(watcher.prev_kv);
     }
 
     pub(crate) fn leave(&mut self, watch_id: i64, watcher: &Watcher) {
@@ -67,7 +65,6 @@ impl Group {
             self.by_scope.remove(&watcher.scope);
         }
         self.watches.remove(&watch_id);
-        self.want_prev_count -= usize::from(watcher.prev_kv);
     }
 
     /// Collects the events of the revisions for each watch. `header_revision` is the revision in the
@@ -111,13 +108,22 @@ impl Group {
                 continue;
             };
             watcher.idle = false;
-            out.push_back(Outgoing::Events(WatchEvents {
+            let events = std::mem::take(&mut watcher.events);
+            let last_revision = events.last().map_or(0, |event| event.revision);
+            let has_unread = watcher.prev_kv && events.iter().any(|it| it.unread_sub.is_some());
+            let batch = WatchEvents {
                 watch_id,
-                revision: header_revision.unwrap_or(watcher.events_revision),
-                events: std::mem::take(&mut watcher.events),
+                revision: header_revision.unwrap_or(last_revision),
+                events,
                 sent: 0,
                 fragment: watcher.fragment,
-            }));
+            };
+            out.push_back(if has_unread {
+                let batch = Arc::new(batch);
+                Outgoing::Unread(UnreadEvents { batch, sent: 0 })
+            } else {
+                Outgoing::Events(batch)
+            });
         }
         collected
     }
@@ -140,17 +146,13 @@ impl Group {
                         continue;
                     }
                     let want_prev = watcher.prev_kv && revision.main > compact_revision;
-                    // This is never `None`: the caller chose revisions whose previous records are known.
-                    let Some(encoded) = event.encoded(want_prev) else {
-                        continue;
-                    };
+                    let event = event.collect(revision.main, want_prev);
                     if watcher.events.is_empty() {
                         watches_with_events.push(*watch_id);
                     }
-                    watcher.events.push(encoded.clone());
-                    watcher.events_revision = revision.main;
                     collected.events += 1;
-                    collected.bytes += encoded.len();
+                    collected.bytes += event.encoded.len();
+                    watcher.events.push(event);
                 }
             });
         }

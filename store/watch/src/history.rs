@@ -1,12 +1,14 @@
 //! Reads revisions from the store when they are no longer in the hub's ring of recent revisions. Each read
-//! returns a window of consecutive revisions, which all streams share.
+//! returns a window of consecutive revisions, which all streams share. A window has no previous
+//! records (`unread_prev.rs`).
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, ops::ControlFlow, sync::Arc};
 
 use mainstay_mvcc::Store;
 
 use crate::{
     event::{self, Revision},
+    matcher::{Matcher, Scope},
     sync::{parking_lot::Mutex, run_in_own_task, spawn_blocking},
 };
 
@@ -15,9 +17,15 @@ use crate::{
 pub(crate) const WINDOW_REVISIONS: i64 = 1000;
 
 /// A window ends when its keys and values exceed this number of bytes. Its last revision is still complete.
-/// Many gRPC clients accept at most 4 MiB. This limit keeps responses well below that size, even if
-/// the events include `prev_kv`.
+/// Many gRPC clients accept at most 4 MiB. This limit keeps responses well below that size.
 pub(crate) const WINDOW_BYTES_MAX: usize = 1 << 20;
+
+/// A revision whose events need more memory than this is in no window. Each stream reads only its
+/// own keys from such a revision.
+const SHARED_REVISION_BYTES_MAX: usize = 8 << 20;
+
+/// Estimated memory of a window without events.
+const WINDOW_OVERHEAD: usize = 4 << 10;
 
 /// Maximum size of all cached windows in bytes.
 const CACHE_BYTES_MAX: usize = 32 << 20;
@@ -29,7 +37,8 @@ pub(crate) struct Window {
     /// The last revision of the window, inclusive.
     pub to: i64,
     pub revisions: Vec<Arc<Revision>>,
-    prev_known: bool,
+    /// The last revision, if it is left out because of its size.
+    pub too_large: Option<i64>,
     bytes: usize,
 }
 
@@ -43,6 +52,15 @@ pub(crate) enum Error {
     /// The runtime is shutting down, or the read panicked.
     #[error("history was not read: {0}")]
     Aborted(#[from] tokio::task::JoinError),
+}
+
+impl From<mainstay_mvcc::Error> for Error {
+    fn from(error: mainstay_mvcc::Error) -> Error {
+        match error {
+            mainstay_mvcc::Error::Compacted => Error::Compacted,
+            error => Error::Store(error),
+        }
+    }
 }
 
 /// Reads one window at a time on the blocking pool, and caches the latest ones. The cache helps when many
@@ -61,22 +79,43 @@ impl History {
         store: Store,
         from: i64,
         to: i64,
-        want_prev: bool,
     ) -> Result<Arc<Window>, Error> {
-        if let Some(window) = self.cached(from, want_prev) {
+        if let Some(window) = self.cached(from) {
             return Ok(window);
         }
         let history = self.clone();
-        let read = run_in_own_task(async move {
-            let _guard = history.read_lock.lock().await;
-            // Another stream may have read this window while our stream waited for the lock.
-            if let Some(window) = history.cached(from, want_prev) {
+        let read = move || {
+            // Another stream may have read this window while our stream waited for its turn.
+            if let Some(window) = history.cached(from) {
                 return Ok(window);
             }
-            let read = move || load(&store, from, to, want_prev);
-            let window = Arc::new(spawn_blocking(read).await??);
+            let window = Arc::new(load(&store, from, to)?);
             history.keep(window.clone());
             Ok(window)
+        };
+        self.in_turn(read).await
+    }
+
+    /// Reads the events of one revision that are in the scopes. The result is not cached.
+    pub(crate) async fn selected(
+        self: &Arc<Self>,
+        store: Store,
+        main: i64,
+        scopes: Vec<Scope>,
+    ) -> Result<Vec<Arc<Revision>>, Error> {
+        self.in_turn(move || load_selected(&store, main, &scopes))
+            .await
+    }
+
+    /// Runs a read on the blocking pool, after the reads of other streams.
+    pub(crate) async fn in_turn<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl FnOnce() -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        let history = self.clone();
+        let read = run_in_own_task(async move {
+            let _guard = history.read_lock.lock().await;
+            spawn_blocking(read).await?
         });
         read.await?
     }
@@ -85,10 +124,8 @@ impl History {
         self.cache.lock().clear();
     }
 
-    fn cached(&self, from: i64, want_prev: bool) -> Option<Arc<Window>> {
-        let holds = |window: &&Arc<Window>| {
-            window.from <= from && from <= window.to && (window.prev_known || !want_prev)
-        };
+    fn cached(&self, from: i64) -> Option<Arc<Window>> {
+        let holds = |window: &&Arc<Window>| window.from <= from && from <= window.to;
         self.cache.lock().iter().find(holds).cloned()
     }
 
@@ -109,39 +146,79 @@ pub(crate) fn window_end(from: i64) -> i64 {
     from.saturating_add(WINDOW_REVISIONS - 1 - from.rem_euclid(WINDOW_REVISIONS))
 }
 
-fn load(store: &Store, from: i64, to: i64, want_prev: bool) -> Result<Window, Error> {
-    let changes = store
-        .history(from, to, WINDOW_BYTES_MAX, want_prev)
-        .map_err(|error| match error {
-            mainstay_mvcc::Error::Compacted => Error::Compacted,
-            error => Error::Store(error),
-        })?;
-    let bytes_read: usize = changes
-        .iter()
-        .map(|c| c.kv.key.len() + c.kv.value.len())
-        .sum();
-    // The store stops after the revision that exceeds the limit.
-    let to = match changes.last() {
-        Some(last) if bytes_read > WINDOW_BYTES_MAX => last.revision,
-        _ => to,
-    };
-    let revisions: Vec<_> = event::encode(changes, want_prev)
-        .into_iter()
-        .map(Arc::new)
-        .collect();
-    let bytes = revisions.iter().map(|revision| revision.bytes).sum();
+fn load(store: &Store, from: i64, mut to: i64) -> Result<Window, Error> {
+    let mut revisions: Vec<Revision> = Vec::new();
+    let (mut bytes_read, mut too_large) = (0, None);
+    store.visit_history(from, to, |change| {
+        if let Some(last) = revisions.last()
+            && last.main != change.revision
+            && bytes_read > WINDOW_BYTES_MAX
+        {
+            to = last.main;
+            return ControlFlow::Break(());
+        }
+        bytes_read += change.kv.key.len() + change.kv.value.len();
+        event::push(&mut revisions, &change);
+        if let Some(last) = revisions.pop_if(|last| last.bytes > SHARED_REVISION_BYTES_MAX) {
+            (to, too_large) = (last.main, Some(last.main));
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    })?;
+    let bytes: usize = revisions.iter().map(|revision| revision.bytes).sum();
     Ok(Window {
         from,
         to,
-        revisions,
-        prev_known: want_prev,
-        bytes,
+        revisions: revisions.into_iter().map(Arc::new).collect(),
+        too_large,
+        bytes: WINDOW_OVERHEAD + bytes,
     })
+}
+
+fn load_selected(store: &Store, main: i64, scopes: &[Scope]) -> Result<Vec<Arc<Revision>>, Error> {
+    let mut watched = Matcher::<()>::default();
+    for scope in scopes {
+        watched.entry(scope);
+    }
+    let mut revisions = Vec::new();
+    store.visit_history(main, main, |change| {
+        if watched.contains(&change.kv.key) {
+            event::push(&mut revisions, &change);
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(revisions.into_iter().map(Arc::new).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_watched_keys_of_a_large_revision_are_kept() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let options = mainstay_mvcc::Options::new(dir.path());
+        let (store, mut writer) = Store::open(options).expect("a store");
+        let key = |number: usize| format!("{number:01000}");
+        let mut batch = writer.begin();
+        for number in 0..10_000 {
+            let mut mutation = batch.mutate();
+            let put = mutation.put(key(number).as_bytes(), "v".into(), 0, false);
+            put.expect("a put");
+            mutation.finish();
+        }
+        batch.commit(Default::default()).expect("a commit");
+        let delete = writer.long_delete(b"0", b"1", 1).expect("keys");
+        let main = delete.commit(b"").expect("a commit").revision;
+
+        let window = load(&store, main - 1, main).expect("a window");
+        assert!(window.bytes < 10_000, "{} bytes", window.bytes);
+        assert_eq!((window.revisions.len(), window.too_large), (1, Some(main)));
+        let scope = Scope::new(key(7).as_bytes(), key(9).as_bytes()).expect("a range");
+        let selected = load_selected(&store, main, &[scope]).expect("a revision");
+        let keys: Vec<_> = selected[0].events.iter().map(|it| it.key.clone()).collect();
+        assert_eq!(keys, [key(7), key(8)]);
+    }
 
     #[test]
     fn windows_end_before_multiples_of_their_size() {

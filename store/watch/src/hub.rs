@@ -6,15 +6,16 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_mvcc::{Change, Store};
+use mainstay_mvcc::{Change, KeyFilter, Store};
 
 use crate::{
     HeaderIds, Options, Stats, Stream, StreamControl, event,
     history::{History, WINDOW_BYTES_MAX},
     mailbox::{Mailbox, Matches, wake_all},
     matcher::{Matcher, Scope},
+    prev_keys::PrevKeys,
     ring::Ring,
-    stats::{Counters, Gauge},
+    stats::Counters,
     sync::{
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
         parking_lot::{Mutex, RwLock},
@@ -35,8 +36,7 @@ pub(crate) struct Inner {
     pub options: Options,
     pub history: Arc<History>,
     pub counters: Counters,
-    /// Number of watches that need previous records.
-    pub want_prev_count: Gauge,
+    pub prev_keys: PrevKeys,
     store: RwLock<Store>,
     ring: RwLock<Ring>,
     /// Locked while the hub adds matches to the mailboxes. A match is the number of a revision that has an
@@ -71,7 +71,7 @@ impl Hub {
             options,
             history: Arc::default(),
             counters: Counters::default(),
-            want_prev_count: Gauge::default(),
+            prev_keys: PrevKeys::default(),
             store: RwLock::new(store),
             ring: RwLock::new(ring),
             registry: Mutex::default(),
@@ -87,10 +87,7 @@ impl Hub {
         if self.skip_if_no_stream(revision) {
             return;
         }
-        let revisions: Vec<_> = event::encode(changes, false)
-            .into_iter()
-            .map(Arc::new)
-            .collect();
+        let revisions: Vec<_> = event::encode(changes).into_iter().map(Arc::new).collect();
         {
             let mut ring = self.0.ring.write();
             for revision in &revisions {
@@ -148,10 +145,10 @@ impl Hub {
         wake_all(&to_wake);
     }
 
-    /// Whether any watch needs previous records. If so, the published changes should include these
-    /// records. If a change lacks its record, the watch has to read it from the history of the store.
-    pub fn wants_prev(&self) -> bool {
-        self.0.want_prev_count.load(Ordering::Relaxed) > 0
+    /// The keys whose watches need previous records; `None` if there are none. The published changes
+    /// should include these records. If a change lacks its record, the watch reads it from the store.
+    pub fn wants_prev(&self) -> Option<KeyFilter> {
+        self.0.prev_keys.filter()
     }
 
     /// Switches to the store of an installed snapshot. Watches read missed events from its history,

@@ -21,11 +21,13 @@ mod mailbox;
 mod matcher;
 mod options;
 mod pending_revisions;
+mod prev_keys;
 mod response;
 mod ring;
 mod stats;
 mod stream;
 mod sync;
+mod unread_prev;
 mod watcher;
 
 pub use control::{StreamControl, StreamEnded};

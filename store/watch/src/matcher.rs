@@ -87,6 +87,12 @@ impl<V: Default> Matcher<V> {
         self.ranges.visit(key, &mut on_match);
     }
 
+    pub(crate) fn contains(&self, key: &[u8]) -> bool {
+        let mut found = false;
+        self.visit(key, |_| found = true);
+        found
+    }
+
     /// Calls `on_match` with the value of every scope that overlaps `scope`. For a range, this function
     /// checks all entries of the hash map, so call it only rarely.
     pub(crate) fn visit_overlapping(&self, scope: &Scope, mut on_match: impl FnMut(&V)) {

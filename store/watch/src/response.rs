@@ -6,7 +6,9 @@ use prost::Message;
 
 use crate::{
     HeaderIds,
+    event::Collected,
     stats::{PendingBytes, PendingBytesGuard},
+    unread_prev::{ResponseBody, UnreadEvents},
 };
 
 /// One complete encoded `WatchResponse`.
@@ -14,6 +16,10 @@ pub type Frame = Bytes;
 
 /// Small frames are slices of buffers of this size, which saves allocations.
 const BUFFER_BYTES: usize = 32 << 10;
+
+/// Maximum size of the fields of a response that come before its events: header, watch id and
+/// `fragment`.
+pub(crate) const HEAD_BYTES_MAX: usize = 64;
 
 /// The watch id for "no watch", as in etcd.
 pub(crate) const NO_WATCH: i64 = -1;
@@ -23,6 +29,7 @@ pub(crate) const NO_WATCH: i64 = -1;
 pub(crate) enum Outgoing {
     Response(WatchResponse),
     Events(WatchEvents),
+    Unread(UnreadEvents),
 }
 
 /// Events of one watch. Their bytes are shared with other watches; the response is built when it is
@@ -31,7 +38,7 @@ pub(crate) enum Outgoing {
 pub(crate) struct WatchEvents {
     pub watch_id: i64,
     pub revision: i64,
-    pub events: Vec<Bytes>,
+    pub events: Vec<Collected>,
     /// Number of events that were sent in earlier fragments.
     pub sent: usize,
     pub fragment: bool,
@@ -97,16 +104,38 @@ impl Encoder {
         (frame, count)
     }
 
-    fn build_frame(&mut self, response: &WatchResponse, events: &[Bytes]) -> Frame {
-        let len = response.encoded_len() + events.iter().map(Bytes::len).sum::<usize>();
+    /// Writes the other fields in front of events that are already encoded, without copying these.
+    pub(crate) fn encode_body(
+        &self,
+        ids: HeaderIds,
+        batch: &WatchEvents,
+        mut body: ResponseBody,
+    ) -> Frame {
+        let mut response = empty_response(batch.watch_id, batch.revision);
+        set_ids(&mut response, ids);
+        response.fragment = body.fragment;
+        let head = response.encode_to_vec();
+        let start = HEAD_BYTES_MAX.saturating_sub(head.len());
+        body.bytes.splice(start..HEAD_BYTES_MAX, head);
+        self.counted(Bytes::from(body.bytes).slice(start..))
+    }
+
+    fn build_frame(&mut self, response: &WatchResponse, events: &[Collected]) -> Frame {
+        let sizes = events.iter().map(|event| event.encoded.len());
+        let len = response.encoded_len() + sizes.sum::<usize>();
         if self.buffer.capacity() < len {
             self.buffer = BytesMut::with_capacity(len.max(BUFFER_BYTES));
         }
         response.encode_raw(&mut self.buffer);
         for event in events {
-            self.buffer.extend_from_slice(event);
+            self.buffer.extend_from_slice(&event.encoded);
         }
         let frame = self.buffer.split().freeze();
+        self.counted(frame)
+    }
+
+    fn counted(&self, frame: Bytes) -> Frame {
+        let len = frame.len();
         match len > BUFFER_BYTES {
             true => Bytes::from_owner(CountedFrame {
                 frame,
@@ -139,9 +168,9 @@ fn set_ids(response: &mut WatchResponse, ids: HeaderIds) {
 
 /// Number of events that fit into a response that already has `size` bytes and must stay below `limit`.
 /// The first event is counted even if it does not fit.
-fn count_fitting(events: &[Bytes], mut size: usize, limit: usize) -> usize {
+fn count_fitting(events: &[Collected], mut size: usize, limit: usize) -> usize {
     for (count, event) in events.iter().enumerate() {
-        size += event.len();
+        size += event.encoded.len();
         if size >= limit {
             return count.max(1);
         }
@@ -169,7 +198,11 @@ mod tests {
                 events: vec![event],
                 ..WatchResponse::default()
             };
-            Bytes::from(response.encode_to_vec())
+            Collected {
+                encoded: response.encode_to_vec().into(),
+                revision: 8,
+                unread_sub: None,
+            }
         };
         let events = sizes.iter().map(event).collect();
         WatchEvents {

@@ -12,8 +12,6 @@ pub(crate) struct Ring {
     start: i64,
     bytes: usize,
     bytes_max: usize,
-    /// The latest revision with an event whose previous record is unknown.
-    last_without_prev: i64,
 }
 
 impl Ring {
@@ -24,7 +22,6 @@ impl Ring {
             start,
             bytes: 0,
             bytes_max,
-            last_without_prev: 0,
         }
     }
 
@@ -43,9 +40,6 @@ impl Ring {
         {
             self.restart(revision.main);
         }
-        if revision.lacks_prev() {
-            self.last_without_prev = revision.main;
-        }
         if self.revisions.is_empty() {
             self.start = revision.main;
         }
@@ -59,10 +53,9 @@ impl Ring {
         }
     }
 
-    /// Whether the ring has revision `from` and all later ones. If `want_prev` is set, the ring must also
-    /// have the previous records of their events.
-    pub(crate) fn serves(&self, from: i64, want_prev: bool) -> bool {
-        from >= self.start && !(want_prev && from <= self.last_without_prev)
+    /// Whether the ring has revision `from` and all later ones.
+    pub(crate) fn serves(&self, from: i64) -> bool {
+        from >= self.start
     }
 
     pub(crate) fn get(&self, main: i64) -> Option<&Arc<Revision>> {
@@ -103,11 +96,11 @@ mod tests {
     #[test]
     fn the_ring_keeps_the_latest_revisions_within_its_limit() {
         let mut ring = Ring::new(5, 30);
-        assert!(ring.serves(5, true) && !ring.serves(4, false));
+        assert!(ring.serves(5) && !ring.serves(4));
         for main in 5..=9 {
             ring.push(revision(main));
         }
-        assert!(ring.serves(7, true) && !ring.serves(6, true));
+        assert!(ring.serves(7) && !ring.serves(6));
         let mains = |slice: Vec<Arc<Revision>>| slice.iter().map(|r| r.main).collect::<Vec<_>>();
         assert_eq!(mains(ring.slice(7, 100, 1000)), [7, 8, 9]);
         assert_eq!(mains(ring.slice(7, 8, 1000)), [7, 8]);
@@ -121,7 +114,7 @@ mod tests {
         let mut ring = Ring::new(2, 1000);
         ring.push(revision(2));
         ring.push(revision(50));
-        assert!(ring.serves(50, false) && !ring.serves(3, false));
+        assert!(ring.serves(50) && !ring.serves(3));
         assert_eq!(ring.get(50).map(|r| r.main), Some(50));
     }
 }

@@ -11,11 +11,13 @@ use std::{
 };
 
 use tokio::{sync::mpsc, time::Instant};
+use tracing::error;
 
 use crate::{
     Frame,
     control::{PauseCondition, Request},
     group::Group,
+    history::Error,
     hub::Inner,
     mailbox::Mailbox,
     pending_revisions::PendingRevisions,
@@ -103,8 +105,13 @@ impl Stream {
     /// may be dropped while it waits.
     pub async fn next(&mut self) -> Option<Frame> {
         loop {
-            if let Some(frame) = self.pop() {
-                return Some(frame);
+            match self.pop().await {
+                Ok(None) => {}
+                Ok(frame) => return frame,
+                Err(error) => {
+                    error!(%error, "ending a watch stream: previous values cannot be read");
+                    return None;
+                }
             }
             if self.failed || self.mailbox.is_closed() {
                 return None;
@@ -137,31 +144,42 @@ impl Stream {
     }
 
     /// Builds the next response from `out`.
-    fn pop(&mut self) -> Option<Frame> {
-        let ids = self.hub.ids();
-        let frame = match self.out.front_mut()? {
-            Outgoing::Events(events) => {
-                let (frame, count) = self.encoder.encode_events(ids, events);
-                if events.sent >= events.events.len() {
-                    self.out.pop_front();
-                }
-                let counters = &self.hub.counters;
-                add(&counters.pending_events, -(count as i64));
-                counters
-                    .events_total
-                    .fetch_add(count as u64, Ordering::Relaxed);
-                frame
+    async fn pop(&mut self) -> Result<Option<Frame>, Error> {
+        let hub = &self.hub;
+        let (frame, events_sent, is_done) = match self.out.front_mut() {
+            None => return Ok(None),
+            Some(Outgoing::Events(events)) => {
+                let (frame, count) = self.encoder.encode_events(hub.ids(), events);
+                (frame, count, events.sent >= events.events.len())
             }
-            Outgoing::Response(response) => {
+            Some(Outgoing::Unread(unread)) => {
+                let (events, store) = (unread.clone(), hub.store());
+                let (bytes_max, fragment_max) =
+                    (hub.collect_bytes_max(), hub.options.fragment_bytes_max);
+                let read = move || events.read(&store, bytes_max, fragment_max);
+                let body = hub.history.in_turn(read).await?;
+                let count = body.events;
+                unread.sent += count;
+                let frame = self.encoder.encode_body(hub.ids(), &unread.batch, body);
+                (frame, count, unread.sent >= unread.batch.events.len())
+            }
+            Some(Outgoing::Response(response)) => {
                 let response = std::mem::take(response);
-                self.out.pop_front();
-                self.encoder.encode_response(ids, response)
+                (self.encoder.encode_response(hub.ids(), response), 0, true)
             }
         };
+        let counters = &hub.counters;
+        add(&counters.pending_events, -(events_sent as i64));
+        counters
+            .events_total
+            .fetch_add(events_sent as u64, Ordering::Relaxed);
+        if is_done {
+            self.out.pop_front();
+        }
         if self.out.is_empty() {
             self.pending_bytes.release();
         }
-        Some(frame)
+        Ok(Some(frame))
     }
 
     /// Responds to a progress request when all events up to its revision are sent. There is no
@@ -229,6 +247,7 @@ impl Drop for Stream {
     fn drop(&mut self) {
         let pending = self.out.iter().map(|out| match out {
             Outgoing::Events(events) => events.events.len() - events.sent,
+            Outgoing::Unread(unread) => unread.batch.events.len() - unread.sent,
             Outgoing::Response(_) => 0,
         });
         let counters = &self.hub.counters;
@@ -240,12 +259,9 @@ impl Drop for Stream {
             .map(|group| group.watches.len())
             .sum();
         add(&counters.slow_watchers, -(slow_watches as i64));
-        let want_prev_count = self
-            .watchers
-            .values()
-            .filter(|watcher| watcher.prev_kv)
-            .count();
-        add(&self.hub.want_prev_count, -(want_prev_count as i64));
+        for watcher in self.watchers.values() {
+            self.hub.prev_keys.remove(watcher);
+        }
         let scopes = self.watchers.values().map(|watcher| &watcher.scope);
         self.hub.forget_stream(&self.mailbox, scopes);
     }

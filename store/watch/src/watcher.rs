@@ -1,9 +1,8 @@
 //! One watch of a stream.
 
-use bytes::Bytes;
 use mainstay_proto::etcdserverpb::{WatchCreateRequest, watch_create_request::FilterType};
 
-use crate::{control::DropGuard, matcher::Scope};
+use crate::{control::DropGuard, event::Collected, matcher::Scope};
 
 /// The id of the group of live watches, which get each event as soon as it is published.
 pub(crate) const LIVE: u64 = 0;
@@ -28,9 +27,7 @@ pub(crate) struct Watcher {
     no_put: bool,
     no_delete: bool,
     /// The encoded events that were collected for this watch.
-    pub events: Vec<Bytes>,
-    /// Revision of the last of these events.
-    pub events_revision: i64,
+    pub events: Vec<Collected>,
     _guard: DropGuard,
 }
 
@@ -50,7 +47,6 @@ impl Watcher {
             no_put: has_filter(FilterType::Noput),
             no_delete: has_filter(FilterType::Nodelete),
             events: Vec::new(),
-            events_revision: 0,
             _guard: guard,
         }
     }

@@ -37,7 +37,7 @@ static INSTALLING: Mutex<()> = Mutex::const_new(());
 
 /// Settings for receiving snapshots.
 pub struct ReceiveOptions {
-    /// Directory for received files, on the same file system as the store.
+    /// Directory for received files. They are copied if the store is on another file system.
     pub scratch: PathBuf,
     /// Options of the store that replaces the current one.
     pub store: Options,

@@ -47,7 +47,7 @@ pub enum SendError {
     NotLocal,
 }
 
-/// A directory with hard links to the files of this member's store, and the description of these files.
+/// A directory with links to the files of this member's store, or copies, and their description.
 pub(super) struct LinkedSnapshot {
     pub links: ScratchDir,
     pub info: SnapshotInfo,
@@ -112,7 +112,7 @@ pub async fn send_snapshot(
     codec::decode_vote(end.vote).map_err(|error| SendError::Refused(error.to_string()))
 }
 
-/// Creates hard links to the files of the store in a scratch directory, and verifies the files.
+/// Links or copies the files of the store into a scratch directory, and verifies the files.
 pub(super) async fn link_files(source: Source) -> Result<LinkedSnapshot, SendError> {
     tokio::task::spawn_blocking(move || {
         std::fs::create_dir_all(&source.scratch)?;

@@ -31,14 +31,11 @@ impl Stream {
         if self.is_paused() {
             return true;
         }
-        let want_prev = self.live_group.want_prev_count > 0;
         let bytes_max = self.hub.collect_bytes_max();
-        let revisions = self
-            .hub
-            .with_ring(|ring| match ring.serves(first, want_prev) {
-                true => self.pending_revisions.revisions(ring, bytes_max),
-                false => Vec::new(),
-            });
+        let revisions = self.hub.with_ring(|ring| match ring.serves(first) {
+            true => self.pending_revisions.revisions(ring, bytes_max),
+            false => Vec::new(),
+        });
         let collected = self.live_group.collect(
             &mut self.watchers,
             &revisions,

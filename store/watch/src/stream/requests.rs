@@ -75,9 +75,7 @@ impl Stream {
     }
 
     fn start(&mut self, watch_id: i64, mut watcher: Watcher) {
-        // Count the watch before it is registered. If the watch needs previous records, the changes that
-        // are published from now on include these records.
-        add(&self.hub.want_prev_count, i64::from(watcher.prev_kv));
+        self.hub.prev_keys.add(&watcher);
         add(&self.hub.counters.watchers, 1);
         let published = self.hub.register(&self.mailbox, &watcher.scope);
         let mut response = empty_response(watch_id, published);
@@ -132,7 +130,7 @@ impl Stream {
         }
         self.hub.unregister(&self.mailbox, &watcher.scope);
         self.progress_watches -= usize::from(watcher.progress_notify);
-        add(&self.hub.want_prev_count, -i64::from(watcher.prev_kv));
+        self.hub.prev_keys.remove(&watcher);
         add(&self.hub.counters.watchers, -1);
         true
     }

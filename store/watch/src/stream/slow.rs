@@ -10,6 +10,7 @@ use crate::{
     event::Revision,
     group::Group,
     history::{Error, window_end},
+    matcher::Scope,
     response::{Outgoing, empty_response},
     stats::add,
     watcher::LIVE,
@@ -24,18 +25,17 @@ struct ReadRevisions {
 impl Stream {
     /// Reads the next revisions for the group of watches that is furthest behind.
     pub(super) async fn catch_up(&mut self) {
-        let Some((&next, group)) = self.slow_groups.first_key_value() else {
+        let Some(&next) = self.slow_groups.keys().next() else {
             return;
         };
         if next > self.hub.published() {
             return self.promote(next);
         }
-        let want_prev = group.want_prev_count > 0;
         let compact_revision = self.hub.store().compact_revision();
         if next < compact_revision {
             return self.cancel_compacted(next, compact_revision);
         }
-        match self.read(next, want_prev).await {
+        match self.read(next).await {
             // The stream is paused, and the pause may have begun before these revisions were published.
             // So drop them; the stream reads them again after the pause.
             Ok(_) if self.is_paused() => {}
@@ -50,21 +50,27 @@ impl Stream {
         }
     }
 
-    async fn read(&self, next: i64, want_prev: bool) -> Result<ReadRevisions, Error> {
+    async fn read(&self, next: i64) -> Result<ReadRevisions, Error> {
         let to = window_end(next).min(self.hub.published());
         let bytes_max = self.hub.collect_bytes_max();
-        let revisions = self
-            .hub
-            .with_ring(|ring| match ring.serves(next, want_prev) {
-                true => ring.slice(next, to, bytes_max),
-                false => Vec::new(),
-            });
+        let revisions = self.hub.with_ring(|ring| match ring.serves(next) {
+            true => ring.slice(next, to, bytes_max),
+            false => Vec::new(),
+        });
         if let Some(last) = revisions.last() {
             let to = last.main;
             return Ok(ReadRevisions { revisions, to });
         }
         let store = self.hub.store();
-        let window = self.hub.history.window(store, next, to, want_prev).await?;
+        let history = &self.hub.history;
+        let window = history.window(store.clone(), next, to).await?;
+        if window.too_large == Some(next) {
+            let revisions = history.selected(store, next, self.scopes(next)).await?;
+            return Ok(ReadRevisions {
+                revisions,
+                to: next,
+            });
+        }
         let begin = window
             .revisions
             .partition_point(|revision| revision.main < next);
@@ -78,9 +84,17 @@ impl Stream {
         let revisions: Vec<_> = fitting.cloned().collect();
         let to = match revisions.last() {
             Some(last) if revisions.len() < rest.len() => last.main,
-            _ => window.to,
+            _ => window.too_large.map_or(window.to, |main| main - 1),
         };
         Ok(ReadRevisions { revisions, to })
+    }
+
+    /// The keys and ranges of the group whose next revision is `next`.
+    fn scopes(&self, next: i64) -> Vec<Scope> {
+        let group = self.slow_groups.get(&next).into_iter();
+        let watch_ids = group.flat_map(|group| &group.watches);
+        let watchers = watch_ids.filter_map(|watch_id| self.watchers.get(watch_id));
+        watchers.map(|watcher| watcher.scope.clone()).collect()
     }
 
     fn deliver(&mut self, next: i64, read: &ReadRevisions) {

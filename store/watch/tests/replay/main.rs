@@ -7,5 +7,6 @@ mod model;
 mod pause;
 #[cfg(feature = "planted-faults")]
 mod planted_fault;
+mod prev_kv;
 mod rules;
 mod support;
