@@ -101,15 +101,7 @@ async fn connect(uri: Uri, resolver: Resolver) -> io::Result<TokioIo<TcpStream>>
     let host = uri.host().unwrap_or_default();
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let port = uri.port_u16().unwrap_or(80);
-    let addresses = resolver.lookup(host).await.map_err(io::Error::other)?;
-    let mut last_error = io::Error::other("the name has no address");
-    for ip in addresses {
-        match TcpStream::connect((ip, port)).await {
-            Ok(stream) => return Ok(TokioIo::new(stream)),
-            Err(error) => last_error = error,
-        }
-    }
-    Err(last_error)
+    resolver.connect(host, port).await.map(TokioIo::new)
 }
 
 /// Logs the first failed export, and the first successful one after it.

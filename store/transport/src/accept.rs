@@ -164,26 +164,8 @@ impl Tls {
         if certificate.addresses.contains(&from) {
             return true;
         }
-        let resolver = &self.0.resolver;
-        for name in &certificate.dns_names {
-            let matches = match name.strip_prefix("*.") {
-                None => resolver
-                    .lookup(name)
-                    .await
-                    .is_ok_and(|found| found.contains(&from)),
-                // A wildcard cannot be resolved, so compare it with the host names that reverse DNS
-                // returns for the client's address.
-                Some(domain) => resolver.names_of(from).await.iter().any(|found| {
-                    found
-                        .split_once('.')
-                        .is_some_and(|(_, rest)| rest == domain)
-                }),
-            };
-            if matches {
-                return true;
-            }
-        }
-        false
+        let names = &certificate.dns_names;
+        self.0.resolver.has_address(names, from).await
     }
 }
 

@@ -1,23 +1,25 @@
 //! Connects to a host that may have several addresses.
 
 use std::io;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::resolver::{ResolveError, Resolver};
+use crate::resolver::{Addresses, CONNECT_PATIENCE, PATIENCE, ResolveError, Resolver};
 use crate::socket::set_tcp_options;
 
 /// If an address has not answered after this time, the next address is tried in parallel (RFC 8305).
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
+/// All addresses of a name are tried within this time, however many there are. Members give up a
+/// connection after a second.
+const ALL_ADDRESSES_TIME: Duration = Duration::from_millis(500);
 
 impl Resolver {
     /// Connects to the address that answers first. There is no timeout: the caller sets one.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
-        let stream = connect_to_first(|| self.lookup(host), port).await?;
+        let stream = connect_to_first(|patience| self.addresses(host, patience), port).await?;
         set_tcp_options(&stream)?;
         Ok(stream)
     }
@@ -26,11 +28,14 @@ impl Resolver {
 /// Connects to the address that answers first. As long as no address answers, this function calls
 /// `lookup` again to find new addresses: a pod that was replaced has a new address, and its old
 /// address does not answer, not even with an error.
-async fn connect_to_first<F>(lookup: impl Fn() -> F, port: u16) -> io::Result<TcpStream>
+async fn connect_to_first<F>(lookup: impl Fn(Duration) -> F, port: u16) -> io::Result<TcpStream>
 where
-    F: Future<Output = Result<Vec<IpAddr>, ResolveError>>,
+    F: Future<Output = Result<Addresses, ResolveError>>,
 {
-    let mut addresses = lookup().await.map_err(io::Error::other)?;
+    let Addresses {
+        list: mut addresses,
+        mut is_provisional,
+    } = lookup(CONNECT_PATIENCE).await.map_err(io::Error::other)?;
     let mut next_index = 0;
     let mut last_error = io::Error::other("the host has no address");
     // Dropping the set ends the attempts that are still running.
@@ -40,37 +45,81 @@ where
             attempts.spawn(TcpStream::connect((*address, port)));
             next_index += 1;
         }
-        let has_tried_all = next_index == addresses.len();
+        let (has_tried_all, count) = (next_index == addresses.len(), addresses.len());
         let more_addresses = async {
-            sleep(NEXT_ADDRESS_DELAY).await;
-            match has_tried_all {
-                true => lookup().await.unwrap_or_default(),
-                false => Vec::new(),
+            if has_tried_all {
+                sleep(NEXT_ADDRESS_DELAY).await;
+                lookup(CONNECT_PATIENCE).await.unwrap_or_default()
+            } else {
+                sleep(next_address_delay(count)).await;
+                Addresses::default()
             }
         };
-        tokio::select! {
+        let mut found = tokio::select! {
             first = attempts.join_next() => match first {
                 Some(Ok(Ok(stream))) => return Ok(stream),
-                Some(Ok(Err(error))) => last_error = error,
-                Some(Err(error)) => last_error = io::Error::other(error),
+                Some(Ok(Err(error))) => {
+                    last_error = error;
+                    continue;
+                }
+                Some(Err(error)) => return Err(io::Error::other(error)),
+                // A slow name server may still report a better address.
+                None if std::mem::take(&mut is_provisional) => {
+                    lookup(PATIENCE).await.unwrap_or_default()
+                }
                 None => return Err(last_error),
             },
-            mut found = more_addresses => {
-                found.retain(|address| !addresses.contains(address));
-                addresses.extend(found);
-            }
-        }
+            found = more_addresses => found,
+        };
+        found.list.retain(|address| !addresses.contains(address));
+        addresses.extend(found.list);
     }
+}
+
+fn next_address_delay(addresses: usize) -> Duration {
+    let addresses = u32::try_from(addresses).unwrap_or(u32::MAX);
+    NEXT_ADDRESS_DELAY.min(ALL_ADDRESSES_TIME / addresses.max(1))
 }
 
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
-    use std::net::Ipv6Addr;
+    use std::future::{Ready, ready};
+    use std::net::{IpAddr, Ipv6Addr};
 
     use tokio::net::{TcpListener, TcpSocket};
 
     use super::*;
+
+    fn answer(list: Vec<IpAddr>, is_provisional: bool) -> Ready<Result<Addresses, ResolveError>> {
+        ready(Ok(Addresses {
+            list,
+            is_provisional,
+        }))
+    }
+
+    #[test]
+    fn all_addresses_are_tried_in_half_of_a_members_timeout() {
+        for count in 1..100 {
+            let last_starts = next_address_delay(count) * (count as u32 - 1);
+            assert!(last_starts <= Duration::from_millis(500), "{count}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_late_address_is_tried_after_the_others_have_refused() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let late = listener.local_addr().unwrap();
+        let lookup = |patience| {
+            if patience == PATIENCE {
+                answer(vec![late.ip()], false)
+            } else {
+                answer(vec![[127, 0, 0, 77].into()], true)
+            }
+        };
+        let stream = connect_to_first(lookup, late.port()).await.unwrap();
+        assert_eq!(stream.peer_addr().unwrap(), late);
+    }
 
     #[tokio::test]
     async fn a_new_address_is_tried_while_the_old_one_does_not_answer() {
@@ -83,7 +132,7 @@ mod tests {
         let _silent_listener = silent_socket.listen(0).unwrap();
         let _in_backlog = TcpStream::connect(old).await.unwrap();
         let next_answer = Cell::new(old.ip());
-        let lookup = || std::future::ready(Ok(vec![next_answer.replace(new.ip())]));
+        let lookup = |_| answer(vec![next_answer.replace(new.ip())], false);
         let stream = connect_to_first(lookup, new.port()).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), new);
     }

@@ -1,37 +1,47 @@
-//! Resolves host names for all outgoing connections.
+//! Resolves host names for all connections.
 //!
 //! The resolver of the C library loads shared libraries at run time. Our container image contains
 //! only a static program, without such libraries. So this crate resolves names itself, using the
-//! same `/etc/resolv.conf` and `/etc/hosts`.
+//! same `/etc/hosts` and `/etc/resolv.conf`:
+//!
+//! 1. Both files are read again when they change (`settings.rs`).
+//! 2. A name in the hosts file causes no query (`hosts.rs`).
+//! 3. One silent name server or record type does not delay the others (`search.rs`).
+//! 4. While the name servers are silent or failing, their last answer is used (`lookups.rs`).
+
+mod hosts;
+mod lookups;
+mod search;
+mod settings;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hickory_resolver::TokioResolver;
-use hickory_resolver::config::{LookupIpStrategy, ResolverConfig};
-use hickory_resolver::net::runtime::TokioRuntimeProvider;
-use hickory_resolver::proto::ProtoError;
-use hickory_resolver::proto::rr::{Name, RData};
+use hickory_resolver::proto::rr::{Name, RData, RecordType};
+use tokio::task::JoinSet;
 
-/// Timeout for one name server.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+use lookups::{Lookup, Lookups};
+use settings::{Settings, SettingsFiles, Sources};
 
-/// Longest time that a DNS record or the answer "not found" is cached, whatever its time to live.
-///
-/// A new pod already runs before its name resolves to its new address. The member in that pod cannot become
-/// ready until the other members find this address, so they must not keep an old answer for long.
-///
-/// For records, the hickory resolver rounds this limit down to whole seconds, which gives zero. So in
-/// practice only "not found" is cached.
-const CACHE_TTL_MAX: Duration = Duration::from_millis(200);
+/// How long a lookup waits for a complete answer. Then a partial or an earlier answer is enough.
+pub(crate) const PATIENCE: Duration = Duration::from_millis(500);
+/// The same while a connection is being opened. The other side gives up after a second.
+pub(crate) const CONNECT_PATIENCE: Duration = Duration::from_millis(50);
 
-/// Asks the system's name servers. Clones share the cache.
+const ADDRESS_TYPES: &[RecordType] = &[RecordType::A, RecordType::AAAA];
+
+/// Clones share what they know.
 #[derive(Clone)]
-pub struct Resolver(Arc<TokioResolver>);
+pub struct Resolver {
+    files: Arc<SettingsFiles>,
+    lookups: Arc<Lookups>,
+}
 
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum ResolveError {
     #[error("cannot configure name resolution: {0}")]
     Settings(String),
@@ -39,135 +49,140 @@ pub enum ResolveError {
     Lookup { name: String, reason: String },
 }
 
+/// The addresses of a name.
+#[derive(Debug, Default)]
+pub(crate) struct Addresses {
+    pub list: Vec<IpAddr>,
+    /// Whether a name server may still report other addresses.
+    pub is_provisional: bool,
+}
+
 impl Resolver {
-    /// Reads the system's settings. If they are unusable, only IP addresses and the names in the
-    /// hosts file resolve.
+    /// Uses the settings of the system.
     pub fn system() -> Result<Resolver, ResolveError> {
-        let settings_error = |error: &dyn fmt::Display| ResolveError::Settings(error.to_string());
-        let mut builder = match TokioResolver::builder_tokio() {
-            Ok(builder) => builder,
-            Err(error) => {
-                tracing::warn!(%error, "cannot read the name server settings; only names in the hosts file resolve");
-                let provider = TokioRuntimeProvider::default();
-                TokioResolver::builder_with_config(ResolverConfig::default(), provider)
-            }
-        };
-        let options = builder.options_mut();
-        options.timeout = QUERY_TIMEOUT;
-        options.ip_strategy = LookupIpStrategy::Ipv4AndIpv6;
-        options.positive_max_ttl = Some(CACHE_TTL_MAX);
-        options.negative_max_ttl = Some(CACHE_TTL_MAX);
-        let resolver = builder.build().map_err(|error| settings_error(&error))?;
-        Ok(Resolver(Arc::new(resolver)))
+        Resolver::new(Sources::system())
+    }
+
+    fn new(sources: Sources) -> Result<Resolver, ResolveError> {
+        Ok(Resolver {
+            files: Arc::new(SettingsFiles::open(sources)?),
+            lookups: Arc::default(),
+        })
     }
 
     /// The addresses of a name. An IP address is returned as it is.
     pub async fn lookup(&self, name: &str) -> Result<Vec<IpAddr>, ResolveError> {
-        if let Ok(address) = name.parse() {
-            return Ok(vec![address]);
-        }
-        // RFC 6761: never ask a name server for this name.
-        if name.eq_ignore_ascii_case("localhost") {
-            return Ok(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
-        }
-        let lookup_error = |reason: String| ResolveError::Lookup {
-            name: name.to_owned(),
-            reason,
+        Ok(self.addresses(name, PATIENCE).await?.list)
+    }
+
+    pub(crate) async fn addresses(
+        &self,
+        name: &str,
+        patience: Duration,
+    ) -> Result<Addresses, ResolveError> {
+        let local = |list| Addresses {
+            list,
+            is_provisional: false,
         };
-        let query = dns_name(name).map_err(|error| lookup_error(error.to_string()))?;
-        let found = self.0.lookup_ip(query).await;
-        let found: Vec<IpAddr> = found
-            .map_err(|error| lookup_error(error.to_string()))?
-            .iter()
-            .collect();
-        match found.is_empty() {
-            true => Err(lookup_error("it has no address".to_owned())),
-            false => Ok(found),
+        if let Ok(address) = name.parse() {
+            return Ok(local(vec![address]));
         }
+        let settings = self.files.current().await;
+        if let Some(list) = local_addresses(&settings, name) {
+            return Ok(local(list));
+        }
+        let mut lookup = self.lookups.start(&settings, name, ADDRESS_TYPES);
+        let records = lookup.records(patience).await?;
+        Ok(Addresses {
+            list: records.iter().filter_map(RData::ip_addr).collect(),
+            is_provisional: !lookup.is_done(),
+        })
     }
 
     /// Hosts (without a trailing dot) and ports of a service from its SRV records, ordered by
     /// priority.
     pub async fn services(&self, name: &str) -> Result<Vec<(String, u16)>, ResolveError> {
-        let found = self.0.srv_lookup(name).await;
-        let found = found.map_err(|error| ResolveError::Lookup {
-            name: name.to_owned(),
-            reason: error.to_string(),
-        })?;
-        let records = found.answers().iter();
-        let mut services: Vec<_> = records
-            .filter_map(|record| match &record.data {
-                RData::SRV(service) => Some(service),
-                _ => None,
-            })
-            .map(|service| {
-                let host = service.target.to_utf8();
-                let host = host.trim_end_matches('.').to_owned();
-                (service.priority, host, service.port)
-            })
-            .collect();
+        let settings = self.files.current().await;
+        let mut lookup = self.lookups.start(&settings, name, &[RecordType::SRV]);
+        let mut services = Vec::new();
+        for record in lookup.records(PATIENCE).await? {
+            if let RData::SRV(service) = record {
+                services.push((service.priority, host_name(&service.target), service.port));
+            }
+        }
         services.sort();
-        Ok(services
-            .into_iter()
-            .map(|(_, host, port)| (host, port))
-            .collect())
+        let services = services.into_iter();
+        Ok(services.map(|(_, host, port)| (host, port)).collect())
     }
 
-    /// Host names of an address from reverse DNS, without a trailing dot; empty if there are none.
-    pub async fn names_of(&self, address: IpAddr) -> Vec<String> {
-        let Ok(found) = self.0.reverse_lookup(address).await else {
-            return Vec::new();
+    /// Whether one of the names of a certificate stands for the address. A wildcard cannot be
+    /// resolved, so it is compared with the names of the address.
+    ///
+    /// All names are resolved at once, so that a name without an answer does not delay the others.
+    pub(crate) async fn has_address(&self, names: &[String], address: IpAddr) -> bool {
+        let settings = self.files.current().await;
+        let (mut domains, mut unknown) = (Vec::new(), Vec::new());
+        for name in names {
+            if let Some(domain) = name.strip_prefix("*.") {
+                domains.push(domain.to_owned());
+                continue;
+            }
+            match local_addresses(&settings, name) {
+                Some(list) if list.contains(&address) => return true,
+                Some(_) => {}
+                None => unknown.push(name),
+            }
+        }
+        if (settings.hosts.names(address).iter()).any(|name| is_in(&domains, name)) {
+            return true;
+        }
+        let mut lookups: Vec<Lookup> = Vec::new();
+        for name in unknown {
+            lookups.push(self.lookups.start(&settings, name, ADDRESS_TYPES));
+        }
+        if !domains.is_empty() {
+            let reverse = Name::from(address).to_ascii();
+            lookups.push(self.lookups.start(&settings, &reverse, &[RecordType::PTR]));
+        }
+        let matches = move |record: &RData| match record {
+            RData::PTR(name) => is_in(&domains, &host_name(name)),
+            record => record.ip_addr() == Some(address),
         };
-        let name = |data: &RData| match data {
-            RData::PTR(name) => Some(name.to_utf8().trim_end_matches('.').to_owned()),
-            _ => None,
-        };
-        let answers = found.answers().iter();
-        answers.filter_map(|record| name(&record.data)).collect()
+        let mut checks = JoinSet::new();
+        for lookup in lookups {
+            checks.spawn(lookup.finds(matches.clone(), CONNECT_PATIENCE));
+        }
+        while let Some(check) = checks.join_next().await {
+            if check.unwrap_or(false) {
+                return true;
+            }
+        }
+        false
     }
 }
 
-/// Parses any name that DNS allows. Underscores are invalid in host names, but people use them.
-fn dns_name(name: &str) -> Result<Name, ProtoError> {
-    Name::from_utf8(name).or_else(|_| {
-        let labels = name.trim_end_matches('.').split('.');
-        let mut parsed = Name::from_labels(labels.map(str::as_bytes))?;
-        // A relative name still goes through the system's search list.
-        parsed.set_fqdn(name.ends_with('.'));
-        Ok(parsed)
-    })
+/// The addresses of a name for which no name server may be asked.
+fn local_addresses(settings: &Settings, name: &str) -> Option<Vec<IpAddr>> {
+    // RFC 6761.
+    if name.eq_ignore_ascii_case("localhost") {
+        return Some(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
+    }
+    let literal = name.parse().ok().map(|address| vec![address]);
+    literal.or_else(|| settings.hosts.addresses(name).map(<[IpAddr]>::to_vec))
+}
+
+/// Whether the name is directly below one of the domains.
+fn is_in(domains: &[String], name: &str) -> bool {
+    let parent = name.split_once('.').map(|(_, parent)| parent);
+    parent.is_some_and(|parent| domains.iter().any(|it| it.eq_ignore_ascii_case(parent)))
+}
+
+fn host_name(name: &Name) -> String {
+    name.to_utf8().trim_end_matches('.').to_owned()
 }
 
 impl fmt::Debug for Resolver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Resolver")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_may_have_underscores() {
-        for name in ["under_score", "my_app.etcd.1", "a.example."] {
-            let parsed = dns_name(name).unwrap();
-            assert_eq!(parsed.is_fqdn(), name.ends_with('.'), "{name}");
-            assert_eq!(parsed.to_ascii(), name);
-        }
-    }
-
-    #[tokio::test]
-    async fn addresses_and_localhost_need_no_name_server() {
-        let resolver = Resolver::system().unwrap();
-        for (name, addresses) in [
-            ("10.1.2.3", &["10.1.2.3"][..]),
-            ("::1", &["::1"]),
-            ("LocalHost", &["127.0.0.1", "::1"]),
-        ] {
-            let found = resolver.lookup(name).await.unwrap();
-            let found: Vec<String> = found.iter().map(IpAddr::to_string).collect();
-            assert_eq!(found, addresses);
-        }
     }
 }

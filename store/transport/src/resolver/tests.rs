@@ -1,0 +1,183 @@
+//! Resolves names while name servers are silent, slow or failing, and while the settings change.
+
+mod network;
+
+use hickory_resolver::proto::rr::RecordType::{A, AAAA, PTR};
+use hickory_resolver::proto::rr::rdata;
+use tokio::net::TcpListener;
+use tokio::time::{sleep, timeout};
+
+use super::*;
+use network::{Network, resolv_conf};
+
+/// Less than the timeout of a query in these tests.
+const LIMIT: Duration = Duration::from_secs(20);
+const ALL: &[RecordType] = &[A, AAAA, PTR];
+
+async fn within_limit<T>(work: impl Future<Output = T>) -> T {
+    let result = timeout(LIMIT, work).await;
+    result.expect("the resolver waits for a silent name server")
+}
+
+/// The addresses, or the error.
+async fn resolve(network: &Network, name: &str) -> String {
+    match within_limit(network.resolver.lookup(name)).await {
+        Ok(found) => Vec::from_iter(found.iter().map(IpAddr::to_string)).join(" "),
+        Err(error) => error.to_string(),
+    }
+}
+
+/// On a busy machine, a lookup can return the previous answer before the new one arrives.
+async fn wait_for_answer(network: &Network, name: &str, expected: &str) {
+    within_limit(async {
+        while resolve(network, name).await != expected {
+            sleep(Duration::from_millis(10)).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn addresses_and_the_hosts_file_need_no_query() {
+    let hosts = b"10.0.0.1 four my_db # old\n# \xff\nfd00::1\tSix.test\nbad line\n10.0.0.2 my_db";
+    let network = Network::start(1, hosts, "a.test").await;
+    for (name, expected) in [
+        ("10.1.2.3", "10.1.2.3"),
+        ("::1", "::1"),
+        ("LocalHost", "127.0.0.1 ::1"),
+        ("FOUR", "10.0.0.1"),
+        ("six.test.", "fd00::1"),
+        ("my_db", "10.0.0.1 10.0.0.2"),
+    ] {
+        assert_eq!(resolve(&network, name).await, expected);
+    }
+    for (name, address) in [("four", "10.0.0.1"), ("*.test", "fd00::1")] {
+        let (names, address) = (["unknown", name].map(String::from), address.parse());
+        assert!(network.resolver.has_address(&names, address.unwrap()).await);
+    }
+    assert_eq!(network.zones[0].borrow().queries, 0);
+    assert!(
+        resolve(&network, "old")
+            .await
+            .contains("old does not resolve")
+    );
+}
+
+#[tokio::test]
+async fn changes_of_both_files_take_effect() {
+    let network = Network::start(2, b"10.0.0.1 db", "a.test").await;
+    network.set(0, "db.a.test.", &["10.0.0.3"]);
+    network.set(1, "db.b.test.", &["10.0.0.4"]);
+    assert_eq!(resolve(&network, "db").await, "10.0.0.1");
+    network.replace("hosts", "10.0.0.2 db");
+    wait_for_answer(&network, "db", "10.0.0.2").await;
+    network.replace("hosts", "");
+    wait_for_answer(&network, "db", "10.0.0.3").await;
+    network.replace("resolv.conf", &resolv_conf(2..=2, "b.test"));
+    wait_for_answer(&network, "db", "10.0.0.4").await;
+}
+
+#[tokio::test]
+async fn a_silent_record_type_does_not_delay_the_other() {
+    for (held, expected) in [(AAAA, "10.0.0.1"), (A, "fd00::1")] {
+        let network = Network::start(1, b"", "a.test b.test c.test").await;
+        network.set(0, "db.c.test.", &["10.0.0.1", "fd00::1"]);
+        network.hold(0, &[held]);
+        assert_eq!(resolve(&network, "db").await, expected);
+        network.hold(0, &[]);
+        wait_for_answer(&network, "db", "10.0.0.1 fd00::1").await;
+    }
+}
+
+#[tokio::test]
+async fn one_working_name_server_of_three_is_enough() {
+    for working in 0..3 {
+        let network = Network::start(3, b"", "a.test b.test c.test").await;
+        network.set(working, "db.b.test.", &["10.0.0.1"]);
+        network.set(working, "db.c.test.", &["10.0.0.2"]);
+        network.hold((working + 1) % 3, ALL);
+        network.zones[(working + 2) % 3].send_modify(|zone| zone.fails = true);
+        assert_eq!(resolve(&network, "db").await, "10.0.0.1");
+    }
+}
+
+#[tokio::test]
+async fn a_later_server_that_lacks_the_name_does_not_overrule_a_slow_one() {
+    let network = Network::start(2, b"", "a.test").await;
+    network.set(0, "db.test.", &["10.0.0.1"]);
+    network.hold(0, ALL);
+    let release = async {
+        let mut second = network.zones[1].subscribe();
+        drop(second.wait_for(|zone| zone.queries >= 2).await);
+        sleep(PATIENCE).await;
+        network.hold(0, &[]);
+    };
+    let (found, ()) = tokio::join!(resolve(&network, "db.test."), release);
+    assert_eq!(found, "10.0.0.1");
+}
+
+#[tokio::test]
+async fn the_last_answer_is_used_until_a_server_gives_another() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let local = listener.local_addr().unwrap();
+    let network = Network::start(1, b"", "a.test").await;
+    network.set(0, "db.a.test.", &["127.0.0.1"]);
+    assert_eq!(resolve(&network, "db").await, "127.0.0.1");
+    network.set(0, "db.a.test.", &["127.0.0.9"]);
+
+    network.zones[0].send_modify(|zone| zone.fails = true);
+    assert_eq!(resolve(&network, "db").await, "127.0.0.1");
+    assert!(
+        resolve(&network, "new")
+            .await
+            .contains("new does not resolve")
+    );
+    network.hold(0, ALL);
+    let connected = within_limit(network.resolver.connect("db", local.port())).await;
+    assert_eq!(connected.unwrap().peer_addr().unwrap(), local);
+    let names = ["unknown", "*.a.test", "db"].map(String::from);
+    assert!(within_limit(network.resolver.has_address(&names, local.ip())).await);
+
+    network.zones[0].send_modify(|zone| (zone.fails, zone.held) = (false, Vec::new()));
+    wait_for_answer(&network, "db", "127.0.0.9").await;
+    network.set(0, "db.a.test.", &[]);
+    let denied = "db does not resolve: the name servers have no record of it";
+    wait_for_answer(&network, "db", denied).await;
+    assert!(!network.resolver.has_address(&names, local.ip()).await);
+}
+
+#[tokio::test]
+async fn an_answer_that_comes_after_the_caller_gave_up_is_not_lost() {
+    let network = Network::start(1, b"", "a.test").await;
+    network.set(0, "db.test.", &["10.0.0.1"]);
+    network.hold(0, ALL);
+    let mut zone = network.zones[0].subscribe();
+    tokio::select! {
+        found = resolve(&network, "db.test.") => panic!("no answer was sent: {found}"),
+        _ = zone.wait_for(|zone| zone.queries >= 2) => {}
+    }
+    // The server answers the waiting queries before it becomes silent again.
+    network.hold(0, &[]);
+    tokio::task::yield_now().await;
+    network.set(0, "db.test.", &["10.0.0.2"]);
+    network.hold(0, ALL);
+    assert_eq!(resolve(&network, "db.test.").await, "10.0.0.1");
+}
+
+#[tokio::test]
+async fn a_wildcard_is_compared_with_the_names_of_the_address() {
+    let network = Network::start(1, b"", "a.test").await;
+    let name = RData::PTR(rdata::PTR(Name::from_ascii("db.a.test.").unwrap()));
+    network.zones[0].send_modify(|zone| zone.records.push(("1.0.0.10.in-addr.arpa.", name)));
+    for (wildcard, address, expected) in [
+        ("*.a.test", "10.0.0.1", true),
+        ("*.test", "10.0.0.1", false),
+        ("*.a.test", "10.0.0.2", false),
+    ] {
+        let (names, address) = ([wildcard.to_owned()], address.parse().unwrap());
+        assert_eq!(
+            network.resolver.has_address(&names, address).await,
+            expected
+        );
+    }
+}
