@@ -259,6 +259,9 @@ impl<'a> Search<'a> {
         if self.order.len() >= self.longest.0 {
             self.longest = (self.order.len(), model.state.revision, candidates.clone());
         }
+        // Try low revisions first. A write that is tried before the reads of the revision before it leads
+        // to a dead end, and with many concurrent operations there are exponentially many of those.
+        candidates.sort_by_key(|&index| self.window.steps[index].revision);
         Frame {
             model,
             candidates: candidates.into_iter(),

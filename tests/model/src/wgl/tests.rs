@@ -131,6 +131,19 @@ fn a_mutated_random_history_is_refused() {
 }
 
 #[test]
+fn many_concurrent_operations_do_not_exhaust_the_search() {
+    let at = |revision, step: Step| Step {
+        revision: Some(revision),
+        ..step
+    };
+    // The second put was called before the reads of both values, and all of them overlap.
+    let mut steps = vec![at(2, put(0, 1, "1")), at(3, put(2, 100, "2"))];
+    steps.extend((0..30).map(|_| at(3, get(3, 100, "2", 2))));
+    steps.push(at(2, get(4, 100, "1", 1)));
+    assert!(is_linearizable(&steps));
+}
+
+#[test]
 fn a_lease_must_be_granted_before_it_is_used() {
     let grant = Request::LeaseGrant { id: 7, ttl: 5 };
     let grant = step(10, 11, grant, Body::LeaseGrant { id: 7, ttl: 5 });
