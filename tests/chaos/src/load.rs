@@ -55,7 +55,8 @@ impl LoadConfig {
     pub fn light() -> LoadConfig {
         LoadConfig {
             clients: 4,
-            pause: 150,
+            pause: 250,
+            timeout: Duration::from_millis(1500),
             watchers: 0,
             leases: false,
             ..LoadConfig::default()

@@ -27,7 +27,7 @@ pub struct Flags {
     /// Size of the data (snapshot)
     #[arg(long, default_value_t = 200)]
     pub megabytes: u64,
-    /// Ten times as many clients for ten times as long (abuse, unauthenticated); more cases (disks)
+    /// Ten times as many clients for ten times as long (abuse, unauthenticated); more cases and more data (disks)
     #[arg(long)]
     pub long: bool,
     /// Send a heartbeat every 10 ms, and fail after 50 ms without one; needs an idle machine (abuse, unauthenticated)

@@ -1,7 +1,7 @@
 //! The progress checker: finds out which members serve, and since when.
 //!
 //! A probe is a write and then a linearizable read through one member. Both are part of the history.
-//! Probes start at a fixed interval and do not wait for each other, so a request that hangs does not
+//! Probes start at short intervals and do not wait for each other, so a request that hangs does not
 //! hide the moment at which the member serves again.
 
 use std::{sync::Arc, time::Duration};
@@ -16,6 +16,9 @@ use tokio::{
 use crate::{client::Client, cluster::Cluster, links::majority, session::Session};
 
 const INTERVAL: Duration = Duration::from_millis(250);
+
+/// A member whose last probe has succeeded gets only every third probe. That saves CPU time.
+const ROUNDS_PER_PROBE: usize = 3;
 
 /// A member that needs longer for a request does not serve.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,6 +37,8 @@ struct Probe {
 pub struct Observation {
     members: usize,
     probes: Vec<Probe>,
+    /// The longest time for which this program did not get the CPU.
+    pub longest_stall: Duration,
 }
 
 impl Observation {
@@ -97,16 +102,29 @@ async fn probe_until(
     let mut seen = Observation {
         members: session.cluster.members.len(),
         probes: Vec::new(),
+        longest_stall: Duration::ZERO,
     };
     let (begin, mut running) = (Instant::now(), JoinSet::new());
-    while begin.elapsed() < limit && !is_done(&seen) {
+    for round in 0.. {
+        if begin.elapsed() >= limit || is_done(&seen) {
+            break;
+        }
         for member in 0..seen.members {
+            let last = seen.probes.iter().rfind(|probe| probe.member == member);
+            if last.is_some_and(|probe| probe.success.is_some()) && round % ROUNDS_PER_PROBE != 0 {
+                continue;
+            }
+
             let connection = vec![session.cluster.probe(member).clone()];
             let (id, recorder) = (session.recorder.new_client(), Arc::clone(&session.recorder));
             let client = Client::new(id, recorder, connection, REQUEST_TIMEOUT);
             running.spawn(probe(client, member, begin));
         }
+        let pause = Instant::now();
         sleep(INTERVAL).await;
+        seen.longest_stall = seen
+            .longest_stall
+            .max(pause.elapsed().saturating_sub(INTERVAL));
         while let Some(probe) = running.try_join_next() {
             seen.probes.push(probe?);
         }
@@ -142,7 +160,7 @@ pub async fn leader_changes(cluster: &Cluster, mut term: u64, time: Duration) ->
             term = seen;
             changes.push(begin.elapsed());
         }
-        sleep(INTERVAL).await;
+        sleep(INTERVAL * 2).await;
     }
     changes
 }
@@ -166,7 +184,11 @@ mod tests {
             }
         }
         let members = members.len();
-        Observation { members, probes }
+        Observation {
+            members,
+            probes,
+            longest_stall: Duration::ZERO,
+        }
     }
 
     #[test]

@@ -239,7 +239,9 @@ impl Session {
     async fn last_revision(&self) -> anyhow::Result<i64> {
         let mut revisions = Vec::new();
         for member in 0..self.cluster.members.len() {
-            let mut client = self.client(FINAL_READER, Some(member))?;
+            let connection = vec![self.cluster.probe(member).clone()];
+            let recorder = Arc::clone(&self.recorder);
+            let mut client = Client::new(FINAL_READER, recorder, connection, SETTLE_TIMEOUT);
             let read_all = Request::Range(Range {
                 key: "\0".to_owned(),
                 range_end: "\0".to_owned(),

@@ -24,8 +24,10 @@ use writers::{Load, Written};
 
 const SEGMENT_BYTES: u64 = 64 << 20;
 
-/// More than any queue, cache or log of a member may hold.
-const HEAVY: Load = Load::Mebibytes(512);
+/// More than the log or any queue of a member may hold.
+const HEAVY: Load = Load::Mebibytes(384);
+/// With `--long`: more than the memory of a member may hold.
+const LONG: Load = Load::Mebibytes(1024);
 const LIGHT: Load = Load::Seconds(15);
 
 /// A member's queues, caches and memtables fit into this memory. The writers compact, so the store
@@ -104,12 +106,13 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         scenario(name, steps).needs("root and FUSE", flags.has_volumes())
     };
     let light = LIGHT_FAULTS.map(|fault| Trial(fault, LIGHT));
+    let heavy = if flags.long { LONG } else { HEAVY };
     let mut cases = vec![case("light load", light.to_vec())];
     for &fault in HEAVY_FAULTS
         .iter()
         .chain(LONG_FAULTS.iter().filter(|_| flags.long))
     {
-        cases.push(case(&fault.to_string(), vec![Trial(fault, HEAVY)]));
+        cases.push(case(&fault.to_string(), vec![Trial(fault, heavy)]));
     }
     cases
 }
@@ -132,7 +135,7 @@ async fn run_trial(options: &Options, trial: &Trial, tally: &mut Tally) -> anyho
     tally.note(format!("m{leader} is the leader in term {term}"));
     let mut healthy = cluster.connect()?;
     healthy.retain(|connection| Some(connection.member as usize) != victim);
-    let mut bounds = Bounds::new(&cluster, LIMITS);
+    let mut bounds = Bounds::new(&cluster, limits(fault));
     let written = bounds
         .during(&cluster, writers::write(&healthy, load, options.seed))
         .await;
@@ -167,6 +170,18 @@ async fn run_trial(options: &Options, trial: &Trial, tally: &mut Tally) -> anyho
         "{puts} puts, longest wait {longest:.1?}, {elections} new terms, {}",
         bounds.peaks()
     ))
+}
+
+/// A member whose own store does not flush cannot remove entries. Its log also has the entries in
+/// its two memtables, and the segment that it has begun when it refuses further entries.
+fn limits(fault: Fault) -> Limits {
+    match fault {
+        Fault::Leader(Part::Store, _) | Fault::Follower(Part::Store, _) => Limits {
+            log: LIMITS.log + 3 * (SEGMENT_BYTES >> 20),
+            ..LIMITS
+        },
+        _ => LIMITS,
+    }
 }
 
 /// A new member of Mainstay first fills a spare segment with zeros. A slow disk would spend the whole

@@ -101,11 +101,11 @@ async fn run_variant(
             .damage
             .apply(&path, &older.join(name), &directory.join("aside"))?;
         let result = start_and_judge(&mut cluster, others).await;
-        *(if matches!(result, Ok(true)) {
-            &mut served
-        } else {
-            &mut refused
-        }) += u32::from(result.is_ok());
+        match result {
+            Ok(true) => served += 1,
+            Ok(false) => refused += 1,
+            Err(_) => {}
+        }
         tally.outcome(
             &format!("{} is {}", name.display(), variant.damage),
             result.map(drop),

@@ -93,6 +93,10 @@ async fn run_trial(options: &Options, trial: &Trial, tally: &mut Tally) -> anyho
         ready_after_failover(cluster),
     );
     let seen = seen?;
+    tally.note(format!(
+        "the machine delayed this test by up to {:.1?}",
+        seen.longest_stall
+    ));
     let serves = |position: &usize| seen.has_served_after(member(*position), FAILOVER_LIMIT);
     let verdict = Verdict {
         trial: trial.clone(),
