@@ -95,7 +95,9 @@ pub async fn run(
         listeners::bind_peers(settings, tls.peer.as_ref(), &peer_limiter)?
     };
     let dialler = Dialler {
-        resolver: tls.resolver.clone(),
+        resolver: tls
+            .resolver
+            .with_source(crate::flags::urls::peer_source(settings)),
         tls: tls.peer.clone(),
     };
     // `serve_not_ready` never returns: it only answers probes until another branch ends.

@@ -1,9 +1,10 @@
 //! Connects to a host that may have several addresses.
 
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -17,9 +18,17 @@ const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 const ALL_ADDRESSES_TIME: Duration = Duration::from_millis(500);
 
 impl Resolver {
+    /// A resolver whose connections have `source` as their local address, if it is given.
+    pub fn with_source(&self, source: Option<IpAddr>) -> Resolver {
+        let mut resolver = self.clone();
+        resolver.source = source;
+        resolver
+    }
+
     /// Connects to the address that answers first. There is no timeout: the caller sets one.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
-        let stream = connect_to_first(|patience| self.addresses(host, patience), port).await?;
+        let stream =
+            connect_to_first(|patience| self.addresses(host, patience), port, self.source).await?;
         set_tcp_options(&stream)?;
         Ok(stream)
     }
@@ -28,7 +37,11 @@ impl Resolver {
 /// Connects to the address that answers first. As long as no address answers, this function calls
 /// `lookup` again to find new addresses: a pod that was replaced has a new address, and its old
 /// address does not answer, not even with an error.
-async fn connect_to_first<F>(lookup: impl Fn(Duration) -> F, port: u16) -> io::Result<TcpStream>
+async fn connect_to_first<F>(
+    lookup: impl Fn(Duration) -> F,
+    port: u16,
+    source: Option<IpAddr>,
+) -> io::Result<TcpStream>
 where
     F: Future<Output = Result<Addresses, ResolveError>>,
 {
@@ -42,7 +55,7 @@ where
     let mut attempts = JoinSet::new();
     loop {
         if let Some(address) = addresses.get(next_index) {
-            attempts.spawn(TcpStream::connect((*address, port)));
+            attempts.spawn(connect_one(source, SocketAddr::new(*address, port)));
             next_index += 1;
         }
         let (has_tried_all, count) = (next_index == addresses.len(), addresses.len());
@@ -81,15 +94,45 @@ fn next_address_delay(addresses: usize) -> Duration {
     NEXT_ADDRESS_DELAY.min(ALL_ADDRESSES_TIME / addresses.max(1))
 }
 
+async fn connect_one(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
+    let Some(source) = source else {
+        return TcpStream::connect(to).await;
+    };
+    let socket = if source.is_ipv4() {
+        TcpSocket::new_v4()?
+    } else {
+        TcpSocket::new_v6()?
+    };
+    socket.bind(SocketAddr::new(source, 0)).map_err(|error| {
+        io::Error::new(
+            error.kind(),
+            format!("cannot use the local address {source}: {error}"),
+        )
+    })?;
+    socket.connect(to).await
+}
+
 #[cfg(test)]
 mod tests {
     use std::cell::Cell;
     use std::future::{Ready, ready};
-    use std::net::{IpAddr, Ipv6Addr};
+    use std::net::Ipv6Addr;
 
-    use tokio::net::{TcpListener, TcpSocket};
+    use tokio::net::TcpListener;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_connection_comes_from_the_given_address() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (port, source) = (
+            listener.local_addr().unwrap().port(),
+            IpAddr::from([127, 0, 0, 9]),
+        );
+        let resolver = Resolver::system().unwrap().with_source(Some(source));
+        let _stream = resolver.connect("127.0.0.1", port).await.unwrap();
+        assert_eq!(listener.accept().await.unwrap().1.ip(), source);
+    }
 
     fn answer(list: Vec<IpAddr>, is_provisional: bool) -> Ready<Result<Addresses, ResolveError>> {
         ready(Ok(Addresses {
@@ -117,7 +160,7 @@ mod tests {
                 answer(vec![[127, 0, 0, 77].into()], true)
             }
         };
-        let stream = connect_to_first(lookup, late.port()).await.unwrap();
+        let stream = connect_to_first(lookup, late.port(), None).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), late);
     }
 
@@ -133,7 +176,7 @@ mod tests {
         let _in_backlog = TcpStream::connect(old).await.unwrap();
         let next_answer = Cell::new(old.ip());
         let lookup = |_| answer(vec![next_answer.replace(new.ip())], false);
-        let stream = connect_to_first(lookup, new.port()).await.unwrap();
+        let stream = connect_to_first(lookup, new.port(), None).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), new);
     }
 

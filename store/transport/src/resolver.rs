@@ -39,6 +39,8 @@ const ADDRESS_TYPES: &[RecordType] = &[RecordType::A, RecordType::AAAA];
 pub struct Resolver {
     files: Arc<SettingsFiles>,
     lookups: Arc<Lookups>,
+    /// The local address of connections. If `None`, the system chooses it.
+    pub(crate) source: Option<IpAddr>,
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -67,6 +69,7 @@ impl Resolver {
         Ok(Resolver {
             files: Arc::new(SettingsFiles::open(sources)?),
             lookups: Arc::default(),
+            source: None,
         })
     }
 

@@ -26,6 +26,7 @@ const GATES: &[(&str, &str, bool)] = &[
 pub struct Gates {
     pub initial_corrupt_check: bool,
     pub compact_hash_check: bool,
+    pub set_member_local_addr: bool,
 }
 
 impl Gates {
@@ -37,6 +38,7 @@ impl Gates {
             enabled: match name {
                 "InitialCorruptCheck" => self.initial_corrupt_check,
                 "CompactHashCheck" => self.compact_hash_check,
+                "SetMemberLocalAddr" => self.set_member_local_addr,
                 _ => default,
             },
         };
@@ -49,6 +51,7 @@ pub fn read(values: &mut Values) -> Result<Gates, FlagError> {
     // The value of a single gate overrides `AllAlpha`.
     let (mut all_alpha, mut initial_corrupt_check, mut compact_hash_check) = (false, None, None);
     let (mut lease_checkpoint, mut lease_checkpoint_persist) = (None, None);
+    let mut set_member_local_addr = None;
     let flag_value = values.text("feature-gates").to_owned();
     for entry in flag_value
         .split(',')
@@ -75,9 +78,7 @@ pub fn read(values: &mut Values) -> Result<Gates, FlagError> {
         match name {
             "LeaseCheckpoint" => lease_checkpoint = Some(value),
             "LeaseCheckpointPersist" => lease_checkpoint_persist = Some(value),
-            _ => {}
-        }
-        match name {
+            "SetMemberLocalAddr" => set_member_local_addr = Some(value),
             "AllAlpha" => all_alpha = value,
             "InitialCorruptCheck" => initial_corrupt_check = Some(value),
             "CompactHashCheck" => compact_hash_check = Some(value),
@@ -94,7 +95,13 @@ pub fn read(values: &mut Values) -> Result<Gates, FlagError> {
              LeaseCheckpoint",
         ));
     }
+    if lease_checkpoint.unwrap_or(all_alpha) {
+        let warning = "--feature-gates LeaseCheckpoint has no effect in Mainstay: a new leader gives \
+            every lease its full TTL again; end a long lease on time with `etcdctl lease revoke`";
+        values.warnings.push(warning.to_owned());
+    }
     Ok(Gates {
+        set_member_local_addr: set_member_local_addr.unwrap_or(all_alpha),
         initial_corrupt_check: initial_corrupt_check.unwrap_or(all_alpha),
         compact_hash_check: compact_hash_check.unwrap_or(all_alpha),
     })
@@ -122,6 +129,7 @@ mod tests {
         let both = Gates {
             initial_corrupt_check: true,
             compact_hash_check: true,
+            set_member_local_addr: true,
         };
         assert_eq!(read("AllAlpha=true"), both);
         let one = read("InitialCorruptCheck=false,AllAlpha=true");
@@ -130,10 +138,26 @@ mod tests {
     }
 
     #[test]
+    fn set_member_local_addr_chooses_an_advertised_address() {
+        let source = |gate: bool, urls: &str| {
+            let gates = format!("--feature-gates=SetMemberLocalAddr={gate}");
+            let urls = format!("--initial-advertise-peer-urls={urls}");
+            let settings = super::super::tests::settings(&[&gates, &urls], &[]).unwrap();
+            super::super::urls::peer_source(&settings).map(|ip| ip.to_string())
+        };
+        let urls = "http://127.0.0.1:1,http://host:1,http://[fd00::7]:1";
+        assert_eq!(source(true, urls), Some("fd00::7".to_owned()));
+        assert_eq!(source(false, urls), None);
+        assert_eq!(source(true, "http://host:1,http://0.0.0.0:1"), None);
+    }
+
+    #[test]
     fn known_gates_are_accepted() {
         assert_eq!(warnings("FastLeaseKeepAlive=true"), Ok(vec![]));
         assert_eq!(warnings("InitialCorruptCheck=true"), Ok(vec![]));
-        assert_eq!(warnings("LeaseCheckpoint=true").unwrap().len(), 1);
+        for gates in ["LeaseCheckpoint=true", "AllAlpha=true"] {
+            assert!(warnings(gates).unwrap()[0].contains("full TTL"));
+        }
         assert!(
             warnings("Nonsense=true")
                 .unwrap_err()

@@ -1,13 +1,13 @@
 //! Parses the URLs of listeners and members by etcd's rules.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use mainstay_transport::{HostUrl, ListenAddress, unix_path};
 
 use super::FlagError;
 use super::table::find;
 use super::values::Values;
-use crate::settings::ListenUrl;
+use crate::settings::{ListenUrl, Settings};
 
 /// The URLs of a flag, sorted. An empty flag means its default, as in etcd.
 pub fn list(values: &Values, flag: &str) -> Result<Vec<String>, FlagError> {
@@ -73,6 +73,23 @@ pub fn host_and_port(url: &str) -> Result<(String, u16), String> {
             .map(|(host, port)| (host.to_owned(), port))
     });
     parts.map_err(|error| format!("{error}: {url}"))
+}
+
+/// The local address of connections to other members, if the feature gate `SetMemberLocalAddr` is
+/// on: the first IP address among the advertised peer URLs that other machines can reach.
+pub fn peer_source(settings: &Settings) -> Option<IpAddr> {
+    let mut gates = settings.features.iter();
+    gates.find(|gate| gate.name == "SetMemberLocalAddr" && gate.enabled)?;
+    let urls = settings.advertised_peer_urls.iter();
+    let mut addresses = urls.filter_map(|url| host_and_port(url).ok()?.0.parse::<IpAddr>().ok());
+    let source = addresses.find(|ip| !ip.is_loopback() && !ip.is_unspecified());
+    if source.is_none() {
+        tracing::warn!(
+            "--feature-gates SetMemberLocalAddr has no effect: --initial-advertise-peer-urls has no \
+             IP address that other machines can reach"
+        );
+    }
+    source
 }
 
 /// The address to listen on. The host must be an IP address or `localhost`, as in etcd.
