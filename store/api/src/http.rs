@@ -8,6 +8,7 @@ pub mod page_cache;
 mod readyz;
 mod vars;
 mod version;
+pub mod wrong_port;
 
 use std::sync::Arc;
 
@@ -55,6 +56,9 @@ pub async fn respond<B: IncomingBody>(
     listener: Listener,
     upgrade_task: &UpgradeTask,
 ) -> Response<Body> {
+    if let Some(refusal) = wrong_port::refuse(&request, listener) {
+        return refusal;
+    }
     let Listener::Client { secure, .. } = listener else {
         return page(context, &request, listener).await;
     };

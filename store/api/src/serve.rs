@@ -201,7 +201,10 @@ async fn respond(
         Listener::Client {
             protocols: Protocols::Grpc,
             ..
-        } => return Err(GrpcOnly),
+        } => {
+            http::wrong_port::log_not_grpc(&request);
+            return Err(GrpcOnly);
+        }
         _ => {
             Box::pin(http_response(
                 &context,

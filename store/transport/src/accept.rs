@@ -1,5 +1,7 @@
 //! TLS handshakes of accepted connections.
 
+mod wrong_protocol;
+
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,6 +23,7 @@ use crate::handshake_limiter::{HANDSHAKE_TIMEOUT, HandshakeSlot};
 use crate::raw_stream::{HandshakeBuffers, RawStream};
 use crate::tls::Tls;
 use crate::verified_stream::VerifiedStream;
+use wrong_protocol::ClientProtocol;
 
 /// Longest time to send the TLS alert to a client whose handshake failed.
 const ALERT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -92,14 +95,23 @@ impl Tls {
     {
         let buffers = Arc::new(Mutex::new(HandshakeBuffers::default()));
         let raw_stream = RawStream::for_handshake(buffers.clone());
-        let config: Arc<_> = self.current().server.clone();
+        let config = wrong_protocol::with_client_alpn(self.current().server.clone());
         let mut handshake = TlsAcceptor::from(config).accept(raw_stream);
         // Received bytes that do not yet form a complete TLS record.
         let mut partial = Vec::new();
+        let mut is_first = true;
         loop {
             tokio::select! {
                 received = receive(&mut socket, &mut partial, &buffers) => received?,
                 () = slot.evicted() => return Err(HandshakeError::TooManyHandshakes),
+            }
+            let protocol = ClientProtocol::detect(&buffers.lock().received);
+            if std::mem::take(&mut is_first)
+                && let Some(plain @ (ClientProtocol::Http1 | ClientProtocol::Http2)) = protocol
+            {
+                let error = HandshakeError::PlainClient;
+                plain.refuse(socket, &error.to_string()).await;
+                return Err(error);
             }
             slot.start_work()?;
             let work = move || {

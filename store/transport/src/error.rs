@@ -1,9 +1,13 @@
 //! Errors of TLS: unusable files, and failed handshakes.
 
+pub(crate) mod unsupported;
+
 use std::io;
 use std::path::PathBuf;
 
 use rustls::CertificateError;
+
+use unsupported::Unsupported;
 
 /// Errors in the TLS files or flags. Messages never contain secrets.
 #[derive(Debug, thiserror::Error)]
@@ -16,7 +20,11 @@ pub enum Error {
     Empty { path: PathBuf, what: &'static str },
     #[error("{path} is malformed: {reason}")]
     Malformed { path: PathBuf, reason: String },
-    #[error("certificate {cert} and key {key} do not match: {reason}")]
+    #[error("{path} {reason}")]
+    Unusable { path: PathBuf, reason: String },
+    #[error(
+        "certificate {cert} and key {key} do not match: {reason}; the key must belong to the first certificate in the file"
+    )]
     KeyMismatch {
         cert: PathBuf,
         key: PathBuf,
@@ -50,6 +58,13 @@ pub enum HandshakeError {
     Closed,
     #[error("the other side does not speak TLS")]
     NotTls,
+    #[error("the client does not use TLS, but this URL does: use https://")]
+    PlainClient,
+    #[error("the client uses TLS, but this URL does not: use http:// and no certificate options")]
+    TlsClient,
+    /// A key or a signature of the other side is not supported.
+    #[error("{0}")]
+    Unsupported(String),
     #[error("the two sides have no TLS version or cipher suite in common")]
     Incompatible,
     #[error("the two sides have no protocol inside TLS (ALPN) in common")]
@@ -126,6 +141,9 @@ impl HandshakeError {
                 HandshakeError::WrongName
             }
             CertificateError::ApplicationVerificationFailure => HandshakeError::NotAllowed,
+            CertificateError::Other(other) if other.0.is::<Unsupported>() => {
+                HandshakeError::Unsupported(other.0.to_string())
+            }
             other => HandshakeError::Other(other.to_string()),
         }
     }
@@ -136,7 +154,9 @@ impl HandshakeError {
             HandshakeError::Timeout => "slow",
             HandshakeError::TooManyHandshakes => "crowded",
             HandshakeError::Closed => "closed",
-            HandshakeError::NotTls => "not_tls",
+            HandshakeError::NotTls | HandshakeError::PlainClient => "not_tls",
+            HandshakeError::TlsClient => "unexpected_tls",
+            HandshakeError::Unsupported(_) => "unsupported",
             HandshakeError::Incompatible => "incompatible",
             HandshakeError::NoProtocol => "no_protocol",
             HandshakeError::NoCertificate => "no_certificate",

@@ -8,6 +8,8 @@ use rustls::{CertificateError, DigitallySignedStruct, Error as TlsError, PeerMis
 use x509_parser::asn1_rs::{Any, FromDer};
 use x509_parser::prelude::{SubjectPublicKeyInfo, X509Certificate};
 
+use crate::error::unsupported;
+
 type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
 /// True if the certificate's signature is valid for the issuer's public key.
@@ -47,7 +49,9 @@ pub(crate) fn verify_tls12(
     let key = certificate.public_key();
     match is_valid_signature(key, candidates.iter().copied(), message, signed.signature()) {
         true => Ok(HandshakeSignatureValid::assertion()),
-        false => Err(CertificateError::BadSignature.into()),
+        false => Err(unsupported::of_leaf(&certificate)
+            .unwrap_or(CertificateError::BadSignature)
+            .into()),
     }
 }
 
@@ -62,6 +66,7 @@ pub(crate) fn verify_tls13(
         X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
     let key = SubjectPublicKeyInfoDer::from(certificate.public_key().raw);
     verify_tls13_signature_with_raw_key(message, &key, signed, algorithms)
+        .map_err(|error| unsupported::of_leaf(&certificate).map_or(error, TlsError::from))
 }
 
 fn is_valid_signature(

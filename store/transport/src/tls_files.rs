@@ -8,7 +8,7 @@ use rustls::pki_types::pem::{PemObject, SectionKind};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use sha2::{Digest, Sha256};
 
-use crate::error::Error;
+use crate::error::{Error, unsupported};
 
 /// Largest accepted file in bytes. A larger one is certainly the wrong file.
 const FILE_BYTES_MAX: u64 = 64 << 20;
@@ -134,18 +134,10 @@ fn read_pair(
     read_file: &mut impl FnMut(&Path) -> Result<Vec<u8>, Error>,
 ) -> Result<CertAndKey, Error> {
     let chain = parse_certificates(cert, &read_file(cert)?)?;
+    unsupported::check_own(cert, &chain)?;
     let pem = read_file(key)?;
-    let found = PrivateKeyDer::pem_slice_iter(&pem).next();
-    let key_der = match found {
-        Some(Ok(der)) => der,
-        Some(Err(error)) => return Err(malformed(key, error)),
-        None => {
-            return Err(Error::Empty {
-                path: key.to_owned(),
-                what: "private key",
-            });
-        }
-    };
+    let found = PrivateKeyDer::from_pem_slice(&pem);
+    let key_der = found.map_err(|_| unsupported::of_file(key, &pem, "private key"))?;
     Ok(CertAndKey {
         chain,
         key: key_der,
@@ -163,10 +155,7 @@ pub(crate) fn parse_certificates(
     let found = CertificateDer::pem_slice_iter(pem).filter_map(Result::ok);
     let found: Vec<_> = found.collect();
     match found.is_empty() {
-        true => Err(Error::Empty {
-            path: path.to_owned(),
-            what: "certificate",
-        }),
+        true => Err(unsupported::of_file(path, pem, "certificate")),
         false => Ok(found),
     }
 }

@@ -266,7 +266,7 @@ impl Search<'_> {
         self.signatures_left = signatures_left;
         match signatures::is_signed_by(issuer.public_key(), last, &self.trust.algorithms) {
             true => Ok(()),
-            false => Err(CertificateError::BadSignature),
+            false => Err(crate::error::unsupported::of_issuer(issuer, last)),
         }
     }
 }

@@ -4,11 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_transport::{ConnectionLimiter, ListenSocket, RemoteAddress, Slot, Socket, Tls};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 
 use super::serve::{PeerServer, serve};
 
 /// Pause after `accept` has failed. The usual cause is that the process has too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// So many bytes show the protocol of a connection.
+const FIRST_BYTES: usize = 4;
+const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
+const NOT_FOR_CLIENTS: &str =
+    "this is a peer URL, only for Mainstay members: clients must use a URL of --listen-client-urls";
 
 /// A listener for other members.
 pub struct PeerListener {
@@ -52,22 +59,44 @@ async fn handle(
         return match socket {
             Socket::Tcp(stream) => {
                 let (reader, writer) = stream.into_split();
-                serve(server, reader, writer, from_text, slot).await;
+                serve_member(server, reader, writer, from_text, slot).await;
             }
             Socket::Unix(stream) => {
                 let (reader, writer) = stream.into_split();
-                serve(server, reader, writer, from_text, slot).await;
+                serve_member(server, reader, writer, from_text, slot).await;
             }
         };
     };
     match tls.accept(socket, from).await {
         Ok(accepted) => {
             let (reader, writer) = tokio::io::split(accepted.stream);
-            serve(server, reader, writer, from_text, slot).await;
+            serve_member(server, reader, writer, from_text, slot).await;
         }
         Err(error) => {
             let reason = error.label();
             tracing::warn!(%from, reason, %error, "TLS handshake with a peer failed");
         }
+    }
+}
+
+/// Serves the connection, unless its first bytes are those of a client or of an etcd member.
+async fn serve_member<R, W>(
+    server: Arc<PeerServer>,
+    reader: R,
+    mut writer: W,
+    from: String,
+    slot: Slot,
+) where
+    R: AsyncRead + Unpin + Send + 'static,
+    W: AsyncWrite + Unpin + Send + 'static,
+{
+    // Later reads are larger than this buffer, so they bypass it.
+    let mut reader = BufReader::with_capacity(FIRST_BYTES, reader);
+    let refusal = Socket::refuse_client(&mut reader, &mut writer, NOT_FOR_CLIENTS);
+    let refusal = tokio::time::timeout(FIRST_BYTES_TIMEOUT, refusal).await;
+    match refusal {
+        Ok(None) => serve(server, reader, writer, from, slot).await,
+        Ok(Some(reason)) => tracing::warn!(from, reason, "refused a connection at a peer URL"),
+        Err(_) => tracing::debug!(from, "a peer connection sent nothing in time"),
     }
 }

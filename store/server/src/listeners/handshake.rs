@@ -91,6 +91,7 @@ impl Security {
                 let accepted = Box::pin(tls.accept(socket, from)).await?;
                 Ok(ClientStream::Secure(Box::new(accepted)))
             }
+            None if first == TLS_HANDSHAKE => Err(Box::pin(socket.refuse_tls()).await.into()),
             _ => {
                 wait_for_preface(&socket, timeouts).await?;
                 Ok(ClientStream::Plain(socket))

@@ -1,7 +1,9 @@
 //! Tests the addresses on which members listen, and the addresses that they advertise.
 
 mod idle;
+mod key_files;
 mod scenario;
+mod wrong_port;
 
 use std::path::Path;
 
@@ -24,6 +26,8 @@ pub fn cases() -> Vec<Case> {
         case_for_both("unix sockets for clients", unix_clients),
         case_for_both("unix sockets for peers", unix_members),
         case_for_both("idle connections do not block others", idle::run),
+        case("listeners: wrong port or protocol", wrong_port::run),
+        case("listeners: unusable keys and certificates", key_files::run),
     ]
 }
 

@@ -165,8 +165,9 @@ async fn is_refused(cluster: &TlsCluster, listener: &Listener, attempt: &Attempt
             stream.write_all(bytes).await?;
             let mut response = Vec::new();
             let read = stream.read_to_end(&mut response).await;
-            // The server may send at most an alert: a record of type 21.
-            return Ok(read.is_err() || response.first().is_none_or(|kind| *kind == 21));
+            // The server may send at most an alert, which is a record of type 21, or an HTTP error.
+            let is_alert = response.first().is_none_or(|kind| *kind == 21);
+            return Ok(read.is_err() || is_alert || response.starts_with(b"HTTP/1.1 400 "));
         }
     };
     // In TLS 1.3 the client's handshake ends before the server has verified the certificate. So if the
