@@ -1,7 +1,8 @@
 //! Describes log records as text, for `mainstay inspect` of a stopped member. Shows keys, but no
-//! values or passwords.
+//! values or passwords. Also decodes the records for a backup of such a member.
 
 use bytes::Bytes;
+use mainstay_apply::{CommittedEntry, EntryPayload};
 use mainstay_proto::entry::{self, command::Body};
 use mainstay_proto::peer;
 use prost::Message;
@@ -26,6 +27,26 @@ pub fn entry(kind: u8, payload: Bytes) -> String {
 /// True if an entry of this kind contains the members.
 pub fn is_membership(kind: u8) -> bool {
     kind == KIND_MEMBERSHIP
+}
+
+/// The entry in the form that apply takes; `None` if its kind is unknown.
+pub fn to_apply(entry: mainstay_wal::Entry) -> Option<CommittedEntry> {
+    let payload = match entry.kind {
+        KIND_BLANK => EntryPayload::Blank,
+        KIND_COMMAND => EntryPayload::Command(entry.payload),
+        KIND_MEMBERSHIP => EntryPayload::Membership(entry.payload),
+        _ => return None,
+    };
+    Some(CommittedEntry {
+        term: entry.id.term,
+        index: entry.id.index,
+        payload,
+    })
+}
+
+/// The index in a committed hint; `None` if the hint is invalid.
+pub fn committed_index(payload: Bytes) -> Option<u64> {
+    peer::LogId::decode(payload).ok().map(|id| id.index)
 }
 
 pub fn vote(payload: Bytes) -> String {

@@ -123,7 +123,7 @@ fn io_error(path: &Path) -> impl Fn(io::Error) -> DataDirError {
 }
 
 /// File in the member's directory with the path of the log directory, if `--wal-dir` is set.
-const LOG_DIR_FILE: &str = "wal-dir";
+pub const LOG_DIR_FILE: &str = "wal-dir";
 
 /// Fails if the log of this member is in another directory than `wal`. Otherwise the member would start with
 /// an empty log in `wal`, and would lose its votes and acknowledged writes.

@@ -8,9 +8,11 @@ mod connect;
 mod import;
 mod inspect;
 pub mod new_dir;
+mod replay;
 pub mod restore;
 mod save;
 mod status;
+mod stopped;
 
 use std::ffi::OsStr;
 
@@ -47,7 +49,7 @@ enum Command {
 
 #[derive(Debug, Subcommand)]
 enum Snapshot {
-    /// Gets a backup from a member and stores it in a file.
+    /// Stores a backup in a file: from a running member, or from the directory of a stopped one.
     Save(save::Arguments),
     /// Shows the hash, revision and size of a backup.
     Status(status::Arguments),

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use mainstay_mvcc::Options;
 use mainstay_raft::{Identity, ImportedLog, identity};
-use mainstay_snapshot::{EtcdMigration, origin};
+use mainstay_snapshot::{EtcdMigration, origin, v2_warning};
 use mainstay_wal::Wal;
 use rustix::fs::{
     AtFlags, CWD, FlockOperation, RenameFlags, StatxFlags, flock, renameat_with, statx,
@@ -171,6 +171,9 @@ impl Dirs {
         };
         tracing::info!(database = path_for_error(), "importing the data of etcd");
         let migration = EtcdMigration::read(&database, &etcd_log).with_context(path_for_error)?;
+        if let Some(warning) = v2_warning(&self.member.join(ETCD_SNAP), &etcd_log) {
+            tracing::warn!("{warning}");
+        }
         create_private(&self.importing).with_context(|| self.cannot_replace_message())?;
         let store = self.importing.join(STORE);
         let imported = migration.import(database.try_clone()?, &Options::new(&store));

@@ -101,6 +101,34 @@ struct Snapshot {
 pub fn read_log_tail(dir: &Path, after: u64) -> Result<LogTail, Error> {
     let mut tail = LogTail::default();
     let mut bytes = 0;
+    for_each_record(dir, |record, path| {
+        let damaged = |error| Error::damaged(format!("{}: {error}", path.display()));
+        bytes += tail.process(record, after, damaged)?;
+        if bytes > TAIL_BYTES_MAX {
+            return Err(Error::Unsupported(
+                "its log has more than 1 GiB of entries that are not in its database".to_owned(),
+            ));
+        }
+        Ok(())
+    })?;
+    Ok(tail)
+}
+
+/// Visits the entries of the log in the order in which they were written, also replaced ones.
+pub(crate) fn for_each_entry(dir: &Path, mut visit: impl FnMut(LogEntry)) -> Result<(), Error> {
+    for_each_record(dir, |record, path| {
+        let damaged = |error| Error::damaged(format!("{}: {error}", path.display()));
+        if record.kind == ENTRY {
+            visit(LogEntry::decode(record.data).map_err(damaged)?);
+        }
+        Ok(())
+    })
+}
+
+fn for_each_record(
+    dir: &Path,
+    mut visit: impl FnMut(Record, &Path) -> Result<(), Error>,
+) -> Result<(), Error> {
     let mut checksum = 0;
     let files = files(dir)?;
     let last_file = files.len().saturating_sub(1);
@@ -119,17 +147,10 @@ pub fn read_log_tail(dir: &Path, after: u64) -> Result<LogTail, Error> {
                 Err(_) if at == last_file && record.has_empty_sector() => break,
                 Err(reason) => return Err(Error::damaged(format!("{name}: {reason}"))),
             };
-            let damaged = |error| Error::damaged(format!("{name}: {error}"));
-            bytes += tail.process(record, after, damaged)?;
-            if bytes > TAIL_BYTES_MAX {
-                return Err(Error::Unsupported(
-                    "its log has more than 1 GiB of entries that are not in its database"
-                        .to_owned(),
-                ));
-            }
+            visit(record, path)?;
         }
     }
-    Ok(tail)
+    Ok(())
 }
 
 impl LogTail {

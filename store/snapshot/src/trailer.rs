@@ -64,6 +64,12 @@ pub fn verify(file: &File) -> Result<(), Error> {
     Ok(())
 }
 
+/// Adds the checksum to a database file that has none.
+pub fn append_in_place(file: &File) -> Result<(), Error> {
+    let bytes = file.metadata()?.len();
+    Ok(file.write_all_at(&sum(file, bytes)?, bytes)?)
+}
+
 /// SHA-256 of the first `length` bytes of a file.
 fn sum(file: &File, length: u64) -> Result<[u8; BYTES as usize], Error> {
     let mut hasher = Hasher::default();

@@ -6,7 +6,9 @@ mod discovery;
 mod intent;
 mod records;
 mod scenario;
+mod settings;
 mod steps;
+mod stopped;
 
 use std::path::Path;
 
@@ -34,6 +36,20 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         compared_case("joining without being added", 1, steps::not_added),
         compared_case("member moves to another address", 3, steps::address),
         compared_case("last member forms a new cluster", 3, steps::survivor),
+        case("settings: size and quota", settings::size_and_quota),
+        case(
+            "settings: no compaction at the start",
+            settings::no_compaction_at_start,
+        ),
+        case("settings: generous limits", settings::generous_limits),
+        case(
+            "stopped: backup from one of three members",
+            stopped::of_three_members,
+        ),
+        case(
+            "stopped: backup with a separate log directory",
+            stopped::with_separate_log,
+        ),
         case("intent: probes during a slow start", intent::slow_start),
         case(
             "intent: interrupted first start",

@@ -5,28 +5,18 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use mainstay_apply::{
-    AppliedPosition, Applier, ApplyOptions, CommittedEntry, EntryPayload, LogPosition, Waiters,
-    encode,
-};
-use mainstay_auth::Auth;
-use mainstay_lease::Leases;
+use mainstay_apply::{AppliedPosition, CommittedEntry, EntryPayload, LogPosition, encode};
 use mainstay_mvcc::{Options, Store};
-use mainstay_snapshot::{LogEntry, LogTail, Origin, origin, read_log_tail};
-use mainstay_watch::{HeaderIds, Hub};
+use mainstay_snapshot::{LogEntry, LogTail, Origin, origin, read_log_tail, v2_warning};
 use rustix::fs::{FlockOperation, flock};
 
 use super::NewCluster;
 use super::new_dir::NewDir;
+use super::replay::{self, NO_QUOTA};
 use super::restore::{open, report};
-
-/// etcd has already accepted the data, so no quota applies.
-const NO_QUOTA: i64 = -1;
 
 /// Number of entries that are applied in one batch.
 const BATCH_ENTRIES: usize = 256;
@@ -53,6 +43,9 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let log = arguments.from_wal_dir.clone();
     let log = log.unwrap_or_else(|| member_dir.join("wal"));
     let tail = read_log_tail(&log, origin.index).with_context(|| log.display().to_string())?;
+    if let Some(warning) = v2_warning(&member_dir.join("snap"), &log) {
+        eprintln!("warning: {warning}");
+    }
     let entries = committed_entries(&origin, tail);
     let dir = NewDir::begin(&arguments.cluster)?;
     let options = Options::new(dir.store());
@@ -100,32 +93,7 @@ fn committed_entries(origin: &Origin, mut tail: LogTail) -> Vec<LogEntry> {
 
 /// Applies the entries to the imported store, then flushes and returns the store.
 fn apply(options: &Options, entries: &[LogEntry]) -> Result<Store> {
-    let (store, writer) = Store::open(options.clone())?;
-    let hub_options =
-        mainstay_watch::Options::new(Arc::new(HeaderIds::default), mainstay_api::watch_reasons());
-    let hub = Hub::new(store.clone(), hub_options);
-    let now = Arc::new(|| Duration::ZERO);
-    let leases = Leases::new(mainstay_lease::Options::new(Duration::from_secs(1), now));
-    // No member has id 0, so no request waits for these entries.
-    let apply_options = ApplyOptions {
-        long_delete_keys: mainstay_apply::LONG_DELETE_KEYS,
-        member_id: 0,
-        quota_bytes: NO_QUOTA,
-    };
-    let auth = Auth::new(mainstay_auth::Options {
-        token_ttl: Duration::ZERO,
-        now: Arc::new(|| Duration::ZERO),
-    });
-    let (waiters, applier_store) = (Waiters::default(), store.clone());
-    let mut applier = Applier::open(
-        apply_options,
-        applier_store,
-        writer,
-        hub,
-        leases,
-        auth,
-        waiters,
-    )?;
+    let (store, mut applier) = replay::open(options)?;
     for chunk in entries.chunks(BATCH_ENTRIES) {
         let batch: Vec<CommittedEntry> = chunk.iter().map(convert).collect::<Result<_>>()?;
         applier.apply(&batch)?;

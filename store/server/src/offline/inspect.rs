@@ -97,10 +97,10 @@ impl<W: Write> Output<W> {
 
 /// Locks the member's directory and returns its path. The lock is held while the returned file is open. Fails if another
 /// process uses the directory.
-fn lock_member(directory: &Directory) -> Result<(PathBuf, Option<File>)> {
-    let member = directory.data_dir.join(MEMBER);
+pub fn lock_member(data_dir: &Path) -> Result<(PathBuf, Option<File>)> {
+    let member = data_dir.join(MEMBER);
     if !member.is_dir() {
-        bail!("{} contains no member", directory.data_dir.display());
+        bail!("{} contains no member", data_dir.display());
     }
     let path = member.join("lock");
     let Ok(file) = File::open(&path) else {
@@ -108,10 +108,7 @@ fn lock_member(directory: &Directory) -> Result<(PathBuf, Option<File>)> {
     };
     match flock(&file, FlockOperation::NonBlockingLockShared) {
         Ok(()) => Ok((member, Some(file))),
-        Err(_) => bail!(
-            "{} is in use: stop the member first",
-            directory.data_dir.display()
-        ),
+        Err(_) => bail!("{} is in use: stop the member first", data_dir.display()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `mainstay snapshot save`: gets a backup from a member.
+//! `mainstay snapshot save`: gets a backup from a running member, or from a stopped one (`stopped.rs`).
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -12,6 +12,7 @@ use mainstay_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use mainstay_snapshot::trailer;
 
 use super::connect::Server;
+use super::stopped::Stopped;
 use crate::data_dir;
 
 /// Timeout for the next message of the snapshot stream. It is long, because the member writes the whole backup to disk
@@ -24,17 +25,15 @@ pub struct Arguments {
     file: PathBuf,
     #[command(flatten)]
     server: Server,
+    #[command(flatten)]
+    stopped: Stopped,
 }
 
 pub fn run(arguments: &Arguments) -> Result<()> {
-    let server = &arguments.server;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
     let mut part = arguments.file.clone().into_os_string();
     part.push(".part");
     let part = PathBuf::from(part);
-    let saved = runtime.block_on(save(server, &part)).and_then(|version| {
+    let saved = write(arguments, &part).and_then(|version| {
         fs::rename(&part, &arguments.file)?;
         // Without this, a power cut could undo the rename.
         data_dir::sync_parent(&arguments.file)?;
@@ -50,6 +49,20 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         println!("Server version {version}");
     }
     warn_about_argon2id_users(&arguments.file)
+}
+
+/// Writes the backup into a new file. Returns the version of the server, if one was asked.
+fn write(arguments: &Arguments, part: &Path) -> Result<String> {
+    let Some(dir) = &arguments.stopped.data_dir else {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        return runtime
+            .enable_all()
+            .build()?
+            .block_on(save(&arguments.server, part));
+    };
+    let file = create_private(part).with_context(|| part.display().to_string())?;
+    arguments.stopped.save(dir, file, data_dir::parent(part))?;
+    Ok(String::new())
 }
 
 /// Warns about users that would be unable to log in if this backup were restored into etcd.

@@ -23,7 +23,7 @@ pub struct Db {
 }
 
 pub fn show<W: Write>(arguments: &Db, out: &mut Output<W>) -> Result<()> {
-    let (member, _lock) = lock_member(&arguments.directory)?;
+    let (member, _lock) = lock_member(&arguments.directory.data_dir)?;
     let Some(store) = open_store(&member, out)? else {
         return Ok(());
     };

@@ -17,7 +17,7 @@ pub struct Members {
 }
 
 pub fn show<W: Write>(arguments: &Members, out: &mut Output<W>) -> Result<()> {
-    let (member_dir, _lock) = lock_member(&arguments.log.directory)?;
+    let (member_dir, _lock) = lock_member(&arguments.log.directory.data_dir)?;
     match mainstay_raft::identity::load(&member_dir) {
         Ok(Some(saved)) => {
             let removed = if saved.removed {

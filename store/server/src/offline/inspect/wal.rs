@@ -22,7 +22,7 @@ pub struct Wal {
 }
 
 pub fn show<W: Write>(arguments: &Wal, out: &mut Output<W>) -> Result<()> {
-    let (member, _lock) = lock_member(&arguments.log.directory)?;
+    let (member, _lock) = lock_member(&arguments.log.directory.data_dir)?;
     let dir = arguments.log.dir(&member);
     let mut result = Ok(());
     mainstay_wal::inspect(&dir, |item| {

@@ -1,0 +1,161 @@
+//! `mainstay snapshot save --data-dir`: makes a backup from the directory of a stopped member.
+//!
+//! The newest writes of a member are only in its log. Opening the store or the log changes their
+//! files, so this module copies both, and applies the log to the copy of the store.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use mainstay_apply::CommittedEntry;
+use mainstay_mvcc::{Options, POINTER_FILE};
+use mainstay_raft::describe;
+use mainstay_snapshot::{Cancel, export, origin, trailer};
+use mainstay_wal::Wal;
+
+use super::inspect::lock_member;
+use super::replay;
+use crate::data_dir::{LOG_DIR_FILE, MODE, STORE, WAL};
+use crate::foreign_data::{ETCD_DB, ETCD_SNAP, is_own_segment};
+
+/// Entries are applied in batches of this size.
+const BATCH_BYTES: usize = 4 << 20;
+
+#[derive(Debug, Args)]
+pub struct Stopped {
+    /// Reads the data directory of a stopped member instead of asking a running one. Changes nothing
+    /// in the directory.
+    #[arg(long, conflicts_with = "endpoints")]
+    pub data_dir: Option<PathBuf>,
+    /// The member's log directory, if it was moved since the member stopped.
+    #[arg(long, requires = "data_dir")]
+    wal_dir: Option<PathBuf>,
+    /// Leaves out the log entries that the member has not recorded as committed. After a crash, these
+    /// can be writes that a client was told are done.
+    #[arg(long, requires = "data_dir")]
+    committed_only: bool,
+}
+
+impl Stopped {
+    /// Writes the backup with its checksum into `file`. The copies are made in `scratch_parent`.
+    pub fn save(&self, data_dir: &Path, file: File, scratch_parent: &Path) -> Result<()> {
+        let (member, _lock) = lock_member(data_dir)?;
+        let log_dir = self.log_dir(&member);
+        check_complete(&member, &log_dir)?;
+        let scratch = tempfile::Builder::new()
+            .prefix("mainstay-backup-")
+            .permissions(fs::Permissions::from_mode(MODE))
+            .tempdir_in(scratch_parent)
+            .with_context(|| scratch_parent.display().to_string())?;
+        let (store_copy, log_copy) = (scratch.path().join(STORE), scratch.path().join(WAL));
+        copy(&member.join(STORE), &store_copy, &|_| true)?;
+        copy(&log_dir, &log_copy, &is_own_segment)?;
+        let mut log_options = mainstay_wal::Options::new(log_copy);
+        (log_options.sync, log_options.zero_next_segment) = (false, false);
+        let wal = Wal::open(log_options).with_context(|| copy_of(&log_dir))?;
+        let opened = replay::open(&Options::new(store_copy));
+        let (store, mut applier) = opened.with_context(|| copy_of(&member.join(STORE)))?;
+
+        let log_end = wal.state().last.map_or(0, |last| last.index);
+        let applied = applier.applied().index();
+        let recorded = wal.state().committed.and_then(describe::committed_index);
+        let committed = recorded.unwrap_or(0).min(log_end).max(applied);
+        let last = if self.committed_only {
+            committed
+        } else {
+            log_end
+        };
+        loop {
+            let next = applier.applied().log.as_ref().map_or(0, |at| at.index + 1);
+            if next > last {
+                break;
+            }
+            applier.apply(&read_entries(&wal, next, last)?)?;
+        }
+        let file = export(&store, file, &Cancel::default())?;
+        trailer::append_in_place(&file)?;
+        file.sync_all()?;
+        // A single voter has committed every entry that is on its disk.
+        if last > committed && origin(file)?.voters > 1 {
+            eprintln!(
+                "note: the backup includes {} log entries that this member has not recorded as \
+                 committed, so that no acknowledged write is missing; --committed-only leaves them out",
+                last - committed
+            );
+        }
+        println!(
+            "Revision {}, log index {}",
+            store.revision(),
+            applier.applied().index()
+        );
+        Ok(())
+    }
+
+    fn log_dir(&self, member: &Path) -> PathBuf {
+        let recorded = || {
+            fs::read_to_string(member.join(LOG_DIR_FILE))
+                .ok()
+                .map(PathBuf::from)
+        };
+        let found = self.wal_dir.clone().or_else(recorded);
+        found.unwrap_or_else(|| member.join(WAL))
+    }
+}
+
+/// Reads some entries of `from..=last`, starting with `from`.
+fn read_entries(wal: &Wal, from: u64, last: u64) -> Result<Vec<CommittedEntry>> {
+    let entries = wal.read(from, last.saturating_add(1), BATCH_BYTES)?;
+    ensure!(
+        entries.first().is_some_and(|first| first.id.index == from),
+        "neither the store nor the log has entry {from}; is the store an older copy?"
+    );
+    let entries: Option<Vec<CommittedEntry>> =
+        entries.into_iter().map(describe::to_apply).collect();
+    entries.context("the log has an entry of an unknown kind; use the release that wrote it")
+}
+
+/// A missing store or log would open as an empty one, and the backup would silently lack data.
+fn check_complete(member: &Path, log_dir: &Path) -> Result<()> {
+    let etcd_database = member.join(ETCD_SNAP).join(ETCD_DB);
+    ensure!(
+        !etcd_database.exists(),
+        "this is a data directory of etcd: copy {} instead, or run `mainstay import`",
+        etcd_database.display()
+    );
+    let pointer = member.join(STORE).join(POINTER_FILE);
+    fs::metadata(&pointer).with_context(|| format!("no store: {}", pointer.display()))?;
+    let mut files = fs::read_dir(log_dir).into_iter().flatten().flatten();
+    ensure!(
+        files.any(|file| is_own_segment(&file.file_name().to_string_lossy())),
+        "{} has no log, so the newest writes would be missing; name its directory with --wal-dir",
+        log_dir.display()
+    );
+    Ok(())
+}
+
+fn copy_of(dir: &Path) -> String {
+    format!("the copy of {}", dir.display())
+}
+
+/// Copies a directory. The copies are writable even if the originals are not.
+fn copy(from: &Path, to: &Path, is_wanted: &dyn Fn(&str) -> bool) -> Result<()> {
+    let failed = |path: &Path| format!("cannot copy {} to {}", path.display(), to.display());
+    fs::create_dir(to).with_context(|| failed(from))?;
+    for entry in fs::read_dir(from).with_context(|| failed(from))? {
+        let name = entry.with_context(|| failed(from))?.file_name();
+        let (source, target) = (from.join(&name), to.join(&name));
+        if !is_wanted(&name.to_string_lossy()) || name == "lost+found" {
+            continue;
+        }
+        if source.is_dir() {
+            copy(&source, &target, is_wanted)?;
+        } else {
+            let copy_file = || io::copy(&mut File::open(&source)?, &mut File::create(&target)?);
+            copy_file().with_context(|| failed(&source))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,204 @@
+//! Finds the keys of etcd's v2 API in a data directory, so that an import can warn that it leaves
+//! them out. They are not in the database: etcd up to 3.5 keeps them in its `.snap` files and its log.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use bytes::Bytes;
+use prost::Message;
+use serde::Deserialize;
+
+use crate::Error;
+use crate::etcd_log::for_each_entry;
+
+/// The keys of clients are below this path. etcd keeps its members below `/0`.
+const KEYS: &str = "/1";
+
+/// A `.snap` file: a checksum and an encoded [`RaftSnapshot`].
+#[derive(Clone, PartialEq, Message)]
+struct SnapFile {
+    #[prost(message, tag = "2")]
+    snapshot: Option<RaftSnapshot>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct RaftSnapshot {
+    /// A [`Tree`] as JSON.
+    #[prost(bytes = "bytes", tag = "1")]
+    data: Bytes,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Tree {
+    root: Node,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Node {
+    path: String,
+    /// `None` for a key.
+    children: Option<std::collections::BTreeMap<String, Node>>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Request {
+    #[prost(string, tag = "2")]
+    method: String,
+    #[prost(string, tag = "3")]
+    path: String,
+    #[prost(bool, tag = "5")]
+    is_directory: bool,
+}
+
+/// etcd's `InternalRaftRequest`. A log has v2 requests with and without it.
+#[derive(Clone, PartialEq, Message)]
+struct Wrapped {
+    #[prost(message, tag = "2")]
+    v2: Option<Request>,
+}
+
+/// The warning for an import from these directories; `None` if they have no keys of the v2 API.
+pub fn v2_warning(snap_dir: &Path, log_dir: &Path) -> Option<String> {
+    const ADVICE: &str = "Mainstay has no v2 API. Read these keys from etcd with \
+        `ETCDCTL_API=2 etcdctl ls --recursive`, and write those that you need with the v3 API";
+    match keys(snap_dir, log_dir) {
+        Ok(keys) => keys.first().map(|first| {
+            let count = keys.len();
+            format!(
+                "keys of the v2 API are not imported: found {count}, such as {first:?}. {ADVICE}"
+            )
+        }),
+        Err(error) => Some(format!(
+            "keys of the v2 API are not imported, and the search for them failed: {error}"
+        )),
+    }
+}
+
+/// Conditions and TTLs are ignored, so the result can differ a little from what etcd would list.
+fn keys(snap_dir: &Path, log_dir: &Path) -> Result<BTreeSet<String>, Error> {
+    let mut keys = BTreeSet::new();
+    let paths = fs::read_dir(snap_dir)?.flatten().map(|entry| entry.path());
+    // A name consists of term and index with a fixed width, so the newest file has the last name.
+    let newest = paths
+        .filter(|path| path.extension().is_some_and(|it| it == "snap"))
+        .max();
+    if let Some(path) = newest {
+        let damaged = |error: String| Error::damaged(format!("{}: {error}", path.display()));
+        let file = SnapFile::decode(Bytes::from(fs::read(&path)?));
+        let file = file.map_err(|error| damaged(error.to_string()))?;
+        let json = file.snapshot.unwrap_or_default().data;
+        if !json.is_empty() {
+            let tree = serde_json::from_slice::<Tree>(&json);
+            add_keys(
+                &mut keys,
+                tree.map_err(|error| damaged(error.to_string()))?.root,
+            );
+        }
+    }
+    // Entries that the file already contains do no harm: the last request for a key decides.
+    for_each_entry(log_dir, |entry| {
+        if entry.kind == 0 {
+            apply(&mut keys, entry.data);
+        }
+    })?;
+    Ok(keys)
+}
+
+fn client_key(path: &str) -> Option<&str> {
+    path.strip_prefix(KEYS).filter(|key| key.starts_with('/'))
+}
+
+fn add_keys(keys: &mut BTreeSet<String>, node: Node) {
+    match node.children {
+        Some(children) => children
+            .into_values()
+            .for_each(|child| add_keys(keys, child)),
+        None => keys.extend(client_key(&node.path).map(str::to_owned)),
+    }
+}
+
+fn apply(keys: &mut BTreeSet<String>, entry: Bytes) {
+    let direct = Request::decode(entry.clone()).ok();
+    let direct = direct.filter(|request| !request.path.is_empty());
+    let request = direct.or_else(|| Wrapped::decode(entry).ok()?.v2);
+    let request = request.unwrap_or_default();
+    let Some(key) = client_key(&request.path) else {
+        return;
+    };
+    match request.method.as_str() {
+        "PUT" | "POST" if !request.is_directory => {
+            keys.insert(key.to_owned());
+        }
+        "DELETE" => {
+            keys.remove(key);
+            // `0` is the character after `/`.
+            let below = keys.range(format!("{key}/")..format!("{key}0"));
+            for below in below.cloned().collect::<Vec<_>>() {
+                keys.remove(&below);
+            }
+        }
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_come_from_the_newest_snap_file_without_the_members() {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |name: &str, children: &str| {
+            let json = format!(
+                r#"{{"Root":{{"Path":"/","Children":{{
+                "0":{{"Path":"/0","Children":{{"version":{{"Path":"/0/version","Children":null}}}}}},
+                "1":{{"Path":"/1","Children":{{{children}}}}}}}}},"CurrentIndex":7}}"#
+            );
+            let snapshot = Some(RaftSnapshot { data: json.into() });
+            fs::write(dir.path().join(name), SnapFile { snapshot }.encode_to_vec()).unwrap();
+            v2_warning(dir.path(), dir.path())
+        };
+        assert_eq!(write("01-01.snap", ""), None);
+        let flannel = r#""a":{"Path":"/1/a","Children":{"b":{"Path":"/1/a/b","Children":null}}}"#;
+        let warning = write("01-02.snap", flannel).unwrap();
+        assert!(warning.contains(r#"found 1, such as "/a/b""#), "{warning}");
+        assert_eq!(write("02-03.snap", ""), None);
+        assert!(
+            write("02-04.snap", "x")
+                .unwrap()
+                .contains("search for them failed")
+        );
+    }
+
+    #[test]
+    fn requests_of_the_log_add_and_remove_keys() {
+        let mut keys = BTreeSet::new();
+        for (method, path, is_wrapped) in [
+            ("PUT", "/0/members/1/attributes", false),
+            ("PUT", "/1/a/b", false),
+            ("PUT", "/1/ab", true),
+            ("POST", "/1/queue", false),
+            ("QGET", "/1/read", false),
+            ("DELETE", "/1/a", false),
+        ] {
+            let (method, path) = (method.to_owned(), path.to_owned());
+            let request = Request {
+                method,
+                path,
+                is_directory: false,
+            };
+            let entry = if is_wrapped {
+                Wrapped { v2: Some(request) }.encode_to_vec()
+            } else {
+                request.encode_to_vec()
+            };
+            apply(&mut keys, entry.into());
+        }
+        // A put of the v3 API.
+        apply(&mut keys, Bytes::from_static(b"\x08\x09\x22\x03\x0a\x01k"));
+        assert_eq!(Vec::from_iter(keys), ["/ab", "/queue"]);
+    }
+}
