@@ -12,6 +12,8 @@ use crate::{Error, links};
 /// The file with the name of the current database. Every store has one. It is replaced atomically by a rename.
 pub const POINTER: &str = "CURRENT_DB";
 const POINTER_NEW: &str = "CURRENT_DB.new";
+/// RocksDB's own pointer file, in the directory of a database.
+pub(crate) const ROCKSDB_POINTER: &str = "CURRENT";
 const DATABASE: &str = "db-";
 /// Extensions of a database's index checkpoint, and of one that is being written.
 pub(crate) const INDEX: &str = "index";
@@ -22,18 +24,12 @@ const POINTER_BYTES_MAX: u64 = 64;
 /// Returns the path of the current database, after creating the first one if the directory is
 /// empty. Removes all other databases: replaced ones, and those whose installation was interrupted.
 pub(crate) fn open_current(dir: &Path) -> Result<PathBuf, Error> {
-    fs::create_dir_all(dir)?;
-    let number = match current(dir)? {
-        Some(number) => number,
+    let database = match existing(dir)? {
+        Some(database) => database,
         None => create_first(dir)?,
     };
-    let database = database_path(dir, number);
-    if !database.is_dir() {
-        return Err(Error::corrupt(format!(
-            "{POINTER} names {}, which does not exist",
-            name(number)
-        )));
-    }
+    let number = current(dir)?;
+    let is_other = |file_number: Option<u64>| file_number.is_some() && file_number != number;
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let path = entry.path();
@@ -42,8 +38,8 @@ pub(crate) fn open_current(dir: &Path) -> Result<PathBuf, Error> {
             .and_then(|stem| stem.to_str())
             .and_then(parse);
         let result = match path.extension().and_then(|extension| extension.to_str()) {
-            None if file_number.is_some_and(|n| n != number) => fs::remove_dir_all(&path),
-            Some(INDEX) if file_number.is_some_and(|n| n != number) => fs::remove_file(&path),
+            None if is_other(file_number) => fs::remove_dir_all(&path),
+            Some(INDEX) if is_other(file_number) => fs::remove_file(&path),
             Some(INDEX_NEW) if file_number.is_some() => fs::remove_file(&path),
             _ => Ok(()),
         };
@@ -104,19 +100,44 @@ pub(crate) fn remove(database: &Path) {
     }
 }
 
-fn create_first(dir: &Path) -> Result<u64, Error> {
+fn create_first(dir: &Path) -> Result<PathBuf, Error> {
     let database = database_path(dir, 1);
-    // RocksDB's file `CURRENT` shows that this database has been opened before. So the pointer file was lost.
-    if database.join("CURRENT").exists() {
-        return Err(Error::corrupt(format!(
-            "{} exists but {POINTER} does not",
-            name(1)
-        )));
-    }
     fs::create_dir_all(&database)?;
     sync_dir(dir)?;
     set_current(dir, 1)?;
-    Ok(1)
+    Ok(database)
+}
+
+/// Returns the path of the current database; `None` if the directory has never had one. Changes
+/// nothing.
+pub(crate) fn existing(dir: &Path) -> Result<Option<PathBuf>, Error> {
+    if let Some(number) = current(dir)? {
+        let database = database_path(dir, number);
+        if !database.is_dir() {
+            let name = name(number);
+            return Err(Error::corrupt(format!(
+                "{POINTER} names {name}, which does not exist"
+            )));
+        }
+        return Ok(Some(database));
+    }
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        // A database gets its first file after the pointer file was written. So that file was lost.
+        if let Some(number) = entry.file_name().to_str().and_then(parse)
+            && fs::read_dir(entry.path())?.next().is_some()
+        {
+            let name = name(number);
+            return Err(Error::corrupt(format!(
+                "{name} exists but {POINTER} does not"
+            )));
+        }
+    }
+    Ok(None)
 }
 
 pub(crate) fn current(dir: &Path) -> Result<Option<u64>, Error> {
@@ -129,8 +150,8 @@ pub(crate) fn current(dir: &Path) -> Result<Option<u64>, Error> {
         }
         Ok(_) => {}
     }
-    let text = fs::read_to_string(&path)?;
-    match parse(text.trim_end()) {
+    let text = fs::read(&path)?;
+    match parse(String::from_utf8_lossy(&text).trim_end()) {
         Some(number) => Ok(Some(number)),
         None => Err(Error::corrupt(format!("{POINTER} names no database"))),
     }

@@ -16,6 +16,11 @@ pub enum Error {
     /// A record is missing or cannot be decoded, or files are damaged.
     #[error("store is corrupt: {what}")]
     Corrupt { what: String },
+    /// A newer release has written the store or the snapshot.
+    #[error(
+        "a newer release wrote this store: it has format {found}, this program reads format {supported}"
+    )]
+    NewerFormat { found: u8, supported: u8 },
     /// An earlier commit or background work failed. What reached the disk is unknown until the
     /// store is opened again.
     #[error(

@@ -12,6 +12,7 @@
 mod accounting;
 mod backend_row;
 mod batch;
+mod check;
 mod compaction;
 #[cfg(test)]
 mod compaction_tests;
@@ -43,6 +44,7 @@ mod store;
 mod varint;
 
 pub use batch::{Batch, Writer};
+pub use check::{CheckedStore, check};
 pub use directory::POINTER as POINTER_FILE;
 pub use error::Error;
 pub use frozen_store::FrozenStore;

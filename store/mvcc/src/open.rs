@@ -26,6 +26,7 @@ use crate::{
 };
 
 pub(crate) fn open(options: Options) -> Result<(Store, Writer), Error> {
+    crate::check(&options.dir)?;
     let database = directory::open_current(&options.dir)?;
     open_database(options, database)
 }

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use crate::{
     Error, Options, Store, Writer,
+    check::check_format,
     db::Db,
     directory,
     open::open_database,
@@ -99,7 +100,7 @@ impl ReceivedSnapshot {
     ) -> Result<ReceivedSnapshot, Error> {
         verify_files(received, info)?;
         // The checksums above also match if the sender's files were already damaged.
-        drop(open_verified(received)?);
+        check_format(&open_verified(received)?)?;
         directory::sync_dir(received)?;
         let dir = options.dir.clone();
         let number = directory::adopt(&dir, received)?;
