@@ -387,8 +387,6 @@ fn probes(responses: &BTreeMap<u32, MemberResponses>, objects: &Objects) -> BTre
             id: info.map_or(0, |info| info.id),
             role: role.to_owned(),
             term: info.map_or(0, |info| info.term),
-            ready: unready_reason.is_none(),
-            reason: unready_reason.clone(),
             log: info.and_then(|info| info.log).map(|log| LogEnd {
                 term: log.term,
                 index: log.index,
@@ -400,6 +398,7 @@ fn probes(responses: &BTreeMap<u32, MemberResponses>, objects: &Objects) -> BTre
                     incarnation: info.incarnation?,
                 })
             }),
+            ..Probe::of_readiness(unready_reason.as_deref())
         };
         probes.insert(*ordinal, probe);
     }

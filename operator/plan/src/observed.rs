@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
-use mainstay_intent::reason;
+use mainstay_intent::reason::{self, Code};
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::{MainstayClusterSpec, MainstayClusterStatus};
 
@@ -263,6 +263,8 @@ pub struct Probe {
     pub ready: bool,
     /// The reason that `/readyz` gives for not being ready.
     pub reason: Option<String>,
+    /// What that reason means for the operator.
+    pub code: Option<Code>,
     /// The last entry in the log on its disk. Only members with the intent `hold` report it.
     pub log: Option<LogEnd>,
     /// The size of its disk, if it reports one.
@@ -304,40 +306,50 @@ pub struct LogEnd {
 pub const NO_SPACE: &str = "No space left on device";
 
 impl Probe {
-    /// The member does not join the cluster because its intent is `hold`.
-    pub fn is_held(&self) -> bool {
-        self.has_reason(reason::HELD)
+    /// The fields that come from `/readyz`. `body` is its response if the member is not ready.
+    pub fn of_readiness(body: Option<&str>) -> Probe {
+        Probe {
+            ready: body.is_none(),
+            reason: body.map(|body| reason::without_code(body).to_owned()),
+            code: body.and_then(Code::of_response),
+            ..Probe::default()
+        }
     }
 
-    /// The data directory is empty, but the cluster already knows this member.
+    /// The member does not join the cluster because its intent is `hold`.
+    pub fn is_held(&self) -> bool {
+        self.has_code(Code::Held)
+    }
+
+    /// The data directory is empty or incomplete, but the cluster already knows this member.
     pub fn has_lost_its_data(&self) -> bool {
-        self.has_reason(reason::DATA_LOST)
+        self.has_code(Code::DataLost)
     }
 
     /// The data belongs to a member that was removed from the cluster.
     pub fn was_removed(&self) -> bool {
-        self.has_reason(reason::REMOVED)
+        self.has_code(Code::Removed)
     }
 
     /// The data directory is empty, and the member tries to join a cluster. If it was a voter before, it has lost its
     /// data.
     pub fn looks_for_a_cluster(&self) -> bool {
-        self.has_reason(reason::NO_CLUSTER_FOUND) || self.has_reason(reason::MEMBERS_DIFFER)
+        self.has_code(Code::NoClusterFound) || self.has_code(Code::MembersDiffer)
     }
 
     /// The snapshot that the member should restore is missing or damaged.
     pub fn cannot_restore(&self) -> bool {
-        self.has_reason(reason::CANNOT_RESTORE)
+        self.has_code(Code::CannotRestore)
     }
 
     /// The volume is too small to hold both the snapshot file and the restored data.
     pub fn lacks_space_to_restore(&self) -> bool {
-        self.cannot_restore() && self.has_reason(NO_SPACE)
+        let reason = self.reason.as_deref();
+        self.cannot_restore() && reason.is_some_and(|reason| reason.contains(NO_SPACE))
     }
 
-    fn has_reason(&self, text: &str) -> bool {
-        let reason = self.reason.as_deref();
-        !self.ready && reason.is_some_and(|reason| reason.contains(text))
+    fn has_code(&self, code: Code) -> bool {
+        !self.ready && self.code == Some(code)
     }
 }
 

@@ -44,6 +44,15 @@ impl Intent {
         }
     }
 
+    /// Decides what to do with data of this incarnation that cannot be used. `reason` says why.
+    pub fn decide_after_loss(&self, incarnation: u64, reason: String) -> Decision {
+        match self.mode {
+            Mode::Hold => Decision::Wait(reason::HELD.to_owned()),
+            Mode::Join if self.incarnation > incarnation => Decision::StartOver,
+            _ => Decision::Wait(reason),
+        }
+    }
+
     fn decide_with_data(&self, saved: SavedData) -> Decision {
         let (in_intent, in_data) = (self.incarnation, saved.incarnation);
         let mismatch = self.cluster_mismatch(saved.cluster_id);

@@ -219,7 +219,6 @@ impl World {
                 role: "none".to_owned(),
                 term: 0,
                 ready: pod.ready,
-                reason: pod.reason.clone(),
                 log: data.filter(|_| !self.hides_logs).map(|data| LogEnd {
                     term: 1,
                     index: data.applied,
@@ -232,6 +231,7 @@ impl World {
                     cluster: data.cluster,
                     incarnation: data.incarnation,
                 }),
+                ..Probe::of_readiness(pod.reason.as_deref())
             };
             (*ordinal, probe)
         })
