@@ -201,13 +201,6 @@ impl Compactor {
             .copied()
     }
 
-    /// The hashes of the last compactions, newest first.
-    pub fn hashes(&self) -> Vec<HashKv> {
-        let mut hashes: Vec<HashKv> = self.work.lock().hashes.iter().copied().collect();
-        hashes.sort_by_key(|hash| std::cmp::Reverse(hash.hash_revision));
-        hashes
-    }
-
     fn next_task(&self) -> Option<Task> {
         let mut work = self.work.lock();
         loop {

@@ -7,6 +7,8 @@
 //! the requested revision. A tombstone at the compact revision never counts. So the hash does not depend
 //! on how far the removal of compacted records has progressed.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use crate::{
     Error,
     backend_row::BackendRow,
@@ -34,12 +36,24 @@ pub(crate) fn hash_kv(inner: &Inner, revision: i64) -> Result<HashKv, Error> {
     if let Some(hash) = inner.compactor.hash_of(revision) {
         return Ok(hash);
     }
+    compute(inner, revision, None)
+}
+
+pub(crate) fn hash_kv_at(inner: &Inner, revision: i64, compact: i64) -> Result<HashKv, Error> {
+    match inner.compactor.hash_of(revision) {
+        Some(hash) if hash.compact_revision == compact => Ok(hash),
+        _ => compute(inner, revision, Some(compact)),
+    }
+}
+
+fn compute(inner: &Inner, revision: i64, required_compact: Option<i64>) -> Result<HashKv, Error> {
     let _guard = inner.compactor.block_removal();
     let (current, compact_revision) = {
         let shared = inner.shared.read();
         (shared.revision, shared.compact)
     };
-    if revision > 0 && revision < compact_revision {
+    let has_other_compact = required_compact.is_some_and(|required| required != compact_revision);
+    if has_other_compact || (revision > 0 && revision < compact_revision) {
         return Err(Error::Compacted);
     }
     if revision > current {
@@ -90,6 +104,7 @@ fn digest(inner: &Inner, main: i64, compact: i64, survivors: &[Revision]) -> Res
         .records_uncached(Revision::default(), Revision::last_of(main))
     {
         let record = record?;
+        inner.hash_progress.fetch_add(1, Relaxed);
         if record.revision.main <= compact {
             while survivors.next_if(|r| **r < record.revision).is_some() {}
             if survivors.peek() != Some(&&record.revision) {
@@ -119,6 +134,7 @@ fn find_survivors(inner: &Inner, main: i64, compact: i64) -> Result<Option<Vec<R
     };
     Reader { inner, batch: None }.scan(&all, main, usize::MAX, |hit| {
         has_keys = true;
+        inner.hash_progress.fetch_add(1, Relaxed);
         if hit.latest.main <= compact {
             revisions.push(hit.latest.revision());
         }

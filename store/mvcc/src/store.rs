@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicI64, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
         mpsc::Sender,
     },
     thread::JoinHandle,
@@ -128,6 +128,8 @@ pub(crate) struct Inner {
     pub shared: RwLock<Shared>,
     pub compactor: Compactor,
     pub counters: Counters,
+    /// Number of keys and records that were read for hashes.
+    pub hash_progress: AtomicU64,
     revision: AtomicI64,
     compact: AtomicI64,
     logical_bytes: AtomicI64,
@@ -143,6 +145,7 @@ impl Inner {
             compact: AtomicI64::new(shared.compact),
             logical_bytes: AtomicI64::new(logical_bytes),
             counters: Counters::default(),
+            hash_progress: AtomicU64::new(0),
             retired: AtomicBool::new(false),
             compactor,
             db,
@@ -297,9 +300,21 @@ impl Store {
         hash::hash_kv(self.inner(), revision)
     }
 
-    /// HashKV of the last few compact revisions since the store was opened, newest first.
-    pub fn compaction_hashes(&self) -> Vec<HashKv> {
-        self.inner().compactor.hashes()
+    /// HashKV of a revision while the store is compacted to `compact_revision`. Only such hashes can
+    /// be compared between members. Errors: `Compacted` if the store has another compact revision
+    /// and has not kept this hash; `FutureRevision`.
+    pub fn hash_kv_at(&self, revision: i64, compact_revision: i64) -> Result<HashKv, Error> {
+        hash::hash_kv_at(self.inner(), revision, compact_revision)
+    }
+
+    /// The HashKV that the compaction to this revision has computed, if the store still has it.
+    pub fn compaction_hash(&self, revision: i64) -> Option<HashKv> {
+        self.inner().compactor.hash_of(revision)
+    }
+
+    /// A number that grows as long as a HashKV is being computed.
+    pub fn hash_progress(&self) -> u64 {
+        self.inner().hash_progress.load(Ordering::Relaxed)
     }
 
     /// CRC-32C of all rows of the store. Members with the same keys can have different hashes.

@@ -244,6 +244,8 @@ impl Consensus {
                 members: self.members,
                 peers: self.peers.clone(),
                 hasher: self.hasher,
+                counts: Default::default(),
+                checked_compaction: Default::default(),
                 applied_state: self.applied_state.clone(),
             },
             raft: self.raft,

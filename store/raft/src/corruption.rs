@@ -1,85 +1,36 @@
 //! Checks that all members have the same data: each member hashes its keys at one revision, and the
-//! hashes are compared. This module only reports the result.
+//! hashes are compared. This module only reports and counts the result.
 //!
-//! A member that does not respond, is behind, or has compacted to another revision cannot be
-//! compared and is left out.
+//! A large store needs long for its hash. So all members begin at the same time, before the next
+//! compaction can make their hashes incomparable, and each has time as long as it makes progress.
+//! The result names every member that could not be compared, and why.
 
 mod comparison;
+mod counts;
+mod hasher;
+mod progress;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::join_all;
 use mainstay_apply::AppliedState;
-use mainstay_mvcc::HashKv;
-use mainstay_proto::peer;
-use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use mainstay_proto::peer::{HashRequest, HashResponse};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
 
 use crate::membership::Members;
 use crate::peer::frame::MessageKind;
 use crate::peers::Peers;
-pub use comparison::{HashComparison, MemberHash};
+pub use comparison::{HashComparison, HashError, MemberHash};
+use counts::{CheckCounts, CheckKind};
+pub use hasher::KeyHasher;
+use progress::{STALL_MAX, wait_for_hash};
 
-/// Timeout of a hash request to another member. That member must read its whole store to answer.
-const HASH_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a member that is behind waits for the requested revision.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
-
-#[derive(Debug, thiserror::Error)]
-pub enum HashError {
-    #[error("cannot hash the store: {0}")]
-    Store(#[from] mainstay_mvcc::Error),
-    #[error("hashing the store was interrupted")]
-    Interrupted,
-}
-
-/// Hashes the keys of this member, one request at a time, on a blocking thread.
-pub struct KeyHasher {
-    applied_state: AppliedState,
-    permit: Arc<Semaphore>,
-}
-
-impl KeyHasher {
-    pub fn new(applied_state: AppliedState) -> KeyHasher {
-        KeyHasher {
-            applied_state,
-            permit: Arc::new(Semaphore::new(1)),
-        }
-    }
-
-    /// Returns the hash at a revision (0 is the latest) and the store's current revision.
-    async fn hash(&self, revision: i64) -> Result<(HashKv, i64), HashError> {
-        let permit = self.permit.clone().acquire_owned().await;
-        let permit = permit.map_err(|_| HashError::Interrupted)?;
-        let store = self.applied_state.store();
-        let hashing = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
-            let hash = store.hash_kv(revision)?;
-            Ok((hash, store.revision()))
-        });
-        hashing.await.map_err(|_| HashError::Interrupted)?
-    }
-
-    /// Responds to the hash request of another member.
-    pub async fn handle(&self, request: peer::HashRequest) -> peer::HashResponse {
-        let catch_up = self.applied_state.wait_applied(request.applied_index);
-        if timeout(CATCH_UP_TIMEOUT, catch_up).await.is_err() {
-            return peer::HashResponse::default();
-        }
-        match self.hash(request.revision).await {
-            Ok((hash, revision)) => peer::HashResponse {
-                hashed: true,
-                hash: hash.hash,
-                compact_revision: hash.compact_revision,
-                revision,
-            },
-            Err(error) => {
-                tracing::debug!(%error, "cannot hash the store for another member");
-                peer::HashResponse::default()
-            }
-        }
-    }
-}
+/// A member of a release without progress reports responds only when its hash is complete. It may
+/// take this many times as long as this member, in addition to [`STALL_MAX`].
+const SLOWNESS_MAX: u32 = 10;
 
 /// Compares the data of this member with all others.
 pub struct CorruptionChecker {
@@ -87,59 +38,145 @@ pub struct CorruptionChecker {
     pub peers: Arc<Peers>,
     pub hasher: Arc<KeyHasher>,
     pub applied_state: AppliedState,
+    pub counts: CheckCounts,
+    pub checked_compaction: Mutex<CheckedCompaction>,
+}
+
+/// What [`CorruptionChecker::check_compaction`] remembers between calls.
+#[derive(Clone, Debug, Default)]
+pub struct CheckedCompaction {
+    revision: i64,
+    /// The members that could not be compared.
+    skipped: Vec<u64>,
 }
 
 impl CorruptionChecker {
+    pub async fn check_at_start(&self) -> HashComparison {
+        self.report(CheckKind::Initial, self.compare_latest().await)
+    }
+
+    pub async fn check_periodically(&self) -> HashComparison {
+        self.report(CheckKind::Periodic, self.compare_latest().await)
+    }
+
     /// Compares the keys at the latest revision.
-    pub async fn compare_latest(&self) -> Result<HashComparison, HashError> {
-        let applied_index = self.applied_state.applied_index();
-        let (local_hash, _) = self.hasher.hash(0).await?;
-        Ok(self.compare(local_hash, applied_index).await)
-    }
-
-    /// Compares the hashes that the store has kept from recent compactions, newest first, but only
-    /// for revisions above `checked_revision`. Stops at the first comparison that is conclusive.
-    pub async fn compare_compactions(&self, checked_revision: i64) -> Option<HashComparison> {
-        let hashes = self.applied_state.store().compaction_hashes();
-        let mut last = None;
-        for local_hash in hashes
-            .into_iter()
-            .filter(|hash| hash.hash_revision > checked_revision)
-        {
-            let comparison = self.compare(local_hash, 0).await;
-            let is_conclusive = comparison.is_conclusive();
-            last = Some(comparison);
-            if is_conclusive {
-                break;
-            }
+    async fn compare_latest(&self) -> HashComparison {
+        let request = self.request_latest();
+        let first = self.compare(request).await;
+        if !first.lacks_revision() {
+            return first;
         }
-        last
+        let again = self.request_latest();
+        let second = if again.compact_revision == request.compact_revision {
+            // If the latest revision is compacted, older releases return the hash of that compaction.
+            self.request_kept(request.revision)
+        } else {
+            // The compaction may have reached some members before they began.
+            Some(again)
+        };
+        match second {
+            Some(second) => first.or_better(self.compare(second).await),
+            None => first,
+        }
     }
 
-    async fn compare(&self, local_hash: HashKv, applied_index: u64) -> HashComparison {
-        let others = self.members.others();
-        let requests = others.iter().map(|(member, node)| {
+    /// Compares the members once after each compaction, and again if a member was left out. Returns
+    /// `None` if there is nothing new to compare.
+    ///
+    /// The hashes that the compaction has computed cost nothing. But a store has no such hash if it
+    /// is very large, was restarted, or came from a snapshot. Then the latest revision is compared.
+    pub async fn check_compaction(&self) -> Option<HashComparison> {
+        let last = self.checked_compaction.lock().clone();
+        let revision = self.applied_state.store().compact_revision();
+        let can_retry = self.members.others().iter().any(|(member, node)| {
             let client = self.peers.client(*member, node);
-            let request = peer::HashRequest {
-                revision: local_hash.hash_revision,
-                applied_index,
-            };
-            async move {
-                let response: Result<peer::HashResponse, _> =
-                    client.call(MessageKind::Hash, &request, HASH_TIMEOUT).await;
-                let comparable = response.ok().filter(|response| {
-                    response.hashed && response.compact_revision == local_hash.compact_revision
-                });
-                (*member, comparable.map(|response| response.hash))
-            }
+            last.skipped.contains(member) && !client.target().reachability.is_unreachable()
         });
-        let responses = futures::future::join_all(requests).await;
-        let own_hash = (self.members.own_id(), Some(local_hash.hash));
-        let hashes = std::iter::once(own_hash).chain(responses);
+        let must_retry = can_retry || last.skipped.contains(&self.members.own_id());
+        if revision <= 0 || (revision == last.revision && !must_retry) {
+            return None;
+        }
+        let found = match self.request_kept(revision) {
+            Some(request) => match self.compare(request).await {
+                kept if kept.lacks_revision() => kept.or_better(self.compare_latest().await),
+                kept => kept,
+            },
+            None => self.compare_latest().await,
+        };
+        let skipped = found.skipped().map(|(member, _)| member).collect();
+        *self.checked_compaction.lock() = CheckedCompaction { revision, skipped };
+        Some(self.report(CheckKind::Compaction, found))
+    }
+
+    /// Counts a check, and logs what it could not compare.
+    fn report(&self, kind: CheckKind, found: HashComparison) -> HashComparison {
+        self.counts.add(kind, &found);
+        let (check, revision) = (kind.label(), found.revision);
+        for (member, skip) in found.skipped() {
+            tracing::warn!(
+                check,
+                revision,
+                member = format!("{member:x}"),
+                reason = skip.to_string(),
+                "the corruption check could not compare a member"
+            );
+        }
+        if !found.has_run() {
+            tracing::warn!(
+                check,
+                revision,
+                "the corruption check did not run: too few members returned a hash"
+            );
+        }
+        found
+    }
+
+    fn request_latest(&self) -> HashRequest {
+        let stats = self.applied_state.store().stats();
+        HashRequest {
+            revision: stats.revision,
+            applied_index: self.applied_state.applied_index(),
+            compact_revision: Some(stats.compact_revision),
+        }
+    }
+
+    /// The request for the hash that the compaction to `revision` has computed on this member.
+    fn request_kept(&self, revision: i64) -> Option<HashRequest> {
+        let kept = self.applied_state.store().compaction_hash(revision)?;
+        Some(HashRequest {
+            revision,
+            applied_index: self.applied_state.applied_index(),
+            compact_revision: Some(kept.compact_revision),
+        })
+    }
+
+    async fn compare(&self, request: HashRequest) -> HashComparison {
+        let began = Instant::now();
+        let own = wait_for_hash(request, || self.hasher.handle(request).map(Ok));
+        let own = own.map(|hash| (hash, began.elapsed())).shared();
+        let others = self.members.others();
+        let others = others.iter().map(|(member, node)| {
+            let (client, own) = (self.peers.client(*member, node), own.clone());
+            let ask = move || {
+                let (client, own) = (client.clone(), own.clone());
+                async move {
+                    let too_long = async { sleep(STALL_MAX + own.await.1 * SLOWNESS_MAX).await };
+                    let kind = MessageKind::Hash;
+                    let call =
+                        client.call_until::<HashResponse>(kind, &request, Duration::MAX, too_long);
+                    call.await.map_err(HashError::from)
+                }
+            };
+            let member = *member;
+            wait_for_hash(request, ask).map(move |hash| MemberHash { member, hash })
+        });
+        let ((hash, _), others) = tokio::join!(own.clone(), join_all(others));
+        let member = self.members.own_id();
         HashComparison {
-            revision: local_hash.hash_revision,
-            hashes: hashes
-                .map(|(member, hash)| MemberHash { member, hash })
+            revision: request.revision,
+            hashes: [MemberHash { member, hash }]
+                .into_iter()
+                .chain(others)
                 .collect(),
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
-use mainstay_raft::{HashComparison, Node};
+use mainstay_raft::{HashComparison, HashError, Node};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::settings::CorruptionChecks;
@@ -19,7 +19,12 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(7);
 /// Compares this member with the others that can be reached. Fails if this member has wrong data, or if
 /// the data differs and it is unknown which member is wrong.
 pub async fn check_at_start(node: &Node) -> Result<()> {
-    let found = node.corruption().compare_latest().await?;
+    let found = node.corruption().check_at_start().await;
+    for (member, skip) in found.skipped() {
+        if member == node.member_id() && matches!(skip, HashError::Failed(_)) {
+            bail!("cannot compare the data of this member: {skip}");
+        }
+    }
     let (corrupt, hashes, revision) = (found.corrupt_members(), &found.hashes, found.revision);
     if corrupt.contains(&node.member_id()) || corrupt.contains(&UNKNOWN_MEMBER) {
         bail!("found data inconsistency with peers at revision {revision}: {hashes:x?}");
@@ -31,12 +36,17 @@ pub async fn check_at_start(node: &Node) -> Result<()> {
             "other members have different data"
         );
     }
-    let compared = found.hashes.iter().filter(|hashed| hashed.hash.is_some());
-    tracing::info!(
-        revision,
-        members = compared.count(),
-        "found no wrong data in this member"
-    );
+    if found.has_run()
+        && found
+            .skipped()
+            .all(|(member, _)| member != node.member_id())
+    {
+        tracing::info!(
+            revision,
+            members = found.compared(),
+            "found no wrong data in this member"
+        );
+    }
     Ok(())
 }
 
@@ -56,30 +66,20 @@ async fn compare_latest(node: &Node, period: Option<Duration>) {
         if !node.is_leader() {
             continue;
         }
-        match node.corruption().compare_latest().await {
-            Ok(found) => raise_alarms(node, &found).await,
-            Err(error) => tracing::warn!(%error, "cannot compare the data of the members"),
-        }
+        let found = node.corruption().check_periodically().await;
+        raise_alarms(node, &found).await;
     }
 }
 
 async fn compare_compactions(node: &Node, period: Option<Duration>) {
     let Some(period) = period else { return };
     let mut ticks = ticks(period);
-    let mut checked_revision = 0;
     loop {
         ticks.tick().await;
         if !node.is_leader() {
             continue;
         }
-        if let Some(found) = node
-            .corruption()
-            .compare_compactions(checked_revision)
-            .await
-        {
-            if found.is_complete() {
-                checked_revision = found.revision;
-            }
+        if let Some(found) = node.corruption().check_compaction().await {
             raise_alarms(node, &found).await;
         }
     }

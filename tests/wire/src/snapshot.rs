@@ -63,6 +63,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             "corruption-found-after-compaction",
             corruption::found_after_compaction,
         ),
+        with_tools(
+            "corruption-found-without-kept-hashes",
+            corruption::found_without_kept_hashes,
+        ),
     ]
 }
 

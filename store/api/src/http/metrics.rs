@@ -7,6 +7,7 @@
 
 mod always_zero;
 mod calls;
+mod corruption;
 mod leases;
 mod network;
 pub mod process;
@@ -82,6 +83,7 @@ fn page(context: &Context) -> String {
     raft::write(context, &mut text);
     network::write(context, &mut text);
     store::write(context, &mut text);
+    corruption::write(context, &mut text);
     leases::write(context, &mut text);
     always_zero::write(&mut text);
     calls::write(context, &mut text);

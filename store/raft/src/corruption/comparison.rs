@@ -2,12 +2,49 @@
 
 use std::collections::BTreeMap;
 
+use crate::peer::PeerError;
+
 /// The hash of one member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberHash {
     pub member: u64,
-    /// `None` if the member did not return a hash that can be compared.
-    pub hash: Option<u32>,
+    pub hash: Result<u32, HashError>,
+}
+
+/// Why a member could not be compared.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HashError {
+    #[error("{0}")]
+    Unreachable(String),
+    #[error("the member makes no progress with its hash")]
+    Stalled,
+    #[error("the member has no hash of this revision: {0}")]
+    OtherRevision(String),
+    #[error("the member cannot read its store: {0}")]
+    Failed(String),
+}
+
+impl HashError {
+    pub(super) const LABELS: [&str; 4] = ["unreachable", "stalled", "other_revision", "failed"];
+
+    pub fn label(&self) -> &'static str {
+        let [unreachable, stalled, other_revision, failed] = HashError::LABELS;
+        match self {
+            HashError::Unreachable(_) => unreachable,
+            HashError::Stalled => stalled,
+            HashError::OtherRevision(_) => other_revision,
+            HashError::Failed(_) => failed,
+        }
+    }
+}
+
+impl From<PeerError> for HashError {
+    fn from(error: PeerError) -> HashError {
+        match error {
+            PeerError::Cancelled { .. } => HashError::Stalled,
+            error => HashError::Unreachable(error.to_string()),
+        }
+    }
 }
 
 /// The hashes of all members at one revision.
@@ -18,13 +55,15 @@ pub struct HashComparison {
 }
 
 impl HashComparison {
+    pub(super) const RESULTS: [&str; 4] = ["equal", "different", "incomplete", "not_run"];
+
     /// Members whose hash differs from that of a majority. If there are different hashes but no
     /// majority, returns member 0, which means "unknown", as in etcd. Empty if all hashes are
     /// equal.
     pub fn corrupt_members(&self) -> Vec<u64> {
         let mut members_by_hash: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
         for member_hash in &self.hashes {
-            if let Some(hash) = member_hash.hash {
+            if let Ok(hash) = member_hash.hash {
                 members_by_hash
                     .entry(hash)
                     .or_default()
@@ -47,15 +86,46 @@ impl HashComparison {
         corrupt
     }
 
-    /// True if every member has returned a hash that can be compared.
-    pub fn is_complete(&self) -> bool {
-        self.hashes.iter().all(|member| member.hash.is_some())
+    /// The members that could not be compared.
+    pub fn skipped(&self) -> impl Iterator<Item = (u64, &HashError)> {
+        let hashes = self.hashes.iter();
+        hashes.filter_map(|it| Some((it.member, it.hash.as_ref().err()?)))
     }
 
-    /// True if the members need not be compared at another revision: all hashes are known, or some
-    /// of them differ.
-    pub fn is_conclusive(&self) -> bool {
-        self.is_complete() || !self.corrupt_members().is_empty()
+    /// Number of members that returned a hash.
+    pub fn compared(&self) -> usize {
+        self.hashes.len() - self.skipped().count()
+    }
+
+    /// False if members were left out, and no two hashes remain to be compared.
+    pub fn has_run(&self) -> bool {
+        self.compared() >= self.hashes.len().min(2)
+    }
+
+    /// One word for the result.
+    pub fn result(&self) -> &'static str {
+        let [equal, different, incomplete, not_run] = HashComparison::RESULTS;
+        if !self.corrupt_members().is_empty() {
+            different
+        } else if self.compared() == self.hashes.len() {
+            equal
+        } else if self.has_run() {
+            incomplete
+        } else {
+            not_run
+        }
+    }
+
+    /// Whether a comparison at another revision could tell more.
+    pub(super) fn lacks_revision(&self) -> bool {
+        let lacks = |(_, skip): (u64, &HashError)| matches!(skip, HashError::OtherRevision(_));
+        self.corrupt_members().is_empty() && self.skipped().any(lacks)
+    }
+
+    /// The comparison that found a difference, or else the one with more members.
+    pub(super) fn or_better(self, other: HashComparison) -> HashComparison {
+        let worth = |it: &HashComparison| (!it.corrupt_members().is_empty(), it.compared());
+        std::cmp::max_by_key(self, other, worth)
     }
 }
 
@@ -66,7 +136,7 @@ mod tests {
     fn comparison(hashes: &[Option<u32>]) -> HashComparison {
         let member_hash = |(at, hash): (usize, &Option<u32>)| MemberHash {
             member: at as u64 + 1,
-            hash: *hash,
+            hash: hash.ok_or(HashError::Stalled),
         };
         HashComparison {
             revision: 5,
@@ -93,10 +163,16 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_hash_is_inconclusive_unless_others_differ() {
-        assert!(comparison(&[Some(1), Some(1)]).is_conclusive());
-        assert!(!comparison(&[Some(1), Some(1), None]).is_conclusive());
-        assert!(comparison(&[Some(1), Some(2), None]).is_conclusive());
-        assert!(!comparison(&[Some(1), Some(1), None]).is_complete());
+    fn only_a_check_of_all_members_has_the_result_equal() {
+        for (hashes, result) in [
+            (&[Some(1)][..], "equal"),
+            (&[Some(1), Some(1)], "equal"),
+            (&[Some(1), Some(1), None], "incomplete"),
+            (&[Some(1), Some(2), None], "different"),
+            (&[Some(1), None, None], "not_run"),
+            (&[None], "not_run"),
+        ] {
+            assert_eq!(comparison(hashes).result(), result, "{hashes:?}");
+        }
     }
 }

@@ -13,6 +13,7 @@ use tonic::Code;
 use super::tools::Tools;
 use super::{Product, connect, fill};
 use crate::cluster::{Cluster, NewMember};
+use crate::plain_http::metric;
 
 const ALARM_WAIT: Duration = Duration::from_secs(30);
 /// The member with the other backup: its position and its name.
@@ -54,6 +55,52 @@ pub async fn found_after_compaction(tools: &Tools) -> Result<()> {
             "{product:?} raised the alarm for the wrong member: {name}"
         );
     }
+    Ok(())
+}
+
+/// A store has no hash of its last compaction after a restart, or if it has very many keys. The
+/// check must compare the members anyway, and must report a member that it cannot compare.
+pub async fn found_without_kept_hashes(tools: &Tools) -> Result<()> {
+    let mut cluster = start_with_difference(tools, Product::Mainstay, &[]).await?;
+    let mut client = connect(&cluster, None).await?;
+    client.put("other", "", None).await?;
+    fill::compact(&mut client, 0).await?;
+    cluster.wait_ready().await?;
+    for member in &mut cluster.members {
+        member.stop()?;
+        let flags = [
+            "--feature-gates=CompactHashCheck=true",
+            "--compact-hash-check-time=1s",
+        ];
+        member.set_flags(flags.map(str::to_owned));
+    }
+    for member in &mut cluster.members[..DIFFERENT_MEMBER] {
+        member.start()?;
+    }
+    let samples = [
+        r#"mainstay_corruption_checks_total{check="compaction",result="incomplete"}"#,
+        r#"mainstay_corruption_check_skipped_members_total{check="compaction",reason="unreachable"}"#,
+    ];
+    let what = "the leader reports the stopped member";
+    wait_async(what, ALARM_WAIT, tokio::time::sleep, async || {
+        for (at, member) in cluster.members.iter().enumerate() {
+            let lines = member.log_lines(|line| line.contains("could not compare a member"));
+            let mut is_reported = !lines.is_empty();
+            for sample in samples {
+                is_reported =
+                    is_reported && metric(cluster.http_endpoint(at), sample).await? > Some(0.0);
+            }
+            if is_reported {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    })
+    .await?;
+    cluster.members[DIFFERENT_MEMBER].start()?;
+    cluster.wait_ready().await?;
+    let name = wait_for_alarm(&cluster).await?;
+    ensure!(name == DIFFERENT_NAME, "the alarm is for {name}");
     Ok(())
 }
 

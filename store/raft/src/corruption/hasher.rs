@@ -1,0 +1,136 @@
+//! Hashes the keys of this member, for itself and for other members.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use mainstay_apply::AppliedState;
+use mainstay_proto::peer::{HashRequest, HashResponse};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+
+/// A member that is behind gives up if it applies nothing for this long.
+const CATCH_UP_STALL: Duration = Duration::from_secs(5);
+/// A request gets a progress report if the hash is not complete after this time. The time counts as
+/// a round trip in the metrics, so it is short.
+const REPORT_AFTER: Duration = Duration::from_millis(50);
+/// Maximum number of hashes that are being computed or were not fetched. The oldest is dropped.
+const JOBS_MAX: usize = 16;
+
+type Job = Shared<BoxFuture<'static, HashResponse>>;
+
+/// Computes one hash at a time, on a blocking thread.
+pub struct KeyHasher {
+    applied_state: AppliedState,
+    permit: Arc<Semaphore>,
+    jobs: Mutex<VecDeque<(HashRequest, Job)>>,
+}
+
+impl KeyHasher {
+    pub fn new(applied_state: AppliedState) -> KeyHasher {
+        KeyHasher {
+            applied_state,
+            permit: Arc::new(Semaphore::new(1)),
+            jobs: Mutex::default(),
+        }
+    }
+
+    /// Responds with the hash or with a progress report. The caller then repeats its request.
+    pub async fn handle(&self, request: HashRequest) -> HashResponse {
+        // The caller is of a release that does not understand progress reports.
+        if request.compact_revision.is_none() {
+            return self.hash(request).await;
+        }
+        let Ok(response) = timeout(REPORT_AFTER, self.job(request)).await else {
+            let caught_up = request
+                .applied_index
+                .min(self.applied_state.applied_index());
+            let hashed = self.applied_state.store().hash_progress();
+            return HashResponse {
+                progress: Some(caught_up.wrapping_add(hashed)),
+                ..HashResponse::default()
+            };
+        };
+        self.jobs.lock().retain(|(other, _)| *other != request);
+        response
+    }
+
+    fn job(&self, request: HashRequest) -> Job {
+        let mut jobs = self.jobs.lock();
+        if let Some((_, job)) = jobs.iter().find(|(other, _)| *other == request) {
+            return job.clone();
+        }
+        let task = AbortOnDropHandle::new(tokio::spawn(self.hash(request)));
+        let job = task.map(|result| result.unwrap_or_else(|error| unavailable(&error)));
+        let job = job.boxed().shared();
+        if jobs.len() >= JOBS_MAX {
+            jobs.pop_front();
+        }
+        jobs.push_back((request, job.clone()));
+        job
+    }
+
+    fn hash(&self, request: HashRequest) -> impl Future<Output = HashResponse> + use<> {
+        let (applied_state, permit) = (self.applied_state.clone(), self.permit.clone());
+        async move {
+            if !catch_up(&applied_state, &request).await {
+                return unavailable(&"the member is behind and does not catch up");
+            }
+            let permit = permit.acquire_owned().await;
+            let store = applied_state.store();
+            let hashing = spawn_blocking(move || {
+                let _permit = permit;
+                let hash = match request.compact_revision {
+                    Some(compact_revision) => store.hash_kv_at(request.revision, compact_revision),
+                    None => store.hash_kv(request.revision),
+                };
+                match hash {
+                    Ok(hash) => HashResponse {
+                        hashed: true,
+                        hash: hash.hash,
+                        compact_revision: hash.compact_revision,
+                        revision: store.revision(),
+                        ..HashResponse::default()
+                    },
+                    Err(error) => HashResponse {
+                        failed: !error.is_client_error(),
+                        ..unavailable(&error)
+                    },
+                }
+            });
+            hashing.await.unwrap_or_else(|error| unavailable(&error))
+        }
+    }
+}
+
+/// Waits until the store has what the caller's store had. Returns false if it does not get closer.
+async fn catch_up(applied_state: &AppliedState, request: &HashRequest) -> bool {
+    loop {
+        // Read the index first. The store shows a commit a moment before the index does, on the
+        // caller too, so the caller's index alone is not enough.
+        let index = applied_state.applied_index();
+        let store = applied_state.store();
+        if index >= request.applied_index
+            && store.revision() >= request.revision
+            && Some(store.compact_revision()) >= request.compact_revision
+        {
+            return true;
+        }
+        let next = applied_state.wait_applied(index + 1);
+        if timeout(CATCH_UP_STALL, next).await.is_err() {
+            return false;
+        }
+    }
+}
+
+fn unavailable(reason: &impl ToString) -> HashResponse {
+    HashResponse {
+        reason: reason.to_string(),
+        ..HashResponse::default()
+    }
+}
