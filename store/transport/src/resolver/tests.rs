@@ -158,10 +158,18 @@ async fn an_answer_that_comes_after_the_caller_gave_up_is_not_lost() {
     }
     // The server answers the waiting queries before it becomes silent again.
     network.hold(0, &[]);
-    tokio::task::yield_now().await;
+    drop(zone.wait_for(|zone| zone.responses == zone.queries).await);
     network.set(0, "db.test.", &["10.0.0.2"]);
     network.hold(0, ALL);
-    assert_eq!(resolve(&network, "db.test.").await, "10.0.0.1");
+    // The responses may still be on their way. A lookup that starts later knows them.
+    let known = async {
+        loop {
+            if let Ok(found) = timeout(2 * PATIENCE, resolve(&network, "db.test.")).await {
+                return found;
+            }
+        }
+    };
+    assert_eq!(within_limit(known).await, "10.0.0.1");
 }
 
 #[tokio::test]

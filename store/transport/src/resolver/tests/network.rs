@@ -22,6 +22,7 @@ pub struct Zone {
     pub held: Vec<RecordType>,
     pub fails: bool,
     pub queries: usize,
+    pub responses: usize,
 }
 
 pub struct Network {
@@ -104,11 +105,12 @@ async fn serve(socket: Arc<UdpSocket>, zone: watch::Sender<Zone>) {
     while let Ok((length, from)) = socket.recv_from(&mut bytes).await {
         let request = Message::from_vec(&bytes[..length]).unwrap();
         zone.send_modify(|zone| zone.queries += 1);
-        let (socket, mut zone) = (socket.clone(), zone.subscribe());
+        let (socket, zone, mut changes) = (socket.clone(), zone.clone(), zone.subscribe());
         tokio::spawn(async move {
             let is_free = |zone: &Zone| !zone.held.contains(&request.queries[0].query_type);
-            let response = respond(&request, &zone.wait_for(is_free).await.unwrap());
+            let response = respond(&request, &changes.wait_for(is_free).await.unwrap());
             drop(socket.send_to(&response, from).await);
+            zone.send_modify(|zone| zone.responses += 1);
         });
     }
 }
