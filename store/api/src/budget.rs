@@ -3,7 +3,7 @@
 //! An incomplete or long request counts with its received bytes, its size after decompression, and
 //! the size of its decoded operations. A short request that arrives complete is decoded immediately
 //! and does not count. Responses count until the client has read them; `unread.rs` closes the
-//! connection of a client that does not read.
+//! connection of a client that does not read, and `stalled_streams.rs` limits unread streams.
 //!
 //! A request that does not fit is refused. It never waits for memory, because its data would stay
 //! in the transport's buffers, which use memory too.
@@ -13,29 +13,33 @@ mod cpu_limiter;
 mod fair_lock;
 mod pool;
 mod request_memory;
+mod stalled_streams;
 mod unauthenticated;
 mod unread;
 
+use std::fmt::Display;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
+use mainstay_transport::RemoteAddress;
 use tokio::sync::Semaphore;
 
 pub use active_requests::{ActiveRequest, ActiveRequests};
 pub use cpu_limiter::{ConnectionExecutor, CpuLimiter};
 pub use pool::LimitExceeded;
 pub use request_memory::{RequestMemory, decoded_bytes};
+pub use stalled_streams::UnreadStream;
 pub use unread::{UnreadBytes, UnreadResponses};
 
 use crate::limits::{
     CONCURRENT_DECOMPRESSIONS, REQUEST_BYTES, REQUEST_CONNECTION_BYTES, UNAUTHENTICATED_BYTES,
-    UNREAD_BYTES,
 };
 use crate::metrics::RefusalCounters;
 use pool::Pool;
+use stalled_streams::Streams;
 use unauthenticated::{ConnectionHandle, UnauthenticatedConnections};
+use unread::UnreadCounts;
 
-/// The values of the label `limit` of `mainstay_refused_total`.
+/// The names of limits: the field `limit` in the log, and the label of `mainstay_refused_total`.
 pub mod names {
     pub const REQUEST_BYTES: &str = "request_bytes";
     pub const REQUEST_CONNECTION_BYTES: &str = "request_bytes_of_connection";
@@ -45,12 +49,22 @@ pub mod names {
     pub const STALLED_REQUEST: &str = "stalled_request";
     pub const STALLED_HEAD: &str = "stalled_request_head";
     pub const UNREAD_RESPONSES: &str = "unread_answers";
+    pub const UNREAD_STREAMS: &str = "unread_streams";
     pub const STREAM_RESETS: &str = "stream_resets";
     pub const CONTROL_FRAMES: &str = "control_frames";
     pub const HEADER_FIELDS: &str = "header_fields";
     pub const CROSS_SITE_WRITE: &str = "cross_site_write";
 
-    /// All names. The metrics page shows each limit from the start, even if it has refused nothing.
+    // These limits are logged, but not counted.
+    pub const MAX_REQUEST_BYTES: &str = "max-request-bytes";
+    pub const MAX_CONCURRENT_STREAMS: &str = "max-concurrent-streams";
+    pub const PING_RATE: &str = "grpc-keepalive-min-time";
+    pub const PING_TIMEOUT: &str = "grpc-keepalive-timeout";
+    pub const HEADER_BYTES: &str = "header_bytes";
+    pub const HTTP2_LIBRARY: &str = "http2_frames";
+    pub const REFLECTION_STREAMS: &str = "reflection_streams";
+
+    /// The limits that are counted. The metrics page shows each of them from the start.
     pub const ALL: &[&str] = &[
         REQUEST_BYTES,
         REQUEST_CONNECTION_BYTES,
@@ -60,6 +74,7 @@ pub mod names {
         STALLED_REQUEST,
         STALLED_HEAD,
         UNREAD_RESPONSES,
+        UNREAD_STREAMS,
         STREAM_RESETS,
         CONTROL_FRAMES,
         HEADER_FIELDS,
@@ -67,16 +82,32 @@ pub mod names {
     ];
 }
 
+/// Logs that a limit has refused a request or has closed a connection. `request` is the user, the
+/// method and the content of the request, if it was read.
+pub fn log_limit(
+    limit: &'static str,
+    remote: RemoteAddress,
+    request: Option<(&dyn Display, &str, &dyn Display)>,
+) {
+    tracing::warn!(
+        limit,
+        %remote,
+        user = request.map(|(user, _, _)| tracing::field::display(user)),
+        method = request.map(|(_, method, _)| method),
+        request = request.map(|(_, _, content)| tracing::field::display(content)),
+        "a client exceeded a limit"
+    );
+}
+
 /// The memory that all connections use together.
 pub struct Budget {
     authenticated_pool: Pool,
     unauthenticated_pool: Pool,
     unauthenticated_connections: UnauthenticatedConnections,
-    /// Bytes of responses that clients have not read yet.
-    unread: AtomicUsize,
-    unread_limit: usize,
-    /// The number of large responses that clients have not read yet.
-    large_responses: AtomicUsize,
+    /// The responses that clients have not read yet.
+    unread: UnreadCounts,
+    /// The part of `unread` that belongs to stalled streams, which have their own limit.
+    stalled: UnreadCounts,
     refusals: RefusalCounters,
     /// Limits how many messages are decompressed at the same time, outside the client thread.
     pub decompressions: Semaphore,
@@ -91,9 +122,8 @@ impl Budget {
             authenticated_pool: Pool::new(names::REQUEST_BYTES, REQUEST_BYTES),
             unauthenticated_pool: Pool::new(names::UNAUTHENTICATED_BYTES, UNAUTHENTICATED_BYTES),
             unauthenticated_connections: UnauthenticatedConnections::default(),
-            unread: AtomicUsize::new(0),
-            unread_limit: UNREAD_BYTES,
-            large_responses: AtomicUsize::new(0),
+            unread: UnreadCounts::default(),
+            stalled: UnreadCounts::default(),
             refusals,
             decompressions: Semaphore::new(CONCURRENT_DECOMPRESSIONS),
         })
@@ -116,18 +146,25 @@ pub struct ConnectionState {
     /// Shared with [`Budget`], which can close the connection through it.
     handle: Arc<ConnectionHandle>,
     pub responses: UnreadResponses,
+    streams: Streams,
     pub requests: ActiveRequests,
 }
 
 impl ConnectionState {
+    /// For a connection without a client address.
     pub fn new(budget: Arc<Budget>) -> Arc<ConnectionState> {
+        ConnectionState::of_client(budget, RemoteAddress::Unix)
+    }
+
+    pub fn of_client(budget: Arc<Budget>, remote: RemoteAddress) -> Arc<ConnectionState> {
         Arc::new(ConnectionState {
             budget,
             authenticated_pool: Pool::new(
                 names::REQUEST_CONNECTION_BYTES,
                 REQUEST_CONNECTION_BYTES,
             ),
-            handle: Arc::default(),
+            handle: Arc::new(ConnectionHandle::new(remote)),
+            streams: Streams::default(),
             responses: UnreadResponses::default(),
             requests: ActiveRequests::default(),
         })
@@ -137,9 +174,15 @@ impl ConnectionState {
         &self.budget
     }
 
-    /// Records in the metrics that the limit with the name `limit` has refused something.
+    /// Records in the metrics and in the log that the limit with this name has refused something.
     pub fn count_refusal(&self, limit: &'static str) {
         self.budget.refusals.count(limit);
+        self.log_refusal(limit);
+    }
+
+    /// Like [`ConnectionState::count_refusal`], for a limit that has no metric.
+    pub fn log_refusal(&self, limit: &'static str) {
+        log_limit(limit, self.handle.remote, None);
     }
 
     /// The pool of this connection, and the pool that all connections share.
@@ -172,16 +215,16 @@ impl ConnectionState {
         if shared_pool.reserve(bytes) {
             return Ok(());
         }
-        self.count_refusal(shared_pool.name);
+        let connections = &self.budget.unauthenticated_connections;
         if class == ClientClass::Unauthenticated
-            && self
-                .budget
-                .unauthenticated_connections
-                .close_largest_except(&self.handle)
+            && let Some(closed) = connections.close_largest_except(&self.handle)
         {
+            self.budget.refusals.count(shared_pool.name);
+            log_limit(shared_pool.name, closed, None);
             shared_pool.reserve_over_limit(bytes);
             return Ok(());
         }
+        self.count_refusal(shared_pool.name);
         connection_pool.release(bytes);
         Err(shared_pool.limit_error())
     }

@@ -5,6 +5,7 @@
 //! future of every request would be as large as that of the largest handler.
 
 mod grpc_request;
+pub mod request_log;
 
 use std::pin::pin;
 use std::sync::Arc;

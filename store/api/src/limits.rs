@@ -104,9 +104,16 @@ pub const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 pub const SEND_BUFFER_BYTES: usize = 512 * 1024;
 
 /// The maximum number of streams of one connection that the client has reset and the server has not
-/// accepted yet. Above it, the server closes the connection (CVE-2023-44487). The default of h2 is 20,
-/// which is too low: clients cancel many calls while a member is paused.
-pub const PENDING_RESETS: usize = 1024;
+/// accepted yet. Above it, the server closes the connection (CVE-2023-44487). The default of h2 is
+/// 20, but clients cancel all their calls while a member is paused. An unauthenticated connection
+/// cannot come near this number, because it reads only `UNAUTHENTICATED_READ_BYTES` at a time.
+pub const PENDING_RESETS: usize = 100_000;
+
+/// The maximum number of streams that h2 resets in the life of one connection because of an error
+/// of the client. Its default is 1,024, but grpc-java causes such errors when calls time out. The
+/// resets use memory until they are sent. So an unauthenticated connection is not read while its
+/// client does not read (`socket.rs`).
+pub const ERROR_RESETS: usize = 100_000;
 
 /// The maximum size of the headers of one HTTP/2 request.
 pub const HEADER_LIST_BYTES: u32 = 64 * 1024;
@@ -205,6 +212,10 @@ pub const LARGE_RESPONSE_BYTES: usize = MIB;
 pub const UNREAD_BYTES: usize = 64 * MIB;
 pub const UNREAD_CONNECTION_BYTES: usize = 32 * MIB;
 
+/// The unread bytes of stalled streams: of all connections together. One connection may use
+/// `UNREAD_CONNECTION_BYTES` of it. Above these limits, streams are reset.
+pub const STALLED_STREAM_BYTES: usize = 64 * MIB;
+
 /// If more than `PAUSE_BYTES` of responses for a client have become ready since it last read anything,
 /// its next requests wait until it reads. `PAUSE_BYTES_UNDER_PRESSURE` applies instead while the unread
 /// responses of all connections together exceed `UNREAD_BYTES`.
@@ -244,6 +255,10 @@ pub struct Limits {
     pub keepalive_interval: Duration,
     /// `--grpc-keepalive-timeout`.
     pub keepalive_timeout: Duration,
+    /// `--warning-unary-request-duration`: slower unary calls are logged.
+    pub slow_request: Duration,
+    /// `--warning-apply-duration`: slower reads are logged.
+    pub slow_apply: Duration,
 }
 
 impl Limits {
@@ -280,6 +295,8 @@ impl Default for Limits {
             keepalive_min_time: Duration::from_secs(5),
             keepalive_interval: Duration::from_secs(2 * 60 * 60),
             keepalive_timeout: Duration::from_secs(20),
+            slow_request: Duration::from_millis(300),
+            slow_apply: Duration::from_millis(100),
         }
     }
 }

@@ -19,7 +19,7 @@ mod throttle;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mainstay_apply::AppliedState;
+use mainstay_apply::{AppliedState, describe::Text};
 use mainstay_auth::{Auth, Caller, Registry, TokenHash};
 use rand::TryRngCore;
 use rand::rngs::OsRng;
@@ -189,6 +189,19 @@ impl Logins {
         }
     }
 
+    /// The user that these credentials name, for the log. Checks no permission and never waits.
+    pub fn name_of(&self, credentials: &Credentials) -> Option<String> {
+        match (credentials.token(), &self.tokens) {
+            (None, _) => credentials.certificate_name().map(str::to_owned),
+            (Some(token), TokenKind::Jwt(jwt)) => Some(jwt.verify(token?)?.0),
+            (Some(token), TokenKind::Simple) => {
+                let (secret, _) = token?.split_once(SEPARATOR)?;
+                Some(self.auth.tokens().user(&hash(secret))?.to_string())
+            }
+            (Some(_), TokenKind::None) => None,
+        }
+    }
+
     /// Verifies a password. The check takes as long for an unknown user as for a wrong password. Some
     /// attempts fail before any hashing, for example if they are throttled, or if the user has no password.
     pub async fn verify(
@@ -201,18 +214,32 @@ impl Logins {
         if !registry.is_enabled() {
             return Err(Error::AuthNotEnabled);
         }
+        let (remote, name_in_log) = (credentials.remote(), Text(name.as_bytes()));
+        let log_refusal = |reason: &str| {
+            tracing::warn!(
+                reason,
+                user = %name_in_log,
+                %remote,
+                "logins are refused before their password is checked"
+            );
+        };
+        let refuse = |reason: Reason| {
+            self.refusals.count(reason);
+            log_refusal(reason.label());
+        };
         let user = registry.user(name);
         if user.is_none() && name.len() > USER_NAME_BYTES {
-            // A long name must not reach the hasher, the tables of failed logins, or the log.
-            self.refusals.count(Reason::LongName);
+            // A long name must not reach the hasher or the tables of failed logins.
+            refuse(Reason::LongName);
             return Err(Error::AuthFailed);
         }
         if user.is_some_and(|user| user.has_no_password()) {
+            log_refusal("the user has no password");
             return Err(Error::NoPasswordUser);
         }
         let attempt = self.throttle.attempt(name, credentials.address());
         let attempt = attempt.ok_or_else(|| {
-            self.refusals.count(Reason::ManyFailures);
+            refuse(Reason::ManyFailures);
             Error::TooManyRequests
         })?;
         let hash = user.map(|user| Bytes::copy_from_slice(user.password_hash()));
@@ -220,11 +247,16 @@ impl Logins {
         let verified = self.passwords.verify(password.clone(), hash, &queue).await;
         let is_correct = verified.inspect_err(|error| {
             if *error == Error::TooManyRequests {
-                self.refusals.count(Reason::ManyWaiting);
+                refuse(Reason::ManyWaiting);
             }
         })?;
         if !is_correct {
-            tracing::warn!(user = name, "login failed: wrong password or unknown user");
+            tracing::warn!(
+                reason = user.map_or("unknown user", |_| "invalid password"),
+                user = %name_in_log,
+                %remote,
+                "login failed: wrong password or unknown user"
+            );
             return Err(Error::AuthFailed);
         }
         attempt.record_success();

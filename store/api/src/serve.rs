@@ -1,7 +1,7 @@
 //! Serves connections: HTTP/2 for gRPC, HTTP/1 for the rest, and websockets.
 
 use std::future::Future;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -10,17 +10,17 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use mainstay_transport::{Slot, host_network};
+use mainstay_transport::{RemoteAddress, Slot, host_network};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::budget::{ActiveRequest, ConnectionExecutor, ConnectionState, CpuLimiter};
+use crate::budget::{ActiveRequest, ConnectionExecutor, ConnectionState, CpuLimiter, names};
 use crate::context::Context;
 use crate::dispatch::{self, header_bytes};
 use crate::gateway::UpgradeTask;
 use crate::grpc::{self, Body, RequestBody};
 use crate::http::{self, Listener, Protocols};
 use crate::limits::{
-    CONNECTION_WINDOW_BYTES, HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES, PENDING_RESETS,
+    CONNECTION_WINDOW_BYTES, ERROR_RESETS, HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES, PENDING_RESETS,
     SEND_BUFFER_BYTES, STREAM_WINDOW_BYTES,
 };
 use crate::logins::credentials::{CertificateName, ClientAddress};
@@ -38,9 +38,9 @@ pub struct Api {
 }
 
 /// What the listener knows about a connection.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct ConnectionInfo {
-    pub address: Option<IpAddr>,
+    pub remote: RemoteAddress,
     /// The common name of the client certificate. The handshake has verified that the client has
     /// the private key of the certificate.
     pub certificate_name: Option<Arc<str>>,
@@ -54,7 +54,7 @@ impl ConnectionInfo {
     /// Adds these properties to a request of the connection. Only this function inserts these
     /// extensions, so a client cannot set them.
     fn add_to(&self, extensions: &mut Extensions) {
-        if let Some(address) = self.address {
+        if let RemoteAddress::Tcp(address) = self.remote {
             extensions.insert(ClientAddress(address));
         }
         if let Some(name) = &self.certificate_name {
@@ -105,14 +105,14 @@ impl Api {
         I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let context = self.context.clone();
-        let connection = ConnectionState::new(context.budget.clone());
+        let connection = ConnectionState::of_client(context.budget.clone(), info.remote);
         if info.certificate_name.is_some() {
             connection.mark_authenticated();
         }
         let executor = ConnectionExecutor {
             connection: connection.clone(),
             cpu_limiter: self.cpu_limiter(listener).clone(),
-            network: info.address.map(host_network),
+            network: info.remote.ip().map(host_network),
         };
         // Only spans use the local address.
         let local = info.local.filter(|_| context.spans.is_some());
@@ -141,7 +141,7 @@ impl Api {
             connection.clone(),
             self.context.limits.keepalive_min_time,
         );
-        let io = TokioIo::new(io);
+        let io = TokioIo::new(io.with_streams_max(self.context.limits.concurrent_streams));
         let builder = builder(&self.context, executor.clone());
         let mut http_connection = pin!(builder.serve_connection_with_upgrades(io, service));
         let mut stop = pin!(stop);
@@ -167,9 +167,24 @@ impl Api {
         }
         match result {
             Ok(()) => ConnectionEnd::Closed,
-            Err(error) => ConnectionEnd::Broken(error.to_string()),
+            Err(error) => {
+                if let Some(limit) = limit_of_hyper(&*error) {
+                    connection.log_refusal(limit);
+                }
+                ConnectionEnd::Broken(error.to_string())
+            }
         }
     }
+}
+
+/// The name of the limit, if hyper has closed the connection because of one of its own limits.
+fn limit_of_hyper(error: &(dyn std::error::Error + 'static)) -> Option<&'static str> {
+    if error.downcast_ref::<hyper::Error>()?.is_parse_too_large() {
+        return Some(names::HEADER_BYTES);
+    }
+    let error = error.source()?.downcast_ref::<h2::Error>()?;
+    let is_limit = error.is_library() && error.reason() == Some(h2::Reason::ENHANCE_YOUR_CALM);
+    is_limit.then_some(names::HTTP2_LIBRARY)
 }
 
 async fn respond(
@@ -270,6 +285,7 @@ fn builder(context: &Context, executor: ConnectionExecutor) -> Builder<Connectio
         .max_send_buf_size(SEND_BUFFER_BYTES)
         .max_header_list_size(HEADER_LIST_BYTES)
         .max_pending_accept_reset_streams(PENDING_RESETS)
+        .max_local_error_reset_streams(ERROR_RESETS)
         .keep_alive_interval(interval)
         .keep_alive_timeout(limits.keepalive_timeout)
         // grpc-go sends no `date` header either. hyper would have to format the date again every second.

@@ -2,7 +2,8 @@
 //!
 //! hyper does not report pings, floods of frames, or unusual headers, so this file reads the head
 //! of each frame. `frame_limits.rs` has the limits. A connection that exceeds them is closed as in
-//! grpc-go, with GOAWAY `ENHANCE_YOUR_CALM`. Only `authority.rs` changes the bytes that hyper receives.
+//! grpc-go, with GOAWAY `ENHANCE_YOUR_CALM`. Only `authority.rs` and `small_frames.rs` change the bytes
+//! that hyper receives.
 //! A connection that is not HTTP/2 is passed through, with a time limit for request heads (`head_timer.rs`).
 
 mod authority;
@@ -11,6 +12,7 @@ mod frame_limits;
 mod frames;
 mod head_timer;
 mod pending_bytes;
+mod small_frames;
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -19,12 +21,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use frame_limits::{FrameLimits, TooMany};
-use frames::{FrameHeader, Frames, Kind};
+use frames::{FrameHeader, Frames, HEAD_BYTES, Kind};
 use head_timer::HeadTimer;
 use pending_bytes::PendingBytes;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
-use crate::budget::ConnectionState;
+use crate::budget::{ConnectionState, names};
 
 /// The length of the HTTP/2 preface.
 const PREFACE_BYTES: usize = 24;
@@ -47,8 +49,12 @@ pub struct Socket<I> {
     frame_limits: FrameLimits,
     /// The head of a HEADERS frame whose payload has not arrived completely.
     headers_frame: Option<FrameHeader>,
+    /// Where the first small frames that can be joined begin, in the bytes that were inspected last.
+    joinable_from: Option<usize>,
     pending: PendingBytes,
     head_timer: HeadTimer,
+    /// Whether the last write had to wait for the client.
+    is_write_blocked: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -71,9 +77,17 @@ impl<I> Socket<I> {
             protocol: Protocol::Unknown(0),
             frame_limits: FrameLimits::new(min_ping_interval),
             headers_frame: None,
+            joinable_from: None,
             pending: PendingBytes::default(),
             head_timer: HeadTimer::default(),
+            is_write_blocked: false,
         }
+    }
+
+    /// Sets `--max-concurrent-streams`. hyper enforces this limit; the socket only logs refusals.
+    pub fn with_streams_max(mut self, streams_max: u32) -> Socket<I> {
+        self.frame_limits.streams_max = streams_max as usize;
+        self
     }
 
     /// Inspects received bytes, and returns how many of them can be passed on to hyper. The next
@@ -92,6 +106,10 @@ impl<I> Socket<I> {
         if self.protocol == Protocol::Other {
             return Ok(bytes.len());
         }
+        self.frame_limits.is_authenticated = self.connection.is_authenticated();
+        self.joinable_from = None;
+        // The stream and the position of the previous frame, if it can be joined.
+        let mut previous = None;
         let mut at = 0;
         loop {
             let left = bytes.get_mut(at..).unwrap_or_default();
@@ -110,6 +128,15 @@ impl<I> Socket<I> {
             if let Some(head) = head {
                 self.head_timer.complete();
                 self.frame_limits.count_received(head)?;
+                self.log_exceeded();
+                let start = at.checked_sub(HEAD_BYTES);
+                let start = start.filter(|_| small_frames::is_joinable(head));
+                if let (Some((stream, from)), Some(_)) = (previous, start)
+                    && stream == head.stream
+                {
+                    self.joinable_from.get_or_insert(from);
+                }
+                previous = start.map(|start| (head.stream, start));
                 self.headers_frame = Some(head).filter(|head| head.kind == Kind::Headers);
             }
         }
@@ -121,6 +148,22 @@ impl<I> Socket<I> {
             let frame_limits = &mut self.frame_limits;
             self.outgoing
                 .for_each_header(bytes, |head| frame_limits.count_sent(head));
+            self.log_exceeded();
+        }
+    }
+
+    /// Records whether a write has to wait, and resumes reading when that ends.
+    fn record_write<T>(&mut self, cx: &Context<'_>, write: Poll<T>) -> Poll<T> {
+        let was_blocked = std::mem::replace(&mut self.is_write_blocked, write.is_pending());
+        if was_blocked && write.is_ready() {
+            cx.waker().wake_by_ref();
+        }
+        write
+    }
+
+    fn log_exceeded(&mut self) {
+        if let Some(limit) = self.frame_limits.exceeded.take() {
+            self.connection.log_refusal(limit);
         }
     }
 }
@@ -129,8 +172,9 @@ impl<I: AsyncWrite + Unpin> Socket<I> {
     /// Closes the connection. Sends a GOAWAY frame first, if no other frame is partly sent and the
     /// socket accepts the GOAWAY frame immediately.
     fn close_with_goaway(&mut self, cx: &mut Context<'_>, cause: TooMany) -> io::Error {
-        if let Some(limit) = cause.limit() {
-            self.connection.count_refusal(limit);
+        match cause.limit() {
+            Some(limit) => self.connection.count_refusal(limit),
+            None => self.connection.log_refusal(names::PING_RATE),
         }
         let reason = cause.reason();
         if self.outgoing.is_at_frame_boundary() {
@@ -181,6 +225,12 @@ impl<I: AsyncRead + AsyncWrite + Unpin> AsyncRead for Socket<I> {
                 Err(too_many) => return Poll::Ready(Err(this.close_with_goaway(cx, too_many))),
                 Ok(passed_bytes) => this.pending.take_from(buffer, before + passed_bytes),
             }
+            if let Some(from) = this.joinable_from.take()
+                && let Some(frames) = buffer.filled_mut().get_mut(before + from..)
+            {
+                let length = small_frames::join(frames);
+                buffer.set_filled(before + from + length);
+            }
             let http2_result = this
                 .head_timer
                 .count_headers(&this.connection, this.pending.incomplete_bytes());
@@ -194,7 +244,8 @@ impl<I: AsyncRead + AsyncWrite + Unpin> AsyncRead for Socket<I> {
 
 impl<I: AsyncRead + AsyncWrite + Unpin> Socket<I> {
     /// Reads from the client. When an unauthenticated connection has used up the bytes that it may
-    /// read in one turn, it lets other tasks run first.
+    /// read in one turn, it lets other tasks run first. It also waits while its client does not read,
+    /// because each frame that it receives can add a frame to those that wait to be sent.
     fn read_some(
         &mut self,
         cx: &mut Context<'_>,
@@ -203,6 +254,9 @@ impl<I: AsyncRead + AsyncWrite + Unpin> Socket<I> {
         let Some(limit) = self.connection.readable_bytes() else {
             return Pin::new(&mut self.io).poll_read(cx, buffer);
         };
+        if self.is_write_blocked && self.protocol == Protocol::Http2 {
+            return Poll::Pending;
+        }
         if limit == 0 {
             cx.waker().wake_by_ref();
             return Poll::Pending;
@@ -246,7 +300,8 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for Socket<I> {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.connection.check(cx)?;
-        let written = ready!(Pin::new(&mut self.io).poll_write(cx, bytes))?;
+        let write = Pin::new(&mut self.io).poll_write(cx, bytes);
+        let written = ready!(self.record_write(cx, write))?;
         self.inspect_sent(bytes.get(..written).unwrap_or_default());
         Poll::Ready(Ok(written))
     }
@@ -257,7 +312,8 @@ impl<I: AsyncWrite + Unpin> AsyncWrite for Socket<I> {
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.connection.check(cx)?;
-        let written = ready!(Pin::new(&mut self.io).poll_write_vectored(cx, pieces))?;
+        let write = Pin::new(&mut self.io).poll_write_vectored(cx, pieces);
+        let written = ready!(self.record_write(cx, write))?;
         let mut left = written;
         for piece in pieces {
             let part = piece.get(..left.min(piece.len())).unwrap_or_default();
@@ -302,6 +358,24 @@ mod tests {
     fn socket(io: tokio::io::DuplexStream) -> Socket<tokio::io::DuplexStream> {
         let connection = ConnectionState::new(Budget::new(RefusalCounters::default()));
         Socket::new(io, connection, Duration::from_secs(5))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unauthenticated_client_is_not_read_while_it_does_not_read() {
+        let (mut client, io) = tokio::io::duplex(64);
+        let (mut reader, mut writer) = tokio::io::split(socket(io));
+        client.write_all(PREFACE).await.unwrap();
+        reader.read_exact(&mut [0; PREFACE.len()]).await.unwrap();
+        let (wait, responses) = (Duration::from_secs(1), RESPONSE.repeat(10));
+        let writing = tokio::time::timeout(wait, writer.write_all(&responses));
+        assert!(writing.await.is_err());
+        client.write_all(CALL).await.unwrap();
+        let mut call = [0; CALL.len()];
+        let reading = tokio::time::timeout(wait, reader.read_exact(&mut call));
+        assert!(reading.await.is_err());
+        client.read_exact(&mut [0; 64]).await.unwrap();
+        let (read, written) = tokio::join!(reader.read_exact(&mut call), writer.write(b"\0"));
+        assert_eq!((read.unwrap(), written.unwrap()), (CALL.len(), 1));
     }
 
     /// Sends `responses`, each after one read, and then reads the rest of the connection. Returns the

@@ -8,7 +8,7 @@ use mainstay_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, alarm_request::AlarmAction,
 };
 
-use crate::{ApplyError, Error, Outcome, context::Context, error::Failure, rows};
+use crate::{ApplyError, Error, Outcome, changes, context::Context, error::Failure, rows};
 
 /// Maximum number of active alarms. Two per member would be enough, but clients can send any member
 /// id.
@@ -78,6 +78,7 @@ impl Alarms {
         }
         batch.put_meta(rows::alarm_key(kind, member), Some(Bytes::new()));
         self.active.insert((kind, member));
+        changes::log_alarm(kind, member, true);
         self.changed = true;
         Ok(())
     }
@@ -89,6 +90,7 @@ impl Alarms {
             return Vec::new();
         }
         batch.put_meta(rows::alarm_key(kind, member), None);
+        changes::log_alarm(kind, member, false);
         self.changed = true;
         vec![AlarmMember {
             member_id: member,

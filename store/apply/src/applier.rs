@@ -15,7 +15,7 @@ use crate::{
     alarm::{self, Alarms},
     auth,
     authorize::PermissionCheck,
-    compact,
+    changes, compact,
     context::Context,
     delete,
     entry::{DecodedCommand, DecodedEntries, DecodedEntry, Payload},
@@ -302,18 +302,28 @@ impl BatchContext<'_> {
             term,
             index,
         };
+        let auth_before = context.auth_state();
         // Check permissions first: a denied write must not raise an alarm.
         let reply = context
             .authorize(&caller, &body)
             .and_then(|()| quota.admit(&mut context, &body))
             .and_then(|()| dispatch(&mut context, self.members, &body))
             .split_refusal()?;
+        if context.auth_state() != auth_before {
+            changes::log_auth(index, &caller, &body);
+        }
         self.requests.add(&body, &reply);
         Ok((proposer == self.member_id).then_some((request_number, reply)))
     }
 }
 
 impl Context<'_, '_, '_> {
+    /// Changes with every change of users or roles, and when authentication is switched.
+    fn auth_state(&self) -> (bool, u64) {
+        let registry = self.auth.registry();
+        (registry.is_enabled(), registry.revision())
+    }
+
     fn authorize(&self, caller: &Caller, body: &Body) -> Result<(), Failure> {
         let check = PermissionCheck {
             registry: self.auth.registry(),

@@ -16,10 +16,12 @@ mod applied_state;
 mod applier;
 mod auth;
 mod authorize;
+mod changes;
 mod compact;
 mod compare;
 mod context;
 mod delete;
+pub mod describe;
 mod entry;
 mod error;
 #[cfg(test)]

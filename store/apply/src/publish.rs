@@ -11,8 +11,8 @@ use mainstay_proto::peer::Membership;
 use prost::Message;
 
 use crate::{
-    AppliedPosition, AppliedState, Attributes, Error, Outcome, context::Context, error::Failure,
-    rows,
+    AppliedPosition, AppliedState, Attributes, Error, Outcome, changes, context::Context,
+    error::Failure, rows,
 };
 
 /// The replicated state about members and versions.
@@ -53,6 +53,14 @@ pub(crate) fn set_cluster_version(
         .batch
         .put_meta(Bytes::from_static(rows::CLUSTER_VERSION), Some(text));
     members.cluster_version = Some(request.version.clone());
+    if members.downgrade_target == members.cluster_version {
+        // etcd's procedure for a downgrade waits for this line on every member.
+        let target = request.version.as_str();
+        tracing::info!(
+            "target-version" = target,
+            "The server is ready to downgrade"
+        );
+    }
     members.changed = true;
     Ok(Outcome::Done)
 }
@@ -112,6 +120,7 @@ impl Members {
             Arc::make_mut(&mut self.removed_ids).insert(node.id);
             self.attributes.remove(&node.id);
         }
+        changes::log_members(index, &self.membership, &new_membership);
         self.membership = Arc::new(new_membership);
         self.changed = true;
         Ok(())

@@ -58,7 +58,7 @@ impl Operation {
         Operation::RoleRevokePermission,
     ];
 
-    fn of(body: &Body) -> Operation {
+    pub(crate) fn of(body: &Body) -> Operation {
         match body {
             Body::Put(_) => Operation::Put,
             Body::DeleteRange(_) => Operation::DeleteRange,

@@ -156,12 +156,13 @@ impl Worker {
 
     fn apply(&mut self, entries: &[CommittedEntry]) -> Result<(), mainstay_apply::Error> {
         let began = Instant::now();
+        self.observer.applying();
         let decoded = DecodedEntries::of(entries)?;
         let reads = self.read_ahead(self.applier.keys_to_read_ahead(&decoded));
         let requests = self.applier.apply_decoded(decoded);
         // Wait for the reads. Otherwise the reads of many batches could pile up in the pool.
         block_on(join_all(reads));
-        self.observer.applied(&requests?, began.elapsed());
+        self.observer.applied(entries, &requests?, began.elapsed());
         Ok(())
     }
 

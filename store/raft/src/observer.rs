@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
-use mainstay_apply::RequestCounts;
+use mainstay_apply::{CommittedEntry, RequestCounts};
 
 /// Receives measurements. The methods run on the threads that apply entries and receive snapshots,
 /// so they must be fast.
 pub trait Observer: Send + Sync {
+    /// The apply thread begins a batch of entries.
+    fn applying(&self) {}
+
     /// A batch of entries has been applied and committed to the store.
-    fn applied(&self, requests: &RequestCounts, took: Duration) {
-        let _ = (requests, took);
+    fn applied(&self, entries: &[CommittedEntry], requests: &RequestCounts, took: Duration) {
+        let _ = (entries, requests, took);
     }
 
     /// Called with `true` before the member replaces its store with a snapshot, and with `false`

@@ -11,13 +11,14 @@ use crate::health::links::Link;
 use crate::membership::removal::Removal;
 use crate::peer::client::PeerClient;
 use crate::peer::dial::{Dialler, Target, Urls};
-use crate::peer::reachability::Reachability;
+use crate::peer::reachability::{OtherClusters, Reachability};
 use crate::peer::{SharedTraffic, Traffic};
 use crate::status::PeerMetrics;
 use crate::types::Peer;
 
 pub struct Peers {
     dialler: Dialler,
+    other_clusters: OtherClusters,
     cluster: u64,
     own_id: u64,
     removal: Removal,
@@ -34,6 +35,7 @@ impl Peers {
     pub fn new(dialler: Dialler, cluster: u64, own_id: u64, removal: Removal) -> Peers {
         Peers {
             dialler,
+            other_clusters: OtherClusters::default(),
             cluster,
             own_id,
             removal,
@@ -59,7 +61,7 @@ impl Peers {
             to: id,
             urls,
             removal: self.removal.clone(),
-            reachability: Reachability::default(),
+            reachability: Reachability::new(self.other_clusters.clone()),
         };
         let traffic = SharedTraffic::new(Traffic {
             link: self.link(id),
@@ -72,6 +74,8 @@ impl Peers {
 
     /// Updates the addresses of the members and drops the clients of removed ones.
     pub fn update(&self, members: &[(u64, Peer)]) {
+        // `members` does not contain this member.
+        self.other_clusters.set_member_count(members.len() + 1);
         for (id, node) in members {
             self.client(*id, node);
         }

@@ -15,10 +15,12 @@ use mainstay_raft::{
 use mainstay_wal::Wal;
 use mainstay_watch::{HeaderIds, Hub};
 
+use crate::apply_observer::ApplyObserver;
 use crate::data_dir::DataDir;
 use crate::local_member::ActiveMember;
 use crate::planted;
 use crate::settings::Settings;
+use crate::stall::StallMonitor;
 use crate::wal_observer::WalObserver;
 
 /// The number of entries between two flushes of the store is `--snapshot-count` multiplied by this factor. etcd writes a
@@ -58,7 +60,8 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
         joined,
         initial_cluster,
     } = wiring.local_member;
-    let storage_metrics = Arc::new(mainstay_api::StorageMetrics::default());
+    let slow_apply = settings.log.slow_apply;
+    let storage_metrics = Arc::new(mainstay_api::StorageMetrics::new(slow_apply));
     let wal = open_wal(settings, dir, &faults, storage_metrics.clone())?;
     let mut store_options = mainstay_mvcc::Options::new(&dir.store);
     let metrics = storage_metrics.clone();
@@ -93,7 +96,11 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
     )?;
     let applied_state = applier.applied_state();
     let raft_parts = mainstay_raft::Parts {
-        observer: storage_metrics.clone(),
+        observer: Arc::new(ApplyObserver {
+            metrics: storage_metrics.clone(),
+            slow_apply,
+            stalls: StallMonitor::start()?,
+        }),
         wal: wal.clone(),
         store,
         applier,
@@ -160,7 +167,10 @@ fn open_wal(
 ) -> Result<Wal> {
     let mut options = mainstay_wal::Options::new(&dir.wal);
     options.sync = !settings.unsafe_no_fsync;
-    options.observer = Arc::new(WalObserver(storage_metrics));
+    options.observer = Arc::new(WalObserver {
+        metrics: storage_metrics,
+        stalls: StallMonitor::start()?,
+    });
     faults.plant_wal(&mut options);
     let wal = Wal::open(options).context("raft log")?;
     let recovered = wal.state().recovered;

@@ -113,6 +113,8 @@ pub fn limits(settings: &Settings) -> Limits {
         keepalive_min_time: settings.keepalive.min_time,
         keepalive_interval: settings.keepalive.interval,
         keepalive_timeout: settings.keepalive.timeout,
+        slow_request: settings.log.slow_request,
+        slow_apply: settings.log.slow_apply,
     }
 }
 

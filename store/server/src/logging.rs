@@ -2,16 +2,20 @@
 //!
 //! A bounded queue passes the lines to a thread that writes them. If the output is slow, for example a full
 //! pipe, lines are dropped and counted; requests never wait. The queue limits both the number of lines and their total
-//! size in bytes. Long texts are shortened.
+//! size in bytes. Long texts are shortened, and `rate_limit.rs` limits each kind of line.
 
+mod awaited;
 mod journal;
 mod line;
+mod rate_limit;
 mod rotation;
 mod truncated;
 mod writer;
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::Duration;
 
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
@@ -19,7 +23,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::settings::LogSettings;
 
-pub use writer::Guard;
+pub use awaited::{FATAL, has_foreign_data};
 
 /// Prefix of our crates' names. Other crates log only warnings and errors.
 const OWN_CRATES: &str = "mainstay";
@@ -27,6 +31,37 @@ const OWN_CRATES: &str = "mainstay";
 const NOISY_CRATE: &str = "openraft";
 /// Exit code if an output of `--log-outputs` cannot be opened.
 const EXIT_USAGE: i32 = 2;
+
+/// Time between two reports of the lines that the rate limit has left out.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The log of the process, until it is closed.
+static OPEN_LOG: Mutex<Option<(line::Layer, writer::Guard)>> = Mutex::new(None);
+
+/// Keeps the log open.
+pub struct Guard(());
+
+impl Guard {
+    pub fn close(&self) {
+        close();
+    }
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        close();
+    }
+}
+
+/// Waits a short time for the remaining lines, and ends the log. Call this before `process::exit`
+/// or `exec`.
+pub fn close() {
+    let mut open_log = OPEN_LOG.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((layer, writer)) = open_log.take() {
+        layer.report_left_out();
+        drop(writer);
+    }
+}
 
 /// Starts the log of the process. Dropping the guard closes the log.
 pub fn start(settings: &LogSettings) -> Guard {
@@ -50,10 +85,19 @@ pub fn start(settings: &LogSettings) -> Guard {
         .with_default(other_crates_level)
         .with_target(NOISY_CRATE, noisy_crate_level)
         .with_target(OWN_CRATES, level);
-    let layer = line::Layer {
-        writer,
-        json: settings.json,
+    let layer = line::Layer::new(writer, settings.json);
+    *OPEN_LOG.lock().unwrap_or_else(PoisonError::into_inner) = Some((layer.clone(), guard));
+    let reporter = layer.clone();
+    let report = move || {
+        loop {
+            thread::sleep(REPORT_INTERVAL);
+            reporter.report_left_out();
+        }
     };
+    let thread = thread::Builder::new().name("log-limit".to_owned());
+    if let Err(error) = thread.spawn(report) {
+        eprintln!("mainstay: cannot start the thread that reports omitted log lines: {error}");
+    }
     // Fails only if a test has already set a subscriber.
     let _ = tracing_subscriber::registry()
         .with(targets)
@@ -62,7 +106,7 @@ pub fn start(settings: &LogSettings) -> Guard {
     for warning in &settings.warnings {
         tracing::warn!("{warning}");
     }
-    guard
+    Guard(())
 }
 
 /// Number of dropped lines since the process started.

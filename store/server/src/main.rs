@@ -1,5 +1,6 @@
 //! The `mainstay` binary. It runs a member, or one of the offline commands (`offline.rs`).
 
+mod apply_observer;
 mod cluster_version;
 mod compactor;
 mod components;
@@ -23,6 +24,7 @@ mod planted;
 mod restoration;
 mod settings;
 mod signals;
+mod stall;
 mod start;
 mod takeover;
 mod telemetry;
@@ -53,13 +55,18 @@ fn main() {
         .max_blocking_threads(mainstay_threads::BLOCKING_THREADS_MAX)
         .build();
     let outcome = match runtime {
-        Ok(runtime) => runtime.block_on(start::run(settings, &log)),
+        Ok(runtime) => runtime.block_on(start::run(settings.clone(), &log)),
         Err(error) => Err(error.into()),
     };
     if let Err(error) = outcome {
-        tracing::error!(error = format!("{error:#}"), "stopped");
+        let error = format!("{error:#}");
+        if logging::has_foreign_data(&settings) {
+            tracing::error!(error, "stopped");
+        } else {
+            tracing::error!(target: logging::FATAL, error, "stopped");
+        }
         log.close();
-        eprintln!("mainstay: {error:#}");
+        eprintln!("mainstay: {error}");
         std::process::exit(1);
     }
 }

@@ -183,6 +183,10 @@ pub struct LogSettings {
     pub json: bool,
     /// Set if the log file is rotated. Then `outputs` has exactly one file.
     pub rotation: Option<Rotation>,
+    /// Unary calls that take longer are logged.
+    pub slow_request: Duration,
+    /// Applies and reads that take longer are logged.
+    pub slow_apply: Duration,
     /// Warnings to write to the log. They name flags and environment variables that have no effect.
     pub warnings: Vec<String>,
 }

@@ -16,16 +16,11 @@ use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::address::RemoteAddress;
-
-/// Shortest time between two log lines about a full listener. `ConnectionLimit::refused` still counts
-/// every connection that the limiter closes.
-const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// IPv6 addresses that share this many leading bits count as one client network. Providers give each
 /// host at least a /64, so a host can use a new address for each connection.
@@ -55,7 +50,6 @@ struct LimiterState {
     next_number: u64,
     pending: Connections,
     active: Connections,
-    last_report: Option<Instant>,
 }
 
 /// The network that a connection comes from; `None` for unix sockets.
@@ -105,7 +99,7 @@ impl ConnectionLimiter {
             && let Some(oldest) = state.pending.take_oldest(largest)
         {
             let _ = oldest.send(());
-            self.report_eviction(&mut state, &self.0.pending, "pending", largest);
+            self.report_eviction(&self.0.pending, "connections_pending", largest);
         }
         state.pending.insert(network, number, evict);
         let slot = Slot {
@@ -117,31 +111,17 @@ impl ConnectionLimiter {
         (slot, evicted)
     }
 
-    fn report_eviction(
-        &self,
-        state: &mut LimiterState,
-        limit: &ConnectionLimit,
-        category: &str,
-        from: Network,
-    ) {
+    fn report_eviction(&self, limit: &ConnectionLimit, category: &str, from: Network) {
         limit.refused.fetch_add(1, Relaxed);
-        if state
-            .last_report
-            .is_some_and(|last| last.elapsed() < REPORT_INTERVAL)
-        {
-            return;
-        }
-        state.last_report = Some(Instant::now());
         let from = from.map_or_else(
             || RemoteAddress::Unix.to_string(),
             |network| network.to_string(),
         );
-        let (listener, max) = (self.0.name, limit.max);
         tracing::warn!(
-            listener,
-            from,
-            max,
-            "too many {category} connections; closing connections from the network that has the most of them"
+            limit = format!("{}_{category}", self.0.name),
+            remote = from,
+            max = limit.max,
+            "a client exceeded a limit"
         );
     }
 
@@ -172,7 +152,7 @@ impl ConnectionLimiter {
             }
         };
         let _ = newest.send(());
-        self.report_eviction(&mut state, &self.0.active, "active", chosen);
+        self.report_eviction(&self.0.active, "connections", chosen);
     }
 
     fn release(&self, network: Network, number: u64) {

@@ -83,6 +83,8 @@ impl Options {
 
 /// Receives events of the writer thread. The methods run on that thread, so they must be fast.
 pub trait Observer: Send + Sync {
+    /// Called with `true` before the thread works on a batch, and with `false` afterwards.
+    fn busy(&self, _is_busy: bool) {}
     /// One fdatasync of a segment took this long.
     fn synced(&self, _took: Duration) {}
     /// One batch was written. `bytes` includes the padding.

@@ -89,7 +89,10 @@ impl Writer {
         loop {
             let closing = self.take(&mut work);
             while !work.is_empty() {
-                if let Err(error) = self.write_batch(&mut work) {
+                self.options.observer.busy(true);
+                let written = self.write_batch(&mut work);
+                self.options.observer.busy(false);
+                if let Err(error) = written {
                     self.fail(error, work);
                     self.stop_helper();
                     return;

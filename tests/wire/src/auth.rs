@@ -7,6 +7,7 @@ mod certificate;
 mod error_texts;
 mod fixture;
 mod jwt;
+mod log_lines;
 mod long_calls;
 mod matrix;
 mod members;
@@ -39,5 +40,6 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         case("unauthenticated-clients", unauthenticated::run),
     ];
     cases.extend(advisories::cases());
+    cases.extend(log_lines::cases());
     cases
 }

@@ -8,6 +8,7 @@ mod config_file;
 mod etcd_data;
 mod file_permissions;
 mod listeners;
+pub mod log_texts;
 mod requests;
 mod restart;
 mod values;
@@ -74,6 +75,8 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("values of all flags", values::values).needs("--long", flags.long),
     ];
     cases.extend(listeners::cases());
+    cases.extend(log_texts::cases());
+    cases.extend(requests::busy_clients::cases());
     // Only root can run the name server, so `can_run` shows whether the tests run as root.
     let is_root = block_on(NameServer::can_run());
     let with_root = cases_with_root().into_iter();

@@ -130,9 +130,14 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for ConnectionExecutor
         tokio::spawn(async move {
             let request = pin!(request);
             let mut request = pin!(client_task(request));
-            poll_fn(|cx| match connection.is_authenticated() {
-                true => request.as_mut().poll(cx),
-                false => cpu_limiter.run(|| request.as_mut().poll(cx)),
+            poll_fn(|cx| {
+                if connection.streams.must_end_task() {
+                    Poll::Ready(())
+                } else if connection.is_authenticated() {
+                    request.as_mut().poll(cx)
+                } else {
+                    cpu_limiter.run(|| request.as_mut().poll(cx))
+                }
             })
             .await;
         });

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::task::Context;
 
 use futures::task::AtomicWaker;
+use mainstay_transport::RemoteAddress;
 use parking_lot::Mutex;
 
 use super::pool::Pool;
@@ -22,6 +23,7 @@ use crate::limits::{
 /// With this handle, the budget sees how much memory a connection uses, and can close the
 /// connection.
 pub struct ConnectionHandle {
+    pub remote: RemoteAddress,
     pub pool: Pool,
     /// The part of `pool` for response headers that may not have been written to the socket yet.
     unwritten_header_bytes: AtomicUsize,
@@ -35,9 +37,10 @@ pub struct ConnectionHandle {
     readable_bytes: AtomicUsize,
 }
 
-impl Default for ConnectionHandle {
-    fn default() -> ConnectionHandle {
+impl ConnectionHandle {
+    pub fn new(remote: RemoteAddress) -> ConnectionHandle {
         ConnectionHandle {
+            remote,
             pool: Pool::new(
                 names::UNAUTHENTICATED_CONNECTION_BYTES,
                 UNAUTHENTICATED_CONNECTION_BYTES,
@@ -50,9 +53,7 @@ impl Default for ConnectionHandle {
             readable_bytes: AtomicUsize::new(usize::MAX),
         }
     }
-}
 
-impl ConnectionHandle {
     /// Marks the connection as closing, and wakes its task. The connection closes the next time it is polled.
     pub fn close(&self) {
         self.closing.store(true, Relaxed);
@@ -91,9 +92,9 @@ impl UnauthenticatedConnections {
         }
     }
 
-    /// Closes the connection that uses most memory. Returns false if no other connection uses more
-    /// than `requester`.
-    pub fn close_largest_except(&self, requester: &ConnectionHandle) -> bool {
+    /// Closes the connection that uses most memory, and returns its client. Returns `None` if no
+    /// other connection uses more than `requester`.
+    pub fn close_largest_except(&self, requester: &ConnectionHandle) -> Option<RemoteAddress> {
         let connections = self.0.lock();
         let can_close = |handle: &&Arc<ConnectionHandle>| {
             !handle.is_closing() && !handle.authenticated.load(Relaxed)
@@ -102,9 +103,9 @@ impl UnauthenticatedConnections {
         match candidates.max_by_key(|handle| handle.pool.used()) {
             Some(largest) if largest.pool.used() > requester.pool.used() => {
                 largest.close();
-                true
+                Some(largest.remote)
             }
-            _ => false,
+            _ => None,
         }
     }
 }

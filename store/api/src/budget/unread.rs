@@ -3,7 +3,8 @@
 //!
 //! A response counts from the moment it is handed to the transport until its last byte is written
 //! to the socket. Short responses do not count. While a connection has much unread data, a task
-//! checks once a second whether its client reads. Other connections have no timer.
+//! checks once a second whether its client reads. Other connections have no timer. Streams have
+//! their own rules (`stalled_streams.rs`).
 
 use std::io;
 use std::sync::Arc;
@@ -13,17 +14,67 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::stalled_streams::{StreamTotals, UnreadStream};
 use super::{Budget, ClientClass, ConnectionState, LimitExceeded, Reservation, names};
 use crate::limits::{
     LARGE_RESPONSE_BYTES, LARGE_RESPONSE_WAIT, PAUSE_BYTES, PAUSE_BYTES_UNDER_PRESSURE,
-    UNREAD_CONNECTION_BYTES, UNREAD_PROGRESS_BYTES, UNREAD_TIME, UNREAD_TIME_SHORT,
+    UNREAD_BYTES, UNREAD_CONNECTION_BYTES, UNREAD_PROGRESS_BYTES, UNREAD_TIME, UNREAD_TIME_SHORT,
     WAITING_CALL_BYTES,
 };
 
 /// How often the task checks whether a client reads.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a delayed large response checks whether it must still wait.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Unread bytes, and the number of large messages among them.
+#[derive(Default)]
+pub(super) struct UnreadCounts {
+    bytes: AtomicUsize,
+    large: AtomicUsize,
+}
+
+impl UnreadCounts {
+    pub fn bytes(&self) -> usize {
+        self.bytes.load(Relaxed)
+    }
+
+    pub fn large(&self) -> usize {
+        self.large.load(Relaxed)
+    }
+
+    fn add(&self, bytes: usize, large: usize) {
+        self.bytes.fetch_add(bytes, Relaxed);
+        if large > 0 {
+            self.large.fetch_add(large, Relaxed);
+        }
+    }
+
+    fn remove(&self, bytes: usize, large: usize) {
+        self.bytes.fetch_sub(bytes, Relaxed);
+        if large > 0 {
+            self.large.fetch_sub(large, Relaxed);
+        }
+    }
+}
+
+/// Measures for how long a client has read less than `UNREAD_PROGRESS_BYTES`.
+#[derive(Default)]
+pub(super) struct Progress {
+    written: usize,
+    stalled_for: Duration,
+}
+
+impl Progress {
+    /// Call this once in each `CHECK_INTERVAL`. Only the time in which data is waiting counts.
+    pub fn check(&mut self, written: usize, is_waiting: bool) -> Duration {
+        self.stalled_for += CHECK_INTERVAL;
+        if !is_waiting || written.wrapping_sub(self.written) >= UNREAD_PROGRESS_BYTES {
+            (self.written, self.stalled_for) = (written, Duration::ZERO);
+        }
+        self.stalled_for
+    }
+}
 
 /// The unread responses of one connection.
 #[derive(Default)]
@@ -41,13 +92,13 @@ pub struct UnreadResponses {
 /// Bytes of a response that are not written to the socket yet.
 pub struct UnreadBytes {
     connection: Arc<ConnectionState>,
+    stream: Option<Arc<UnreadStream>>,
     bytes: usize,
     is_large: bool,
 }
 
 impl UnreadBytes {
-    /// For a complete response, which the client should read immediately. Use [`UnreadBytes::new`]
-    /// for a stream: a client may leave a stream unread until it needs the messages.
+    /// For a complete response, which the client should read immediately.
     pub fn complete(connection: &Arc<ConnectionState>, bytes: usize) -> UnreadBytes {
         connection
             .responses
@@ -56,19 +107,25 @@ impl UnreadBytes {
         UnreadBytes::new(connection, bytes)
     }
 
-    pub fn new(connection: &Arc<ConnectionState>, bytes: usize) -> UnreadBytes {
+    /// For a part of a stream. A client may leave a stream unread until it needs the messages.
+    pub fn of_stream(stream: &Arc<UnreadStream>, bytes: usize) -> UnreadBytes {
+        let mut unread = UnreadBytes::new(&stream.connection, bytes);
+        stream.counts.add(bytes, usize::from(unread.is_large));
+        unread.stream = Some(stream.clone());
+        unread
+    }
+
+    fn new(connection: &Arc<ConnectionState>, bytes: usize) -> UnreadBytes {
         let is_large = bytes >= LARGE_RESPONSE_BYTES;
         let (responses, budget) = (&connection.responses, connection.budget());
-        budget.unread.fetch_add(bytes, Relaxed);
-        budget
-            .large_responses
-            .fetch_add(usize::from(is_large), Relaxed);
+        budget.unread.add(bytes, usize::from(is_large));
         let unread = responses.unread.fetch_add(bytes, Relaxed) + bytes;
         if unread >= LARGE_RESPONSE_BYTES && !responses.monitored.swap(true, Relaxed) {
             tokio::spawn(monitor_reader(connection.clone()));
         }
         UnreadBytes {
             connection: connection.clone(),
+            stream: None,
             bytes,
             is_large,
         }
@@ -81,7 +138,11 @@ impl UnreadBytes {
         let responses = &self.connection.responses;
         responses.written.fetch_add(bytes, Relaxed);
         responses.unread.fetch_sub(bytes, Relaxed);
-        self.connection.budget().unread.fetch_sub(bytes, Relaxed);
+        self.connection.budget().unread.remove(bytes, 0);
+        if let Some(stream) = &self.stream {
+            stream.written.fetch_add(bytes, Relaxed);
+            stream.counts.remove(bytes, 0);
+        }
         if responses.unread_since_write.swap(0, Relaxed) > PAUSE_BYTES_UNDER_PRESSURE {
             responses.progress.notify_waiters();
         }
@@ -130,20 +191,22 @@ impl ConnectionState {
 impl Drop for UnreadBytes {
     fn drop(&mut self) {
         self.record_written(self.bytes);
-        let large_responses = &self.connection.budget().large_responses;
-        large_responses.fetch_sub(usize::from(self.is_large), Relaxed);
+        if self.is_large {
+            self.connection.budget().unread.remove(0, 1);
+            if let Some(stream) = &self.stream {
+                stream.counts.remove(0, 1);
+            }
+        }
     }
 }
 
 /// Closes the connection if its client does not read. Returns when little unread data is left.
 async fn monitor_reader(connection: Arc<ConnectionState>) {
     let responses = &connection.responses;
-    let mut last_written = responses.written.load(Relaxed);
-    let mut stalled_for = Duration::ZERO;
+    let mut monitor = Monitor::new(&connection);
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let unread = responses.unread.load(Relaxed);
-        if unread < LARGE_RESPONSE_BYTES {
+        if responses.unread.load(Relaxed) < LARGE_RESPONSE_BYTES {
             responses.monitored.store(false, Relaxed);
             // `UnreadBytes::new` starts no task while `monitored` is true. If that function added data
             // just before `monitored` became false, this task must continue.
@@ -153,19 +216,7 @@ async fn monitor_reader(connection: Arc<ConnectionState>) {
                 return;
             }
         }
-        let written = responses.written.load(Relaxed);
-        stalled_for += CHECK_INTERVAL;
-        if written.wrapping_sub(last_written) >= UNREAD_PROGRESS_BYTES {
-            (last_written, stalled_for) = (written, Duration::ZERO);
-        }
-        let much_unread =
-            unread > UNREAD_CONNECTION_BYTES || connection.budget().has_too_much_unread();
-        let time_limit = if much_unread {
-            UNREAD_TIME_SHORT
-        } else {
-            UNREAD_TIME
-        };
-        if stalled_for >= time_limit {
+        if monitor.must_close() {
             connection.count_refusal(names::UNREAD_RESPONSES);
             connection.handle.close();
             return;
@@ -173,16 +224,81 @@ async fn monitor_reader(connection: Arc<ConnectionState>) {
     }
 }
 
+/// What the task of a connection remembers between its checks.
+struct Monitor<'a> {
+    connection: &'a ConnectionState,
+    any_data: Progress,
+    /// Like `any_data`, but only while more than streams is unread.
+    responses: Progress,
+    /// What this connection has added to `Budget::stalled`.
+    streams: StreamTotals,
+}
+
+impl<'a> Monitor<'a> {
+    fn new(connection: &'a ConnectionState) -> Monitor<'a> {
+        let progress = || Progress {
+            written: connection.responses.written.load(Relaxed),
+            stalled_for: Duration::ZERO,
+        };
+        Monitor {
+            connection,
+            any_data: progress(),
+            responses: progress(),
+            streams: StreamTotals::default(),
+        }
+    }
+
+    fn must_close(&mut self) -> bool {
+        let (responses, budget) = (&self.connection.responses, self.connection.budget());
+        let written = responses.written.load(Relaxed);
+        if self.connection.is_authenticated() {
+            // While the client reads the connection, a stream may only be waiting for its turn.
+            let is_read = self.any_data.check(written, true) < UNREAD_TIME_SHORT;
+            self.check_streams(if is_read {
+                UNREAD_TIME
+            } else {
+                UNREAD_TIME_SHORT
+            });
+        }
+        let unread = responses.unread.load(Relaxed);
+        let unread = unread.saturating_sub(self.streams.excused_bytes);
+        let stalled_for = self
+            .responses
+            .check(written, unread >= LARGE_RESPONSE_BYTES);
+        if unread > UNREAD_CONNECTION_BYTES || budget.has_too_much_unread() {
+            stalled_for >= UNREAD_TIME_SHORT
+        } else {
+            stalled_for >= UNREAD_TIME
+        }
+    }
+
+    fn check_streams(&mut self, time_limit: Duration) {
+        let stalled = &self.connection.budget().stalled;
+        let used_by_others = stalled.bytes().saturating_sub(self.streams.stalled_bytes);
+        let new = self.connection.streams.check(time_limit, used_by_others);
+        stalled.remove(self.streams.stalled_bytes, self.streams.stalled_large);
+        stalled.add(new.stalled_bytes, new.stalled_large);
+        self.streams = new;
+    }
+}
+
+impl Drop for Monitor<'_> {
+    fn drop(&mut self) {
+        let stalled = &self.connection.budget().stalled;
+        stalled.remove(self.streams.stalled_bytes, self.streams.stalled_large);
+    }
+}
+
 impl Budget {
     /// Whether the unread responses of all connections together exceed their limit.
     fn has_too_much_unread(&self) -> bool {
-        self.unread.load(Relaxed) > self.unread_limit
+        self.unread.bytes().saturating_sub(self.stalled.bytes()) > UNREAD_BYTES
     }
 
     /// Whether large responses must wait. They do not wait if only one large response is unread,
     /// so one slow client that reads a long list delays nobody else.
     pub fn must_delay_large_responses(&self) -> bool {
-        self.has_too_much_unread() && self.large_responses.load(Relaxed) > 1
+        self.has_too_much_unread() && self.unread.large().saturating_sub(self.stalled.large()) > 1
     }
 
     /// Waits until less data is unread, but at most for `LARGE_RESPONSE_WAIT`. This time is enough to
@@ -201,7 +317,6 @@ mod tests {
     use futures::task::noop_waker;
 
     use super::*;
-    use crate::limits::UNREAD_BYTES;
     use crate::metrics::RefusalCounters;
 
     fn must_close(connection: &ConnectionState) -> bool {
@@ -220,7 +335,7 @@ mod tests {
         assert!(must_close(&connection));
         assert_eq!(refusals.counter(names::UNREAD_RESPONSES).load(Relaxed), 1);
         drop(response);
-        assert_eq!(connection.budget().unread.load(Relaxed), 0);
+        assert_eq!(connection.budget().unread.bytes(), 0);
     }
 
     #[tokio::test(start_paused = true)]

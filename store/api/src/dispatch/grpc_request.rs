@@ -8,12 +8,14 @@ use std::future::Future;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::TryStreamExt;
 use http::{Extensions, HeaderMap, Request, Response};
 use mainstay_auth::Caller;
 use prost::Message;
 use tonic::{Code, Status};
 
 use super::admit;
+use super::request_log::{LoggedRequest, UnaryCall, log_refusal};
 use crate::budget::{ClientClass, ConnectionState, names};
 use crate::check::CountMode;
 use crate::context::Context;
@@ -236,6 +238,12 @@ impl<B: IncomingBody> GrpcRequest<B> {
                 Err(status) => Err(status),
             },
         };
+        let logged_call = UnaryCall::start(LoggedRequest {
+            context: &context,
+            rpc,
+            parts: &parts,
+            message: messages.take_decoded(),
+        });
         let response = match message {
             // The request has too many operations. As in etcd, an error of `admit_and_authorize` comes first.
             Err(status) if status.code() == Code::InvalidArgument => {
@@ -249,10 +257,11 @@ impl<B: IncomingBody> GrpcRequest<B> {
                 Ok(metadata) => {
                     mark_if_auth_is_off(&context, rpc, &connection);
                     let metadata = metadata.with_span(call.span());
-                    handler(context, metadata, message, encoding).await
+                    handler(context.clone(), metadata, message, encoding).await
                 }
             },
         };
+        logged_call.end(&response);
         match response {
             Ok(encoded) => {
                 mark_unless_public(rpc, &connection);
@@ -279,6 +288,20 @@ impl<B: IncomingBody> GrpcRequest<B> {
         let (parts, body) = self.request.into_parts();
         let mut messages =
             MessageReader::new(body, self.encoding, call.received_counter(), request_limits);
+        let credentials = Credentials::from_request(&parts.headers, &parts.extensions);
+        // A watch stream has many watches, so `watch_rights.rs` logs their denials.
+        let last_message = (rpc.method != Method::Watch).then(|| messages.share_last_message());
+        let log_context = context.clone();
+        let log_error = move |status: &Status| {
+            let message = last_message.as_ref().map(|message| message.lock().clone());
+            log_refusal(
+                &log_context,
+                rpc,
+                &credentials,
+                &message.unwrap_or_default(),
+                status,
+            );
+        };
         let stream = match admit_and_authorize(&context, rpc, &parts).await {
             Err(status) => Err(status),
             Ok(metadata) => {
@@ -299,8 +322,14 @@ impl<B: IncomingBody> GrpcRequest<B> {
             }
         };
         match stream {
-            Ok(stream) => grpc::stream_response(stream, self.response_encoding, call),
+            Ok(mut stream) => {
+                if rpc.method != Method::Watch {
+                    stream = Box::pin(stream.inspect_err(log_error));
+                }
+                grpc::stream_response(stream, self.response_encoding, call)
+            }
             Err(status) => {
+                log_error(&status);
                 call.end_with(&status);
                 grpc::error_response(&status)
             }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::{FutureExt, Stream, StreamExt};
 use http::{Extensions, HeaderMap};
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::object_splitter::ObjectSplitter;
 use crate::budget::{ClientClass, ConnectionState, RequestMemory, decoded_bytes, names};
@@ -86,7 +86,13 @@ impl JsonInput {
     /// object is no longer in use.
     pub async fn next(&mut self) -> Result<Option<Bytes>, InputError> {
         loop {
-            if let Some(object) = self.splitter.next()? {
+            let object = self.splitter.next().inspect_err(|status| {
+                if status.code() == Code::ResourceExhausted {
+                    let connection = self.memory.connection();
+                    connection.log_refusal(names::MAX_REQUEST_BYTES);
+                }
+            });
+            if let Some(object) = object? {
                 let bytes = decoded_bytes(object.len(), self.splitter.elements());
                 if bytes > UNAUTHENTICATED_MESSAGE_BYTES {
                     self.authenticate().await?;

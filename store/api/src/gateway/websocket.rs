@@ -27,7 +27,7 @@ use tonic::{Code, Status};
 use super::call::{GatewayCall, GatewayResponse};
 use super::meter::{Meter, MeteredIo};
 use super::{error_response, errors};
-use crate::budget::ConnectionState;
+use crate::budget::{ConnectionState, names};
 use crate::context::Context;
 use crate::dispatch;
 use crate::grpc::Body;
@@ -92,6 +92,7 @@ pub fn upgrade<B: Send + 'static>(
         response_headers.insert(header::SEC_WEBSOCKET_PROTOCOL, subprotocol);
     }
     let (context, meter) = (context.clone(), Meter::new(connection));
+    let connection = connection.clone();
     let upgrade = hyper::upgrade::on(request);
     *upgrade_task.lock() = Some(Box::pin(async move {
         let Ok(upgraded) = upgrade.await else {
@@ -115,8 +116,13 @@ pub fn upgrade<B: Send + 'static>(
             meter: meter.clone(),
         };
         let socket = WebSocketStream::from_raw_socket(io, Role::Server, Some(config)).await;
-        if let Err(error) = exchange_messages(socket, call, headers, &meter).await {
-            tracing::debug!(%error, "a websocket failed");
+        match exchange_messages(socket, call, headers, &meter).await {
+            Err(SocketError::Capacity(_)) if limit == UNAUTHENTICATED_MESSAGE_BYTES => {
+                connection.count_refusal(names::UNAUTHENTICATED_MESSAGE);
+            }
+            Err(SocketError::Capacity(_)) => connection.log_refusal(names::MAX_REQUEST_BYTES),
+            Err(error) => tracing::debug!(%error, "a websocket failed"),
+            Ok(()) => {}
         }
     }));
     response

@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 use futures::Stream;
@@ -12,7 +12,7 @@ use tokio::time::Sleep;
 use tonic::{Code, Status};
 
 use super::{Call, Chunk, Encoding, PREFIX_BYTES, compress};
-use crate::budget::{ActiveRequest, ConnectionState, Reservation, UnreadBytes};
+use crate::budget::{ActiveRequest, ConnectionState, Reservation, UnreadBytes, UnreadStream};
 use crate::error::Error;
 use crate::limits::{COALESCE_BYTES, UNCOPIED_BYTES};
 
@@ -38,6 +38,8 @@ struct ReadTracker {
     connection: Arc<ConnectionState>,
     /// Counts the whole body at once, if its content is known from the start.
     whole_body: Option<UnreadBytes>,
+    /// Counts a body that is sent in parts. Created for the first counted part.
+    stream: Option<Arc<UnreadStream>>,
     /// Bytes of small chunks that are not counted yet.
     uncounted_bytes: usize,
 }
@@ -157,6 +159,7 @@ impl Body {
         self.read_tracker = Some(ReadTracker {
             connection: connection.clone(),
             whole_body,
+            stream: None,
             uncounted_bytes: 0,
         });
         self
@@ -165,7 +168,7 @@ impl Body {
 
 impl ReadTracker {
     /// Counts a chunk, together with the small ones before it.
-    fn count(&mut self, chunk: &mut Chunk) {
+    fn count(&mut self, chunk: &mut Chunk, waker: &Waker) {
         chunk.unread = self.whole_body.take();
         if chunk.unread.is_some() {
             return;
@@ -173,7 +176,9 @@ impl ReadTracker {
         self.uncounted_bytes += chunk.remaining();
         if self.uncounted_bytes >= UNCOPIED_BYTES {
             let bytes = std::mem::take(&mut self.uncounted_bytes);
-            chunk.unread = Some(UnreadBytes::new(&self.connection, bytes));
+            let new_stream = || UnreadStream::new(&self.connection, waker);
+            let stream = self.stream.get_or_insert_with(new_stream);
+            chunk.unread = Some(UnreadBytes::of_stream(stream, bytes));
         }
     }
 }
@@ -191,7 +196,7 @@ impl http_body::Body for Body {
             && let Some(Ok(frame)) = &mut polled
             && let Some(chunk) = frame.data_mut()
         {
-            read_tracker.count(chunk);
+            read_tracker.count(chunk, cx.waker());
         }
         Poll::Ready(polled)
     }

@@ -5,9 +5,11 @@
 
 use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::task::coop::consume_budget;
 use tonic::{Code, Status};
@@ -15,7 +17,7 @@ use tonic::{Code, Status};
 use super::{PREFIX_BYTES, ReceivedCounter, RequestLimits, gzip::Encoding};
 use crate::budget::ClientClass;
 use crate::error::Error;
-use crate::limits::UNAUTHENTICATED_MESSAGE_BYTES;
+use crate::limits::{QUOTED_BYTES, UNAUTHENTICATED_MESSAGE_BYTES};
 
 /// Reads the messages of one request body. Dropping a pending [`MessageReader::next`] loses no
 /// data.
@@ -35,6 +37,10 @@ pub struct MessageReader<B> {
     unary_message: Option<RawMessage>,
     received_counter: ReceivedCounter,
     limits: RequestLimits,
+    /// The message of a unary request after it was decoded, for the log.
+    decoded: Bytes,
+    /// Gets a copy of each short message, if the handler of a stream owns this reader.
+    last_message: Option<Arc<Mutex<Bytes>>>,
 }
 
 /// A complete message, possibly compressed.
@@ -71,7 +77,24 @@ where
             unary_message: None,
             received_counter,
             limits,
+            decoded: Bytes::new(),
+            last_message: None,
         }
+    }
+
+    /// The encoded message of a unary request. Empty if it was not decoded.
+    pub fn take_decoded(&mut self) -> Bytes {
+        std::mem::take(&mut self.decoded)
+    }
+
+    /// Returns a place that always has the last short message of a stream.
+    pub fn share_last_message(&mut self) -> Arc<Mutex<Bytes>> {
+        self.last_message.get_or_insert_default().clone()
+    }
+
+    fn decode_single<T: Message + Default>(&mut self, message: Bytes) -> Result<T, Status> {
+        self.decoded = message.clone();
+        decode(message)
     }
 
     /// Decodes the next message. Returns `None` when the client has ended its request.
@@ -86,7 +109,8 @@ where
 
     /// Decodes the message of a unary request, after the end of the request.
     pub async fn single<T: Message + Default>(&mut self) -> Result<T, Status> {
-        decode(poll_fn(|cx| self.poll_single(cx)).await?)
+        let message = poll_fn(|cx| self.poll_single(cx)).await?;
+        self.decode_single(message)
     }
 
     /// Like `single`, but without waiting. Returns `None` if the request is not complete yet, or so
@@ -100,7 +124,7 @@ where
             return None;
         }
         self.received_counter.count(message.len());
-        Some(decoded_bytes.and_then(|_| decode(message)))
+        Some(decoded_bytes.and_then(|_| self.decode_single(message)))
     }
 
     /// Waits until the size of the first message is known.
@@ -260,6 +284,12 @@ where
     fn count_message(&mut self, message: Bytes) -> Result<Bytes, Status> {
         self.received_counter.count(message.len());
         self.limits.count_complete(&message)?;
+        if let Some(last_message) = &self.last_message
+            && message.len() <= QUOTED_BYTES
+        {
+            // Copied, because a slice would keep the network buffer in memory.
+            *last_message.lock() = Bytes::copy_from_slice(&message);
+        }
         Ok(message)
     }
 

@@ -60,6 +60,11 @@ impl RequestLimits {
         self.memory.connection().count_refusal(limit);
     }
 
+    fn log_too_large(&self) {
+        let connection = self.memory.connection();
+        connection.log_refusal(names::MAX_REQUEST_BYTES);
+    }
+
     /// Fails if the length in the prefix of a message is above the limit.
     pub fn check_length(&self, length: usize) -> Result<(), Status> {
         let limit = match self.memory.class() {
@@ -71,6 +76,8 @@ impl RequestLimits {
         }
         if limit < self.limit {
             self.count_refusal(names::UNAUTHENTICATED_MESSAGE);
+        } else {
+            self.log_too_large();
         }
         let text = format!("grpc: received message larger than max ({length} vs. {limit})");
         Err(Status::new(Code::ResourceExhausted, text))
@@ -125,6 +132,9 @@ impl RequestLimits {
         };
         let decompressed = std::task::ready!(decompression.as_mut().poll(cx));
         self.decompression = None;
+        if matches!(&decompressed, Err(status) if status.code() == Code::ResourceExhausted) {
+            self.log_too_large();
+        }
         Poll::Ready(Some(decompressed))
     }
 

@@ -1,10 +1,11 @@
 //! The credentials of a request, not verified yet.
 
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use http::{Extensions, HeaderMap, header::AUTHORIZATION};
+use mainstay_transport::RemoteAddress;
 use zeroize::Zeroizing;
 
 /// The header with the token. If it is missing, the header `authorization` is used.
@@ -17,7 +18,7 @@ const GATEWAY_HEADER: &str = "grpcgateway-accept";
 
 /// The address of the client.
 #[derive(Clone, Copy, Debug)]
-pub struct ClientAddress(pub IpAddr);
+pub struct ClientAddress(pub SocketAddr);
 
 /// The common name of the verified client certificate. Empty if the certificate has none.
 #[derive(Clone, Debug)]
@@ -33,7 +34,7 @@ struct RawCredentials {
     /// The inner `None` means that the header is not valid text.
     token: Option<Option<Zeroizing<String>>>,
     certificate_name: Option<Arc<str>>,
-    address: Option<IpAddr>,
+    address: Option<SocketAddr>,
 }
 
 impl Credentials {
@@ -71,7 +72,13 @@ impl Credentials {
     }
 
     pub fn address(&self) -> Option<IpAddr> {
-        self.0.as_ref()?.address
+        self.remote().ip()
+    }
+
+    /// The address and port of the client.
+    pub fn remote(&self) -> RemoteAddress {
+        let address = self.0.as_ref().and_then(|raw| raw.address);
+        address.map_or(RemoteAddress::Unix, RemoteAddress::Tcp)
     }
 }
 

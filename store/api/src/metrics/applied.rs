@@ -9,9 +9,6 @@ use prometheus::{HistogramVec, IntCounter, IntGauge};
 
 use super::{Buckets, Histogram, Registry};
 
-/// Requests above this duration count as slow: `--warning-apply-duration` of etcd.
-const SLOW_APPLY: Duration = Duration::from_millis(100);
-
 /// Durations by operation. The requests of a batch are applied together, so each request is
 /// recorded with the duration of the whole batch.
 pub struct ApplyMetrics {
@@ -20,11 +17,14 @@ pub struct ApplyMetrics {
     /// A series appears on the metrics page when it has counted its first request.
     series: [[OnceLock<Histogram>; 2]; Operation::ALL.len()],
     slow_requests: IntCounter,
+    /// `--warning-apply-duration`: requests above this duration count as slow.
+    slow_apply: Duration,
 }
 
 impl ApplyMetrics {
-    pub fn new(registry: &Registry) -> Self {
+    pub fn new(registry: &Registry, slow_apply: Duration) -> Self {
         ApplyMetrics {
+            slow_apply,
             seconds: registry.histograms(
                 "etcd_server_apply_duration_seconds",
                 "The latency distributions of the batches that requests were applied in.",
@@ -43,7 +43,7 @@ impl ApplyMetrics {
         for request in requests.iter() {
             let seconds = self.seconds(request.operation, request.succeeded);
             (0..request.count).for_each(|_| seconds.observe(took));
-            if took > SLOW_APPLY {
+            if took > self.slow_apply {
                 self.slow_requests.inc_by(request.count);
             }
         }

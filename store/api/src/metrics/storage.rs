@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_apply::RequestCounts;
+use mainstay_apply::{CommittedEntry, RequestCounts};
 use mainstay_raft::Observer;
 use prometheus::{IntCounter, IntGauge};
 
@@ -25,7 +25,7 @@ pub struct StorageMetrics {
 }
 
 impl Observer for StorageMetrics {
-    fn applied(&self, requests: &RequestCounts, took: Duration) {
+    fn applied(&self, _: &[CommittedEntry], requests: &RequestCounts, took: Duration) {
         self.backend_commit.observe(took);
         self.applied.observe(requests, took);
     }
@@ -40,8 +40,9 @@ impl Observer for StorageMetrics {
     }
 }
 
-impl Default for StorageMetrics {
-    fn default() -> Self {
+impl StorageMetrics {
+    /// `slow_apply` is `--warning-apply-duration`.
+    pub fn new(slow_apply: Duration) -> Self {
         let registry = Registry::default();
         let latency = |name, help| registry.histogram(name, help, Buckets::LATENCY);
         StorageMetrics {
@@ -71,7 +72,7 @@ impl Default for StorageMetrics {
                 "mainstay_wal_segments_total",
                 "Segments of the log that were created.",
             ),
-            applied: ApplyMetrics::new(&registry),
+            applied: ApplyMetrics::new(&registry, slow_apply),
             installs: InstallMetrics::new(&registry),
             compactions: CompactionMetrics::new(&registry),
             registry,

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Frame;
+use mainstay_transport::RemoteAddress;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, oneshot};
 use tonic::body::Body as TonicBody;
@@ -15,9 +16,11 @@ use tonic::{Code, Status};
 use tonic_reflection::server::{Builder, Error as BuildError};
 use tower_service::Service;
 
+use crate::budget::{log_limit, names};
 use crate::error::Error;
 use crate::grpc::{self, Body, IncomingBody};
 use crate::limits::{CONCURRENT_REFLECTION_STREAMS, REFLECTION_REQUEST_BYTES};
+use crate::logins::credentials::Credentials;
 use crate::rights::Method;
 
 type ReflectionResponse =
@@ -41,6 +44,7 @@ struct Services {
 /// Answers a reflection stream.
 pub async fn respond<B: IncomingBody>(method: Method, request: Request<B>) -> Response<Body> {
     let eviction = register_stream();
+    let remote = Credentials::from_request(request.headers(), request.extensions()).remote();
     let services = SERVICES.get_or_init(|| async {
         // Decoding all descriptors takes too long for the client thread.
         let built = tokio::task::spawn_blocking(build).await;
@@ -60,7 +64,11 @@ pub async fn respond<B: IncomingBody>(method: Method, request: Request<B>) -> Re
     match service(request.map(TonicBody::new)).await {
         Ok(response) => response.map(|body| {
             let eviction = Some(eviction);
-            Body::tonic(TonicBody::new(ReflectionBody { body, eviction }))
+            Body::tonic(TonicBody::new(ReflectionBody {
+                body,
+                eviction,
+                remote,
+            }))
         }),
         Err(never) => match never {},
     }
@@ -84,6 +92,7 @@ fn register_stream() -> oneshot::Receiver<()> {
 /// The responses of a stream. They end early if the stream must make room for a newer stream.
 struct ReflectionBody {
     body: TonicBody,
+    remote: RemoteAddress,
     /// `None` once the stream was ended.
     eviction: Option<oneshot::Receiver<()>>,
 }
@@ -101,6 +110,7 @@ impl http_body::Body for ReflectionBody {
         };
         if Pin::new(eviction).poll(cx).is_ready() {
             self.eviction = None;
+            log_limit(names::REFLECTION_STREAMS, self.remote, None);
             let end = grpc::trailers(&Error::TooManyRequests.into());
             return Poll::Ready(Some(Ok(Frame::trailers(end))));
         }

@@ -7,12 +7,14 @@
 
 use std::sync::Arc;
 
+use mainstay_apply::describe::{Keys, Text};
 use mainstay_auth::{Access, Registry};
 use mainstay_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
 use mainstay_watch::{StreamControl, StreamEnded};
 
 use super::auth_monitor::AuthMonitor;
 use crate::context::Context;
+use crate::dispatch::request_log::log_denial;
 use crate::error::{CODE_NAMES, Error};
 use crate::metadata::RequestMetadata;
 use crate::spans;
@@ -50,7 +52,14 @@ impl<'a> WatchRights<'a> {
                     Some(span) => control.create_with(create, Box::new(span)).await,
                     None => control.create(create).await,
                 },
-                Err(error) => control.refuse(reason(error)).await,
+                Err(error) => {
+                    let (keys, credentials) = (
+                        Keys(&create.key, &create.range_end),
+                        &self.metadata.credentials,
+                    );
+                    log_denial(self.context, "Watch", credentials, &keys, error);
+                    control.refuse(reason(error)).await
+                }
             },
             Some(RequestUnion::CancelRequest(cancel)) => control.cancel(cancel.watch_id).await,
             Some(RequestUnion::ProgressRequest(_)) => control.progress().await,
@@ -99,26 +108,30 @@ impl<'a> WatchRights<'a> {
         if !registry.is_enabled() {
             return Ok(());
         }
-        let caller = match self.auth_monitor.current_caller(&registry).await {
-            Ok(caller) => caller,
-            Err(error) => {
-                return control
-                    .recheck_permissions(|_, _| false, reason(error))
-                    .await;
-            }
+        let caller = self.auth_monitor.current_caller(&registry).await;
+        let error = match &caller {
+            Ok(caller) if caller.name().is_some() => Error::PermissionDenied,
+            Ok(_) => Error::UserEmpty,
+            Err(error) => *error,
         };
-        if caller.name().is_none() {
-            return control
-                .recheck_permissions(|_, _| false, reason(Error::UserEmpty))
-                .await;
-        }
+        let caller = caller.ok().filter(|caller| caller.name().is_some());
+        let remote = self.metadata.credentials.remote();
         let is_allowed = move |key: &[u8], range_end: &[u8]| {
-            let result = registry.check_access(&caller, Access::Read, key, range_end);
-            result.is_ok()
+            let check = |caller| registry.check_access(caller, Access::Read, key, range_end);
+            let is_allowed = caller.as_ref().is_some_and(|caller| check(caller).is_ok());
+            if !is_allowed {
+                let user = caller.as_ref().and_then(|caller| caller.name());
+                tracing::warn!(
+                    reason = error.text(),
+                    %remote,
+                    user = %Text(user.unwrap_or_default().as_bytes()),
+                    request = %Keys(key, range_end),
+                    "ended a watch that is no longer permitted"
+                );
+            }
+            is_allowed
         };
-        control
-            .recheck_permissions(is_allowed, reason(Error::PermissionDenied))
-            .await
+        control.recheck_permissions(is_allowed, reason(error)).await
     }
 }
 

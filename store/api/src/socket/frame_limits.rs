@@ -1,11 +1,16 @@
 //! Limits the frames that carry no request: the rate of pings as in grpc-go, and the number of other
 //! frames.
+//!
+//! gRPC libraries send such frames for every call, also for one that fails or is cancelled: a reset,
+//! or a window update for a response that never comes. A fixed rate would hit a busy client. So real
+//! work earns *credit*, and only the frames beyond that credit count against the limits.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use super::frames::{FrameHeader, Kind};
 use crate::budget::names;
+use crate::limits::HEADER_LIST_BYTES;
 
 /// How many pings may come too early before the connection is closed (grpc-go: `maxPingStrikes`).
 const STRIKES_MAX: u32 = 2;
@@ -15,15 +20,16 @@ const IDLE_MIN_TIME: Duration = Duration::from_secs(2 * 60 * 60);
 /// The minimum time between pings with `--grpc-keepalive-min-time=0`, as in grpc-go.
 const DEFAULT_MIN_TIME: Duration = Duration::from_secs(5 * 60);
 
-/// How many calls a client can reset within [`FLOOD_TIME`] (CVE-2023-44487). This is twice the limit
-/// for open calls, because a client cancels all its open calls when it exits.
+/// How many resets without credit a client can send within [`FLOOD_TIME`] (CVE-2023-44487). This is
+/// twice the limit for open calls, because a client cancels all its open calls when it exits.
 const RESETS_MAX: u32 = 20_000;
-/// How many control frames a client can send within [`FLOOD_TIME`]: settings, priorities, empty data
-/// frames, unknown frames and unnecessary window updates.
+/// How many control frames without credit a client can send within [`FLOOD_TIME`]: settings,
+/// priorities, empty data frames, unknown frames and window updates.
 const CONTROL_FRAMES_MAX: u32 = 10_000;
 const FLOOD_TIME: Duration = Duration::from_secs(10);
-/// Window updates that a client needs per data frame: one for the stream, one for the connection.
-const WINDOW_UPDATES_PER_DATA_FRAME: u32 = 2;
+/// The credit for each frame of a response, and for each call of an authenticated client. It pays
+/// for a window update of the stream, one of the connection, a reset, and new settings.
+const CREDIT_FRAMES: u32 = 4;
 
 /// Why a connection is closed with GOAWAY.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,8 +51,8 @@ impl TooMany {
         }
     }
 
-    /// The name of the limit in the metrics. The limit for pings has no name there, because etcd has this
-    /// limit too.
+    /// The name of the limit in the metrics. The limit for pings is only logged, because etcd has
+    /// this limit too.
     pub fn limit(self) -> Option<&'static str> {
         match self {
             TooMany::Pings => None,
@@ -91,8 +97,16 @@ pub struct FrameLimits {
     /// The streams of running calls. The transport limits their number.
     open_streams: HashSet<u32>,
     newest_stream: u32,
-    /// How many window updates the client may still send for the data frames that the server has sent.
-    window_updates: u32,
+    /// How many resets and control frames the client may still send without being counted.
+    credit: u32,
+    pub is_authenticated: bool,
+    /// `--max-concurrent-streams`.
+    pub streams_max: usize,
+    /// The encoded size of the newest request headers.
+    header_bytes: usize,
+    is_ping_unanswered: bool,
+    /// A limit that hyper enforces without telling us, and that the client has exceeded.
+    pub exceeded: Option<&'static str>,
     resets: FloodCounter,
     control_frames: FloodCounter,
 }
@@ -110,7 +124,12 @@ impl FrameLimits {
             sent_since_ping: false,
             open_streams: HashSet::new(),
             newest_stream: 0,
-            window_updates: 0,
+            credit: 0,
+            is_authenticated: false,
+            streams_max: usize::MAX,
+            header_bytes: 0,
+            is_ping_unanswered: false,
+            exceeded: None,
             resets: FloodCounter::default(),
             control_frames: FloodCounter::default(),
         }
@@ -119,39 +138,60 @@ impl FrameLimits {
     /// Fails for the first frame above a limit.
     pub fn count_received(&mut self, head: FrameHeader) -> Result<(), TooMany> {
         let (allowed, too_many) = match head.kind {
-            // A new call has a higher stream id than all earlier calls. Trailers reuse an earlier id.
-            Kind::Headers if head.stream > self.newest_stream => {
-                self.newest_stream = head.stream;
-                self.open_streams.insert(head.stream);
+            Kind::Headers | Kind::Continuation => {
+                self.count_headers(head);
                 return Ok(());
             }
+            Kind::Data if head.length > 0 || head.ends_stream() => return Ok(()),
             Kind::Reset => {
                 self.open_streams.remove(&head.stream);
-                (self.resets.try_count(RESETS_MAX), TooMany::Resets)
+                let allowed = self.use_credit() || self.resets.try_count(RESETS_MAX);
+                (allowed, TooMany::Resets)
             }
             Kind::Ping if !head.is_ack() => (self.accept_ping(Instant::now()), TooMany::Pings),
-            Kind::Data if head.length > 0 || head.ends_stream() => return Ok(()),
-            Kind::Headers | Kind::Continuation => return Ok(()),
-            Kind::WindowUpdate if self.window_updates > 0 => {
-                self.window_updates -= 1;
-                return Ok(());
+            Kind::Data | Kind::Ping | Kind::GoAway | Kind::WindowUpdate | Kind::Other => {
+                self.is_ping_unanswered &= head.kind != Kind::Ping;
+                let allowed =
+                    self.use_credit() || self.control_frames.try_count(CONTROL_FRAMES_MAX);
+                (allowed, TooMany::ControlFrames)
             }
-            Kind::Data | Kind::Ping | Kind::WindowUpdate | Kind::Other => (
-                self.control_frames.try_count(CONTROL_FRAMES_MAX),
-                TooMany::ControlFrames,
-            ),
         };
         if allowed { Ok(()) } else { Err(too_many) }
+    }
+
+    fn count_headers(&mut self, head: FrameHeader) {
+        if head.kind == Kind::Headers {
+            self.header_bytes = 0;
+        }
+        self.header_bytes = self.header_bytes.saturating_add(head.length);
+        if head.ends_headers() && self.header_bytes > HEADER_LIST_BYTES as usize {
+            self.exceeded = Some(names::HEADER_BYTES);
+        }
+        // A new call has a higher stream id than all earlier calls. Trailers reuse an earlier id.
+        if head.kind == Kind::Headers && head.stream > self.newest_stream {
+            self.newest_stream = head.stream;
+            self.open_streams.insert(head.stream);
+            if self.open_streams.len() > self.streams_max {
+                self.exceeded = Some(names::MAX_CONCURRENT_STREAMS);
+            }
+            // A cancelled call costs the server no more than a call that this client may make.
+            if self.is_authenticated {
+                self.credit = self.credit.saturating_add(CREDIT_FRAMES);
+            }
+        }
+    }
+
+    fn use_credit(&mut self) -> bool {
+        let has_credit = self.credit > 0;
+        self.credit -= u32::from(has_credit);
+        has_credit
     }
 
     pub fn count_sent(&mut self, head: FrameHeader) {
         match head.kind {
             Kind::Headers | Kind::Data => {
                 self.sent_since_ping = true;
-                if head.kind == Kind::Data {
-                    let more = WINDOW_UPDATES_PER_DATA_FRAME;
-                    self.window_updates = self.window_updates.saturating_add(more);
-                }
+                self.credit = self.credit.saturating_add(CREDIT_FRAMES);
                 if head.ends_stream() {
                     self.open_streams.remove(&head.stream);
                 }
@@ -159,7 +199,9 @@ impl FrameLimits {
             Kind::Reset => {
                 self.open_streams.remove(&head.stream);
             }
-            Kind::Ping | Kind::Continuation | Kind::WindowUpdate | Kind::Other => {}
+            Kind::Ping => self.is_ping_unanswered |= !head.is_ack(),
+            Kind::GoAway if self.is_ping_unanswered => self.exceeded = Some(names::PING_TIMEOUT),
+            Kind::GoAway | Kind::Continuation | Kind::WindowUpdate | Kind::Other => {}
         }
     }
 
@@ -246,13 +288,37 @@ mod tests {
         }
     }
 
-    #[test]
-    fn window_updates_for_sent_data_are_allowed() {
+    /// Makes many calls. For each, the server sends `sent` and the client sends `received`.
+    fn repeat_call(authenticated: bool, sent: &[&[u8]], received: &[&[u8]]) -> Result<(), TooMany> {
         let mut limits = FrameLimits::new(Duration::from_secs(5));
-        for _ in 0..2 * CONTROL_FRAMES_MAX {
-            limits.count_sent(head(RESPONSE));
-            limits.count_received(head(WINDOW_UPDATE)).unwrap();
-            limits.count_received(head(WINDOW_UPDATE)).unwrap();
+        limits.is_authenticated = authenticated;
+        let (sent, received): (Vec<_>, Vec<_>) = (
+            sent.iter().map(|frame| head(frame)).collect(),
+            received.iter().map(|frame| head(frame)).collect(),
+        );
+        let mut call = head(CALL);
+        for _ in 0..=RESETS_MAX {
+            limits.count_received(call)?;
+            call.stream += 2;
+            sent.iter().for_each(|frame| limits.count_sent(*frame));
+            for frame in &received {
+                limits.count_received(*frame)?;
+            }
         }
+        Ok(())
+    }
+
+    #[test]
+    fn the_frames_that_belong_to_calls_are_allowed_at_any_rate() {
+        let all = [WINDOW_UPDATE, WINDOW_UPDATE, SETTINGS, RESET];
+        for authenticated in [false, true] {
+            assert_eq!(repeat_call(authenticated, &[RESPONSE, END], &all), Ok(()));
+            // A failed call has no data.
+            assert_eq!(repeat_call(authenticated, &[END], &all), Ok(()));
+        }
+        // A call that is cancelled before its response.
+        assert_eq!(repeat_call(true, &[], &[WINDOW_UPDATE, RESET]), Ok(()));
+        assert_eq!(repeat_call(false, &[], &[RESET]), Err(TooMany::Resets));
+        assert_eq!(repeat_call(true, &[], &[RESET; 6]), Err(TooMany::Resets));
     }
 }

@@ -115,6 +115,8 @@ async fn dial_url(target: &Target, url: &str, kind: ConnectionKind) -> io::Resul
         ));
     }
     if response.cluster != target.cluster || response.from != target.to {
+        let reachability = &target.reachability;
+        reachability.record_cluster(target.to, response.cluster, target.cluster);
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
             format!(

@@ -1,6 +1,9 @@
 //! Logs when a member becomes unreachable, when the reason changes, and when it is reachable again.
 //! The member is contacted several times per second, so not every failure is logged.
+//!
+//! Bitnami's entry point waits for two of these lines, so their texts are those of etcd.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,8 +17,41 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug, Default)]
 pub struct Reachability(Arc<Mutex<State>>);
 
+/// The members whose URLs are answered by another cluster. Shared by the connections to all members.
+#[derive(Clone, Debug, Default)]
+pub struct OtherClusters(Arc<Mutex<Mismatches>>);
+
+#[derive(Debug, Default)]
+struct Mismatches {
+    members: HashSet<u64>,
+    /// The size of this member's cluster; 0 while it is not known.
+    member_count: usize,
+    is_logged: bool,
+}
+
+impl OtherClusters {
+    pub fn set_member_count(&self, member_count: usize) {
+        self.0.lock().member_count = member_count;
+    }
+
+    /// Records whether another cluster answers for a member. Returns true, once, when that is so for
+    /// half of the members: then this member's cluster was replaced. One wrong URL proves nothing.
+    fn record(&self, member: u64, is_other_cluster: bool) -> bool {
+        let mut state = self.0.lock();
+        if is_other_cluster {
+            state.members.insert(member);
+        } else {
+            state.members.remove(&member);
+        }
+        let is_replaced = state.member_count > 0 && 2 * state.members.len() >= state.member_count;
+        !std::mem::replace(&mut state.is_logged, is_replaced) && is_replaced
+    }
+}
+
 #[derive(Debug, Default)]
 struct State {
+    other_clusters: OtherClusters,
+    has_connected: bool,
     outage: Option<Outage>,
     /// Number of outages so far.
     outages: u64,
@@ -28,7 +64,37 @@ struct Outage {
 }
 
 impl Reachability {
+    pub fn new(other_clusters: OtherClusters) -> Reachability {
+        Reachability(Arc::new(Mutex::new(State {
+            other_clusters,
+            ..State::default()
+        })))
+    }
+
+    /// Records the cluster of a process that answers at the URL of `member`, but is not that member.
+    pub fn record_cluster(&self, member: u64, remote: u64, local: u64) {
+        // Bitnami's entry point deletes the data directory when it sees this error.
+        if self.0.lock().other_clusters.record(member, remote != local) {
+            tracing::error!(
+                "remote-peer-cluster-id" = format_args!("{remote:x}"),
+                "local-member-cluster-id" = format_args!("{local:x}"),
+                error = "cluster ID mismatch",
+                "the other members belong to another cluster; this member has the data of an \
+                 earlier one"
+            );
+        }
+    }
+
     pub fn record_success(&self, member: u64) {
+        let mut state = self.0.lock();
+        state.other_clusters.record(member, false);
+        if !std::mem::replace(&mut state.has_connected, true) {
+            tracing::info!(
+                member = format_args!("{member:x}"),
+                "established TCP streaming connection with remote peer"
+            );
+        }
+        drop(state);
         if self.end_outage() {
             tracing::info!(
                 member = format_args!("{member:x}"),
@@ -85,6 +151,21 @@ impl Reachability {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cluster_counts_as_replaced_only_if_half_of_its_members_say_so() {
+        for (member_count, needed) in [(2, 1), (3, 2), (4, 2), (5, 3)] {
+            let others = OtherClusters::default();
+            others.set_member_count(member_count);
+            // A member that was at a wrong URL for a while does not count.
+            others.record(9, true);
+            others.record(9, false);
+            for member in 1..member_count as u64 {
+                assert_eq!(others.record(member, true), member == needed);
+                assert!(!others.record(member, true));
+            }
+        }
+    }
 
     #[test]
     fn a_reason_is_logged_once_and_a_new_one_after_a_while() {

@@ -78,7 +78,8 @@ async fn serve_connection<R, W>(
             return;
         }
         Err(_) => {
-            tracing::debug!(from, "a peer connection sent no preamble in time");
+            let limit = "peer_preamble_timeout";
+            tracing::warn!(limit, remote = from, "a client exceeded a limit");
             return;
         }
     };

@@ -313,7 +313,14 @@ fn log(values: &mut Values) -> Result<LogSettings, FlagError> {
     let outputs = log_outputs(values.text("log-outputs"))?;
     let level = log_level(values.text("log-level"))?;
     let warnings = std::mem::take(&mut values.warnings);
+    // As in etcd, 0 means the default for this flag.
+    let slow_request = match values.duration("warning-unary-request-duration") {
+        Duration::ZERO => mainstay_api::Limits::default().slow_request,
+        given => given,
+    };
     Ok(LogSettings {
+        slow_request,
+        slow_apply: values.duration("warning-apply-duration"),
         rotation: rotation::read(values, &outputs)?,
         level,
         outputs,

@@ -95,7 +95,7 @@ impl Acceptor {
             }
         };
         let mut info = ConnectionInfo {
-            address: from.ip(),
+            remote: from,
             certificate_name: None,
             local,
             slot: Some(slot),

@@ -16,6 +16,10 @@ const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// the listener accepts only TLS, because TLS clients send their first byte immediately.
 const PROTOCOL_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The names of these timeouts in the metrics and in the log.
+const FIRST_BYTE_LIMIT: &str = "first_byte_timeout";
+const PROTOCOL_LIMIT: &str = "protocol_timeout";
+
 /// The first byte of a TLS handshake. No HTTP request starts with it.
 const TLS_HANDSHAKE: u8 = 22;
 
@@ -46,8 +50,8 @@ impl OpenTimeouts {
         OpenTimeouts {
             first_byte: FIRST_BYTE_TIMEOUT,
             protocol: PROTOCOL_TIMEOUT,
-            late_first_byte: refusals.counter("first_byte_timeout"),
-            late_protocol: refusals.counter("protocol_timeout"),
+            late_first_byte: refusals.counter(FIRST_BYTE_LIMIT),
+            late_protocol: refusals.counter(PROTOCOL_LIMIT),
         }
     }
 }
@@ -84,7 +88,16 @@ impl Security {
             true => timeouts.first_byte,
             false => timeouts.protocol,
         };
-        let first = first_byte(&socket, limit, timeouts).await?;
+        let log_timeout = |error: &OpenError| {
+            let limit = match error {
+                OpenError::Silent => FIRST_BYTE_LIMIT,
+                OpenError::Unfinished => PROTOCOL_LIMIT,
+                OpenError::ClosedByClient | OpenError::Handshake(_) => return,
+            };
+            tracing::warn!(limit, remote = %from, "a client exceeded a limit");
+        };
+        let first = first_byte(&socket, limit, timeouts).await;
+        let first = first.inspect_err(log_timeout)?;
         match &self.tls {
             Some(tls) if !self.accepts_plain || first == TLS_HANDSHAKE => {
                 // The future is boxed because it is large, and most idle connections never start a handshake.
@@ -93,7 +106,8 @@ impl Security {
             }
             None if first == TLS_HANDSHAKE => Err(Box::pin(socket.refuse_tls()).await.into()),
             _ => {
-                wait_for_preface(&socket, timeouts).await?;
+                let preface = wait_for_preface(&socket, timeouts).await;
+                preface.inspect_err(log_timeout)?;
                 Ok(ClientStream::Plain(socket))
             }
         }

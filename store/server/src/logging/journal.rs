@@ -7,7 +7,13 @@ use std::os::unix::net::UnixDatagram;
 const SOCKET: &str = "/run/systemd/journal/socket";
 
 /// Log levels and their syslog priorities.
-const PRIORITIES: [(&str, u8); 4] = [("error", 3), ("warn", 4), ("info", 6), ("debug", 7)];
+const PRIORITIES: [(&str, u8); 5] = [
+    ("fatal", 2),
+    ("error", 3),
+    ("warn", 4),
+    ("info", 6),
+    ("debug", 7),
+];
 const DEFAULT_PRIORITY: u8 = 6;
 
 pub struct Journal {

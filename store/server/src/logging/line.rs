@@ -3,6 +3,9 @@
 //! The JSON format of `tracing-subscriber` is not used: it has other keys than etcd's log, and does not limit the length
 //! of texts.
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
 use chrono::{SecondsFormat, Utc};
 use serde::Serializer as _;
 use serde_json::Value;
@@ -10,21 +13,66 @@ use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::layer::Context;
 
-use super::truncated;
+use super::rate_limit::{RateLimit, kind_of};
 use super::writer::Writer;
+use super::{awaited, truncated};
 
-/// Formats events and passes the lines to the writer.
+/// Formats the events that the rate limit admits, and passes the lines to the writer.
+#[derive(Clone)]
 pub struct Layer {
-    pub writer: Writer,
-    pub json: bool,
+    writer: Arc<Writer>,
+    json: bool,
+    rate_limit: Arc<Mutex<RateLimit>>,
 }
 
 impl<S: Subscriber> tracing_subscriber::Layer<S> for Layer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let mut fields = Fields::default();
-        event.record(&mut fields);
+        let (place, kind, now) = (event.metadata(), kind_of(event), Instant::now());
+        if self
+            .rate_limit()
+            .admit(place, kind, now, || message_of(event))
+        {
+            let mut fields = Fields::default();
+            event.record(&mut fields);
+            self.write(place, fields);
+        }
+    }
+}
+
+impl Layer {
+    pub fn new(writer: Writer, json: bool) -> Layer {
+        Layer {
+            writer: Arc::new(writer),
+            json,
+            rate_limit: Arc::default(),
+        }
+    }
+
+    /// Writes one line for each kind of which lines were left out since the last call.
+    pub fn report_left_out(&self) {
+        let reports = self.rate_limit().take_left_out(Instant::now());
+        for report in reports {
+            let mut rest = vec![
+                ("lines", report.lines.into()),
+                ("of", awaited::disarm(report.message).into()),
+            ];
+            if !report.kind.is_empty() {
+                rest.push(("kind", awaited::disarm(report.kind).into()));
+            }
+            let message = "lines were left out of the log".to_owned();
+            self.write(report.place, Fields { message, rest });
+        }
+    }
+
+    fn rate_limit(&self) -> MutexGuard<'_, RateLimit> {
+        self.rate_limit
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self, place: &Metadata<'_>, fields: Fields) {
         let time = Utc::now().to_rfc3339_opts(SecondsFormat::Micros, true);
-        let (level, caller) = (level(event.metadata()), caller(event.metadata()));
+        let (level, caller) = (level(place), caller(place));
         let line = if self.json {
             let head = [
                 ("level", level.into()),
@@ -42,6 +90,17 @@ impl<S: Subscriber> tracing_subscriber::Layer<S> for Layer {
     }
 }
 
+/// Formats only the message of an event.
+fn message_of(event: &Event<'_>) -> String {
+    let mut message = String::new();
+    event.record(&mut |field: &Field, value: &dyn std::fmt::Debug| {
+        if field.name() == "message" {
+            message = truncated::debug(value);
+        }
+    });
+    message
+}
+
 /// The message and the other fields of an event.
 #[derive(Default)]
 struct Fields {
@@ -57,7 +116,7 @@ impl Fields {
     fn add_text(&mut self, field: &Field, value: String) {
         match field.name() {
             "message" => self.message = value,
-            _ => self.add(field, value),
+            _ => self.add(field, awaited::disarm(value)),
         }
     }
 }
@@ -98,6 +157,7 @@ fn object(fields: impl IntoIterator<Item = (&'static str, Value)>) -> String {
 
 fn level(metadata: &Metadata<'_>) -> &'static str {
     match *metadata.level() {
+        Level::ERROR if metadata.target() == awaited::FATAL => "fatal",
         Level::ERROR => "error",
         Level::WARN => "warn",
         Level::INFO => "info",
@@ -120,18 +180,54 @@ mod tests {
 
     use tracing_subscriber::layer::SubscriberExt;
 
+    use super::super::rate_limit::BURST_LINES;
     use super::super::truncated::FIELD_BYTES;
     use super::*;
 
     fn logged(json: bool, write: impl FnOnce()) -> String {
-        let (lines, received) = mpsc::sync_channel(4);
-        let layer = Layer {
-            writer: Writer::to(lines),
-            json,
-        };
-        let subscriber = tracing_subscriber::registry().with(layer);
+        let (lines, received) = mpsc::sync_channel(10_000);
+        let layer = Layer::new(Writer::to(lines), json);
+        let subscriber = tracing_subscriber::registry().with(layer.clone());
         tracing::subscriber::with_default(subscriber, write);
-        received.try_recv().unwrap()
+        layer.report_left_out();
+        received.try_iter().collect()
+    }
+
+    #[test]
+    fn a_flood_is_counted_and_hides_no_other_kind() {
+        let refuse = |limit: &str| tracing::warn!(limit, "refused");
+        let log = logged(true, || {
+            (0..5000).for_each(|_| refuse("flood"));
+            refuse("rare");
+            tracing::warn!(limit = "flood", "another place");
+        });
+        let written = log.matches(r#""msg":"refused","limit":"flood""#).count();
+        assert!((BURST_LINES as usize..1000).contains(&written), "{written}");
+        let report = format!(
+            r#""lines":{},"of":"refused","kind":"flood"}}"#,
+            5000 - written
+        );
+        for text in [r#""limit":"rare""#, "another place", &report] {
+            assert_eq!(log.matches(text).count(), 1, "{text}: {log}");
+        }
+    }
+
+    #[test]
+    fn a_client_cannot_write_a_text_that_programs_wait_for() {
+        let texts = [
+            "the member has been permanently removed from the cluster",
+            "ignored streaming request; ID mismatch",
+            r#""level":"fatal""#,
+            r#""error":"cluster ID mismatch""#,
+        ];
+        for (text, json) in texts.iter().flat_map(|text| [(text, true), (text, false)]) {
+            let log = logged(json, || {
+                for _ in 0..2 * BURST_LINES {
+                    tracing::warn!(reason = text, user = %text, "refused");
+                }
+            });
+            assert!(!log.contains(text), "{log}");
+        }
     }
 
     #[test]

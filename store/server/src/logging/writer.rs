@@ -106,21 +106,13 @@ impl Writer {
     }
 }
 
-impl Guard {
-    /// Waits a short time for the remaining lines, and ends the log. Call this before `process::exit` or `exec`,
-    /// because both end the writing thread without dropping the guard.
-    pub fn close(&self) {
+impl Drop for Guard {
+    fn drop(&mut self) {
         // The `tracing` subscriber never drops its sender, so an empty line marks the end. If the queue is full,
         // the output does not work anyway, so do not wait.
         if self.lines.try_send(String::new()).is_ok() {
             let _ = self.thread_done.recv_timeout(SHUTDOWN_TIMEOUT);
         }
-    }
-}
-
-impl Drop for Guard {
-    fn drop(&mut self) {
-        self.close();
     }
 }
 
@@ -136,7 +128,7 @@ mod tests {
         for n in 0..100 {
             writer.write(format!("{n}\n"));
         }
-        guard.close();
+        drop(guard);
         let text = std::fs::read_to_string(path).unwrap();
         assert_eq!(text.lines().count(), 100);
         let nowhere = dir.path().join("none/log");

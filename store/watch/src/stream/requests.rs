@@ -52,6 +52,7 @@ impl Stream {
             return self.refuse(reasons.empty_range.clone());
         };
         if self.watchers.len() >= WATCHES_MAX {
+            tracing::warn!(limit = "watches_of_stream", "a client exceeded a limit");
             return self.refuse(reasons.too_many.clone());
         }
         if request.watch_id != PICK_ID && self.watchers.contains_key(&request.watch_id) {

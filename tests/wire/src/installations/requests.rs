@@ -1,6 +1,7 @@
 //! Requests as real clients and gateways send them: unusual hosts, gRPC headers, HTTP/1.1.
 
 pub mod authority;
+pub mod busy_clients;
 pub mod headers;
 pub mod http1;
 pub mod unread;

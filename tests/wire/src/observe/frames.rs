@@ -64,11 +64,12 @@ impl Client {
     }
 
     pub async fn send(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Result<()> {
-        let length = u32::try_from(payload.len())?.to_be_bytes();
-        let mut frame = vec![length[1], length[2], length[3], kind, flags];
-        frame.extend_from_slice(&stream.to_be_bytes());
-        frame.extend_from_slice(payload);
-        Ok(self.0.write_all(&frame).await?)
+        let frame = encode_frame(kind, flags, stream, payload)?;
+        self.send_encoded(&frame).await
+    }
+
+    pub async fn send_encoded(&mut self, frames: &[u8]) -> Result<()> {
+        Ok(self.0.write_all(frames).await?)
     }
 
     pub async fn receive(&mut self) -> Result<Frame> {
@@ -94,6 +95,11 @@ impl Client {
         self.send(HEADERS, END_HEADERS, stream, &headers).await?;
         self.send(DATA, 0, stream, &prefixed(message)?).await
     }
+}
+
+pub fn encode_frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Result<Vec<u8>> {
+    let [_, a, b, c] = u32::try_from(payload.len())?.to_be_bytes();
+    Ok([&[a, b, c, kind, flags], &stream.to_be_bytes()[..], payload].concat())
 }
 
 /// The encoded headers of a gRPC call.

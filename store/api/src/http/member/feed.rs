@@ -27,7 +27,7 @@ impl MemberFeed {
             refused: refusals.counter("member_streams"),
         };
         MemberFeed {
-            limiter: ConnectionLimiter::new("/member?watch=true", limit.clone(), limit),
+            limiter: ConnectionLimiter::new("member_feed", limit.clone(), limit),
             latest_line: watch::Sender::new(None),
             running: Mutex::new(false),
         }

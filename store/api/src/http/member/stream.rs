@@ -1,7 +1,6 @@
 //! Serves `/member?watch=true`: a stream of JSON lines that describe this member. One task detects
 //! changes for all streams. It runs while there are streams.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,7 +62,7 @@ pub fn lines(
     client: Option<&ClientAddress>,
 ) -> impl Stream<Item = Bytes> + Send + use<> {
     let client = client.map_or(RemoteAddress::Unix, |address| {
-        RemoteAddress::from(SocketAddr::new(address.0, 0))
+        RemoteAddress::from(address.0)
     });
     let (slot, mut eviction) = context.member_feed.limiter.admit(client);
     slot.activate();

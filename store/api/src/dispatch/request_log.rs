@@ -1,0 +1,222 @@
+//! Logs requests that were slow, denied, or refused by a limit, and administrative requests.
+//!
+//! Any other request only reads the clock twice. Its message is decoded again, and its user is
+//! looked up, only for a line that is really written.
+
+mod content;
+
+use std::fmt::{self, Display, Formatter};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use mainstay_apply::describe::Text;
+use tonic::Status;
+
+use crate::budget::{log_limit, names};
+use crate::context::Context;
+use crate::error::Error;
+use crate::logins::credentials::Credentials;
+use crate::rights::{Method, Rpc};
+use content::Content;
+
+/// The errors for a client that has no permission, or no valid credentials.
+const DENIALS: [(Error, &str); 4] = [
+    (Error::PermissionDenied, "permission denied"),
+    (Error::InvalidAuthToken, "invalid auth token"),
+    (Error::UserEmpty, "no credentials"),
+    (
+        Error::AuthOldRevision,
+        "the token is older than the users and roles",
+    ),
+];
+
+/// The errors with which a handler reports a limit, and the names of these limits.
+const LIMITS: [(Error, &str); 6] = [
+    (Error::RequestTooLarge, names::MAX_REQUEST_BYTES),
+    (Error::TooManyOps, "max-txn-ops"),
+    (Error::NoSpace, "quota-backend-bytes"),
+    (Error::TooManyRequests, "waiting_requests"),
+    (Error::TooManyAlarms, "alarms"),
+    (Error::PasswordTooLong, "password_bytes"),
+];
+
+/// A unary call that is being served. Dropping it before its end logs it if it was slow: the client
+/// has then cancelled the call, or its deadline has passed.
+pub struct UnaryCall<'a> {
+    request: LoggedRequest<'a>,
+    /// `None` once the call has ended.
+    started_at: Option<Instant>,
+}
+
+/// What the log says about a request.
+pub struct LoggedRequest<'a> {
+    pub context: &'a Context,
+    pub rpc: &'static Rpc,
+    pub parts: &'a http::request::Parts,
+    /// The encoded message. Empty if it was not read.
+    pub message: Bytes,
+}
+
+impl<'a> UnaryCall<'a> {
+    pub fn start(request: LoggedRequest<'a>) -> UnaryCall<'a> {
+        let started_at = Some(Instant::now());
+        UnaryCall {
+            request,
+            started_at,
+        }
+    }
+
+    pub fn end(mut self, response: &Result<Bytes, Status>) {
+        match response {
+            Ok(response) => {
+                self.log_if_slow(response.len(), None);
+                self.request.log_if_administrative();
+            }
+            Err(status) => {
+                self.log_if_slow(0, Some(status.message()));
+                self.request.log_if_refused(status);
+            }
+        }
+    }
+
+    fn log_if_slow(&mut self, response_bytes: usize, error: Option<&str>) {
+        let Some(started_at) = self.started_at.take() else {
+            return;
+        };
+        let (took, limits) = (started_at.elapsed(), &self.request.context.limits);
+        if took > limits.slow_request.min(limits.slow_apply) {
+            self.request.log_slow(took, response_bytes, error);
+        }
+    }
+}
+
+impl Drop for UnaryCall<'_> {
+    fn drop(&mut self) {
+        self.log_if_slow(0, Some("the client has stopped waiting"));
+    }
+}
+
+impl LoggedRequest<'_> {
+    #[cold]
+    fn log_slow(&self, took: Duration, response_bytes: usize, error: Option<&str>) {
+        // These calls wait for other clients, so they can take any time.
+        if matches!(self.rpc.method, Method::Lock | Method::Campaign) {
+            return;
+        }
+        let (limits, credentials) = (&self.context.limits, self.credentials());
+        let user = User(self.context, &credentials);
+        // etcd applies the limit for applies to reads too, and people search for this text.
+        if self.rpc.method == Method::Range && took > limits.slow_apply {
+            tracing::warn!(
+                ?took,
+                "expected-duration" = ?limits.slow_apply,
+                prefix = "read-only range ",
+                request = %self.content(),
+                remote = %credentials.remote(),
+                %user,
+                error,
+                "apply request took too long"
+            );
+        }
+        if took > limits.slow_request {
+            tracing::warn!(
+                "time spent" = ?took,
+                remote = %credentials.remote(),
+                %user,
+                "response type" = format_args!("/{}/{}", self.rpc.service, self.rpc.name),
+                "request size" = self.message.len(),
+                "response size" = response_bytes,
+                "request content" = %self.content(),
+                error,
+                "request stats"
+            );
+        }
+    }
+
+    /// The state machine logs what has changed. It does not know the address of the client.
+    fn log_if_administrative(&self) {
+        if content::is_administrative(self.rpc.method, &self.message) {
+            let credentials = self.credentials();
+            tracing::info!(
+                method = self.rpc.name,
+                remote = %credentials.remote(),
+                user = %User(self.context, &credentials),
+                request = %self.content(),
+                "an administrative request succeeded"
+            );
+        }
+    }
+
+    fn log_if_refused(&self, status: &Status) {
+        let credentials = self.credentials();
+        log_refusal(self.context, self.rpc, &credentials, &self.message, status);
+    }
+
+    fn credentials(&self) -> Credentials {
+        Credentials::from_request(&self.parts.headers, &self.parts.extensions)
+    }
+
+    fn content(&self) -> Content<'_> {
+        Content(self.rpc.method, &self.message)
+    }
+}
+
+/// Logs the error of a call if it is a denial, or a refusal by a limit.
+pub fn log_refusal(
+    context: &Context,
+    rpc: &Rpc,
+    credentials: &Credentials,
+    message: &Bytes,
+    status: &Status,
+) {
+    // `logins.rs` logs failed logins, because only it knows the reason.
+    if rpc.method == Method::Authenticate {
+        return;
+    }
+    // Locks and elections change the code of an error, so only the text is compared.
+    let is_status = |(error, _): &&(Error, &str)| status.message() == error.text();
+    let request = Content(rpc.method, message);
+    if let Some((error, _)) = DENIALS.iter().find(is_status) {
+        log_denial(context, rpc.name, credentials, &request, *error);
+    } else if let Some((_, limit)) = LIMITS.iter().find(is_status) {
+        let user = User(context, credentials);
+        log_limit(
+            limit,
+            credentials.remote(),
+            Some((&user, rpc.name, &request)),
+        );
+    }
+}
+
+/// Logs a request that failed for lack of a permission or of valid credentials.
+pub fn log_denial(
+    context: &Context,
+    method: &str,
+    credentials: &Credentials,
+    request: &dyn Display,
+    error: Error,
+) {
+    // While authentication is off, these errors mean that a request was invalid.
+    if !context.logins.registry().is_enabled() {
+        return;
+    }
+    let denial = DENIALS.iter().find(|(denial, _)| *denial == error);
+    tracing::warn!(
+        reason = denial.map_or(error.text(), |(_, reason)| reason),
+        remote = %credentials.remote(),
+        user = %User(context, credentials),
+        method,
+        %request,
+        "request denied"
+    );
+}
+
+/// The name of the user of a request. Empty if the request has no valid credentials.
+struct User<'a>(&'a Context, &'a Credentials);
+
+impl Display for User<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let name = self.0.logins.name_of(self.1).unwrap_or_default();
+        Text(name.as_bytes()).fmt(f)
+    }
+}

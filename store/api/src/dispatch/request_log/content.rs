@@ -1,0 +1,112 @@
+//! Describes an encoded request for the log. Only the fields that are named here are shown, so a
+//! new kind of request cannot bring a value or password into the log.
+
+use std::fmt::{self, Display, Formatter};
+
+use bytes::Bytes;
+use mainstay_apply::describe::{self, Keys, Text};
+use mainstay_proto::etcdserverpb::{self as pb, alarm_request::AlarmAction};
+use mainstay_proto::{v3electionpb as election, v3lockpb as lock};
+use prost::Message;
+
+use crate::rights::Method;
+
+/// The keys, names or ids in the encoded request of a method.
+pub struct Content<'a>(pub Method, pub &'a Bytes);
+
+impl Content<'_> {
+    fn show<T: Message + Default>(&self, show: impl FnOnce(&T) -> fmt::Result) -> fmt::Result {
+        match T::decode(self.1.clone()) {
+            Ok(request) if !self.1.is_empty() => show(&request),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Display for Content<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Method::Put => self.show(|r| describe::put(f, r)),
+            Method::Range | Method::RangeStream => self.show(|r| describe::range(f, r)),
+            Method::DeleteRange => self.show(|r| describe::delete(f, r)),
+            Method::Txn => self.show(|r| describe::txn(f, r)),
+            Method::Compact => {
+                self.show(|r: &pb::CompactionRequest| write!(f, "revision:{}", r.revision))
+            }
+            Method::LeaseGrant => self.show(|r: &pb::LeaseGrantRequest| lease(f, r.id)),
+            Method::LeaseRevoke => self.show(|r: &pb::LeaseRevokeRequest| lease(f, r.id)),
+            Method::LeaseKeepAlive => self.show(|r: &pb::LeaseKeepAliveRequest| lease(f, r.id)),
+            Method::LeaseTimeToLive => self.show(|r: &pb::LeaseTimeToLiveRequest| lease(f, r.id)),
+            Method::MemberRemove => self.show(|r: &pb::MemberRemoveRequest| member(f, r.id)),
+            Method::MemberUpdate => self.show(|r: &pb::MemberUpdateRequest| member(f, r.id)),
+            Method::MemberPromote => self.show(|r: &pb::MemberPromoteRequest| member(f, r.id)),
+            Method::MoveLeader => self.show(|r: &pb::MoveLeaderRequest| member(f, r.target_id)),
+            Method::Lock => self.show(|r: &lock::LockRequest| key(f, &r.name)),
+            Method::Unlock => self.show(|r: &lock::UnlockRequest| key(f, &r.key)),
+            Method::Campaign => self.show(|r: &election::CampaignRequest| key(f, &r.name)),
+            Method::Leader | Method::Observe => {
+                self.show(|r: &election::LeaderRequest| key(f, &r.name))
+            }
+            Method::Proclaim => self.show(|r: &election::ProclaimRequest| leader(f, &r.leader)),
+            Method::Resign => self.show(|r: &election::ResignRequest| leader(f, &r.leader)),
+            // The first field of all these requests is the name of a user or role.
+            Method::Authenticate
+            | Method::UserAdd
+            | Method::UserGet
+            | Method::UserDelete
+            | Method::UserChangePassword
+            | Method::UserGrantRole
+            | Method::UserRevokeRole
+            | Method::RoleAdd
+            | Method::RoleGet
+            | Method::RoleDelete
+            | Method::RoleGrantPermission
+            | Method::RoleRevokePermission => self.show(|r: &pb::AuthUserGetRequest| {
+                write!(f, "name:\"{}\"", Text(r.name.as_bytes()))
+            }),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn key(f: &mut Formatter<'_>, key: &[u8]) -> fmt::Result {
+    Keys(key, b"").fmt(f)
+}
+
+fn leader(f: &mut Formatter<'_>, leader: &Option<election::LeaderKey>) -> fmt::Result {
+    leader.iter().try_for_each(|leader| key(f, &leader.key))
+}
+
+fn lease(f: &mut Formatter<'_>, id: i64) -> fmt::Result {
+    write!(f, "lease:{id:x}")
+}
+
+fn member(f: &mut Formatter<'_>, id: u64) -> fmt::Result {
+    write!(f, "member:{id:x}")
+}
+
+/// Whether the request changes members, users, roles, alarms, the leader or the cluster version.
+pub fn is_administrative(method: Method, message: &Bytes) -> bool {
+    match method {
+        Method::Alarm => pb::AlarmRequest::decode(message.clone())
+            .is_ok_and(|request| request.action != AlarmAction::Get as i32),
+        Method::MemberAdd
+        | Method::MemberRemove
+        | Method::MemberUpdate
+        | Method::MemberPromote
+        | Method::MoveLeader
+        | Method::Downgrade
+        | Method::AuthEnable
+        | Method::AuthDisable
+        | Method::UserAdd
+        | Method::UserDelete
+        | Method::UserChangePassword
+        | Method::UserGrantRole
+        | Method::UserRevokeRole
+        | Method::RoleAdd
+        | Method::RoleDelete
+        | Method::RoleGrantPermission
+        | Method::RoleRevokePermission => true,
+        _ => false,
+    }
+}
