@@ -21,13 +21,18 @@ use crate::limits::{HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES};
 #[derive(Clone, Debug)]
 pub struct NotReady {
     pub reason: String,
+    /// The reason as a word that programs can compare. It is the last line of `/readyz`.
+    pub code: Option<&'static str>,
     pub member: Option<InactiveMember>,
 }
 
 impl NotReady {
     pub fn new(reason: impl Into<String>) -> NotReady {
-        let (reason, member) = (reason.into(), None);
-        NotReady { reason, member }
+        NotReady {
+            reason: reason.into(),
+            code: None,
+            member: None,
+        }
     }
 }
 
@@ -74,7 +79,11 @@ fn respond<B>(request: &Request<B>, state: &NotReady) -> Response<Body> {
         return member::respond_inactive(member, reason);
     }
     if path == "/readyz" || path.starts_with("/readyz/") {
-        return unavailable(format!("[-]membership failed: {reason}\n\n"));
+        let code = state
+            .code
+            .map(|code| format!("code: {code}\n"))
+            .unwrap_or_default();
+        return unavailable(format!("[-]membership failed: {reason}\n\n{code}"));
     }
     unavailable(format!("{reason}\n"))
 }
@@ -96,6 +105,7 @@ mod tests {
         };
         let state = NotReady {
             member: Some(member),
+            code: Some("Removed"),
             ..NotReady::new("it was \"removed\"")
         };
         let response = respond(&request, &state);
@@ -113,7 +123,10 @@ mod tests {
         assert_eq!(page("/livez").await, (200, "ok\n".to_owned()));
         let (status, text) = page("/readyz").await;
         assert_eq!(status, 503);
-        assert_eq!(text, "[-]membership failed: it was \"removed\"\n\n");
+        assert_eq!(
+            text,
+            "[-]membership failed: it was \"removed\"\n\ncode: Removed\n"
+        );
         let (status, text) = page("/health").await;
         let expected = "{\"health\":\"false\",\"reason\":\"it was \\\"removed\\\"\"}\n";
         assert_eq!((status, text.as_str()), (503, expected));

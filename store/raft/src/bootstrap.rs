@@ -23,6 +23,7 @@ use crate::identity::{Identity, InitialCluster};
 use crate::peer::frame::MessageKind;
 use crate::peers::Peers;
 use crate::types::{Peer, Raft};
+use crate::versions::Versions;
 
 /// Pause between two rounds. In each round, this member sends a probe to all other initial members.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
@@ -71,6 +72,7 @@ impl ProbeResponder for BootstrapState {
             cluster: self.identity.cluster,
             formed: self.has_cluster.load(Ordering::Acquire),
             bootstrapped: self.applied_state.attributes(from).is_some(),
+            versions: Some(Versions::OWN.encode()),
             health: None,
         }
     }

@@ -32,6 +32,7 @@ use crate::propose::Proposer;
 use crate::read_index::ReadIndex;
 use crate::tasks::Tasks;
 use crate::types::{AppendRequest, AppendResponse, Raft, TypeConfig, term_of};
+use crate::versions::newer_append;
 
 /// Before this member sends the member list to a joining member, it catches up with the leader, for
 /// at most this long.
@@ -85,7 +86,7 @@ pub enum HandleError {
     #[error("the leader that this member followed before its restart still leads")]
     FormerLeaderLeads,
     #[error("{0}")]
-    LostEntries(String),
+    MustStop(String),
 }
 
 type EncodedResponse = Result<Vec<u8>, HandleError>;
@@ -189,15 +190,16 @@ impl Handler {
         }
     }
 
-    /// Decodes an append. If the leader lacks committed entries, refuses the append and stops this
-    /// member.
+    /// Decodes an append. If the leader lacks committed entries, or sends a command of a newer format,
+    /// refuses the append and stops this member.
     pub fn decode_append(&self, payload: bytes::Bytes) -> Result<AppendRequest, HandleError> {
         let request = codec::decode_append(peer::AppendRequest::decode(payload)?)?;
-        match self.committed_at_start.contradiction(&request) {
+        let contradiction = self.committed_at_start.contradiction(&request);
+        match contradiction.or_else(|| newer_append(&request)) {
             None => Ok(request),
             Some(reason) => {
                 self.tasks.report_failure(reason.clone());
-                Err(HandleError::LostEntries(reason))
+                Err(HandleError::MustStop(reason))
             }
         }
     }

@@ -16,7 +16,8 @@ use sha1::{Digest, Sha1};
 use crate::types::Peer;
 
 const IDENTITY_FILE: &str = "identity";
-const FORMAT: &str = "mainstay-identity 1";
+const FORMAT: &str = "mainstay-identity ";
+const VERSION: u32 = 1;
 /// If this file exists, the member was removed and its data is no longer used.
 const REMOVED_FILE: &str = "removed";
 
@@ -30,8 +31,16 @@ pub struct Identity {
 pub enum IdentityError {
     #[error("identity file {path}: {source}")]
     Io { path: PathBuf, source: io::Error },
-    #[error("identity file {path} has an unknown format")]
+    #[error(
+        "identity file {path} is empty or damaged. Copy it back from a backup of this member; \
+         otherwise remove the member from the cluster, delete its data, and add it again"
+    )]
     Format { path: PathBuf },
+    #[error(
+        "a newer release wrote this data directory: {path} has format {found}, this program reads \
+         format {VERSION}. Start this member with the newer release"
+    )]
+    Newer { path: PathBuf, found: u32 },
     #[error("member {0} is not in the initial cluster")]
     NotListed(String),
 }
@@ -136,12 +145,16 @@ pub fn load(dir: &Path) -> Result<Option<SavedIdentity>, IdentityError> {
         Err(source) => return Err(IdentityError::Io { path, source }),
     };
     let mut lines = text.lines();
-    let has_known_format = lines.next() == Some(FORMAT);
+    let version = lines.next().and_then(|line| line.strip_prefix(FORMAT));
+    let version: Option<u32> = version.and_then(|version| version.parse().ok());
+    if let Some(found) = version.filter(|found| *found > VERSION) {
+        return Err(IdentityError::Newer { path, found });
+    }
     let mut id = |label: &str| {
         let value = lines.next()?.strip_prefix(label)?;
         u64::from_str_radix(value, 16).ok()
     };
-    match (has_known_format, id("member "), id("cluster ")) {
+    match (version == Some(VERSION), id("member "), id("cluster ")) {
         (true, Some(member), Some(cluster)) => Ok(Some(SavedIdentity {
             identity: Identity { member, cluster },
             joined: lines.next() == Some("joined"),
@@ -155,7 +168,7 @@ pub fn load(dir: &Path) -> Result<Option<SavedIdentity>, IdentityError> {
 pub fn save(dir: &Path, identity: Identity, joined: bool) -> Result<(), IdentityError> {
     let Identity { member, cluster } = identity;
     let joined = if joined { "joined\n" } else { "" };
-    let text = format!("{FORMAT}\nmember {member:x}\ncluster {cluster:x}\n{joined}");
+    let text = format!("{FORMAT}{VERSION}\nmember {member:x}\ncluster {cluster:x}\n{joined}");
     write(dir, IDENTITY_FILE, &text)
 }
 
@@ -235,6 +248,14 @@ mod tests {
         save_removed(dir.path()).unwrap();
         assert!(load(dir.path()).unwrap().unwrap().removed);
         fs::write(dir.path().join(IDENTITY_FILE), "mainstay-identity 2\n").unwrap();
-        assert!(load(dir.path()).is_err());
+        assert!(matches!(
+            load(dir.path()),
+            Err(IdentityError::Newer { found: 2, .. })
+        ));
+        fs::write(dir.path().join(IDENTITY_FILE), "").unwrap();
+        assert!(matches!(
+            load(dir.path()),
+            Err(IdentityError::Format { .. })
+        ));
     }
 }

@@ -5,6 +5,7 @@ pub mod client;
 pub mod dial;
 pub mod frame;
 pub mod listen;
+pub mod protocol;
 pub mod reachability;
 pub mod serve;
 

@@ -24,6 +24,7 @@ use crate::peer::dial::Dialler;
 use crate::peer::listen::{PeerListener, accept};
 use crate::peer::serve::PeerServer;
 use crate::snapshot::receive::ReceiveOptions;
+use crate::stored_data;
 use crate::tasks::Tasks;
 
 pub struct Settings {
@@ -98,6 +99,8 @@ pub async fn start(settings: Settings, mut parts: Parts) -> Result<Node, StartEr
     // Without data, `--force-new-cluster` has no effect and the member starts normally, as in etcd.
     if settings.force_new_cluster && has_data {
         let applied = parts.applier.applied();
+        let raised = stored_data::raise_vote(&parts.wal, applied.term(), identity.member).await;
+        raised.map_err(StartError::ForceNew)?;
         let result = force_new::remove_other_members(&parts.wal, applied, identity.member).await;
         result.map_err(StartError::ForceNew)?;
     }

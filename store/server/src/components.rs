@@ -62,7 +62,7 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
     } = wiring.local_member;
     let slow_apply = settings.log.slow_apply;
     let storage_metrics = Arc::new(mainstay_api::StorageMetrics::new(slow_apply));
-    let wal = open_wal(settings, dir, &faults, storage_metrics.clone())?;
+    let wal = open_wal(settings, dir, identity, &faults, storage_metrics.clone())?;
     let mut store_options = mainstay_mvcc::Options::new(&dir.store);
     let metrics = storage_metrics.clone();
     let observe = move |is_running| metrics.compactions.observe(is_running);
@@ -159,9 +159,11 @@ fn raft_settings(
     }
 }
 
+/// Checks the log and the store before anything is written, then opens the log.
 fn open_wal(
     settings: &Settings,
     dir: &DataDir,
+    identity: Identity,
     faults: &planted::Faults,
     storage_metrics: Arc<mainstay_api::StorageMetrics>,
 ) -> Result<Wal> {
@@ -171,8 +173,15 @@ fn open_wal(
         metrics: storage_metrics,
         stalls: StallMonitor::start()?,
     });
+    options.mark = Some(mainstay_wal::MarkOptions {
+        path: dir.log_mark.clone(),
+        owner: identity.member,
+        accept_loss: settings.force_new_cluster,
+    });
     faults.plant_wal(&mut options);
-    let wal = Wal::open(options).context("raft log")?;
+    let checked = mainstay_raft::check_data(options, &dir.store)?;
+    dir.prepare()?;
+    let wal = Wal::open_checked(checked).context("raft log")?;
     let recovered = wal.state().recovered;
     tracing::info!(?recovered, "raft log opened");
     Ok(wal)

@@ -22,6 +22,8 @@ const PERMISSIONS: u32 = 0o777;
 pub const MEMBER: &str = "member";
 pub const WAL: &str = "wal";
 pub const STORE: &str = "store";
+/// File in `MEMBER`: see [`mainstay_wal::MarkOptions`].
+pub const LOG_MARK: &str = "log-mark";
 
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
@@ -42,6 +44,7 @@ pub enum DataDirError {
 /// ```text
 /// <data-dir>/member/identity   ids of the member and its cluster
 /// <data-dir>/member/lock       locked while a process uses the directory
+/// <data-dir>/member/log-mark   which log belongs to this member, and how far it was durable
 /// <data-dir>/member/wal/       the raft log, unless `--wal-dir` is set
 /// <data-dir>/member/wal-dir    a file that contains the log's path, if `--wal-dir` is set
 /// <data-dir>/member/store/     RocksDB and the checkpoint of the index
@@ -51,6 +54,8 @@ pub enum DataDirError {
 pub struct DataDir {
     pub member: PathBuf,
     pub wal: PathBuf,
+    has_wal_flag: bool,
+    pub log_mark: PathBuf,
     pub store: PathBuf,
     pub transfer: PathBuf,
     /// Locked until it is dropped.
@@ -58,6 +63,7 @@ pub struct DataDir {
 }
 
 impl DataDir {
+    /// Locks the directory. Changes nothing in the directory of an existing member.
     pub fn open(data_dir: &Path, wal_dir: Option<&Path>) -> Result<DataDir, DataDirError> {
         let member = data_dir.join(MEMBER);
         create_private(data_dir)?;
@@ -65,27 +71,32 @@ impl DataDir {
         let lock = lock(data_dir, &member.join("lock"))?;
         let wal = wal_dir.map_or_else(|| member.join(WAL), Path::to_path_buf);
         check_log_dir(&member, &wal)?;
-        let store = member.join(STORE);
-        let transfer = member.join("transfer");
-        if let Err(source) = fs::remove_dir_all(&transfer)
+        Ok(DataDir {
+            wal,
+            has_wal_flag: wal_dir.is_some(),
+            log_mark: member.join(LOG_MARK),
+            store: member.join(STORE),
+            transfer: member.join("transfer"),
+            member,
+            _lock: lock,
+        })
+    }
+
+    /// Creates the missing directories and removes temporary files. Call this only after the data was
+    /// checked.
+    pub fn prepare(&self) -> Result<(), DataDirError> {
+        if let Err(source) = fs::remove_dir_all(&self.transfer)
             && source.kind() != io::ErrorKind::NotFound
         {
             return Err(DataDirError::Io {
-                path: transfer,
+                path: self.transfer.clone(),
                 source,
             });
         }
-        for dir in [&wal, &store, &transfer] {
+        for dir in [&self.wal, &self.store, &self.transfer] {
             create_private(dir)?;
         }
-        save_log_dir(&member, wal_dir)?;
-        Ok(DataDir {
-            member,
-            wal,
-            store,
-            transfer,
-            _lock: lock,
-        })
+        save_log_dir(&self.member, self.has_wal_flag.then_some(&self.wal))
     }
 }
 
@@ -125,8 +136,7 @@ fn io_error(path: &Path) -> impl Fn(io::Error) -> DataDirError {
 /// File in the member's directory with the path of the log directory, if `--wal-dir` is set.
 pub const LOG_DIR_FILE: &str = "wal-dir";
 
-/// Fails if the log of this member is in another directory than `wal`. Otherwise the member would start with
-/// an empty log in `wal`, and would lose its votes and acknowledged writes.
+/// Fails if the log of this member is in another directory than `wal`, and says where it is.
 fn check_log_dir(member: &Path, wal: &Path) -> Result<(), DataDirError> {
     if has_log(wal) {
         return Ok(());
@@ -253,7 +263,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (data, log_dir) = (dir.path().join("data"), dir.path().join("log"));
         let segment = "0000000000000001.wal";
-        drop(DataDir::open(&data, Some(&log_dir)).unwrap());
+        let first = DataDir::open(&data, Some(&log_dir)).unwrap();
+        assert!(!log_dir.exists());
+        first.prepare().unwrap();
+        drop(first);
         fs::write(log_dir.join(segment), "x").unwrap();
         for given in [None, Some(dir.path().join("other"))] {
             let error = DataDir::open(&data, given.as_deref())

@@ -9,8 +9,10 @@ use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mainstay_intent::Intent;
+use mainstay_intent::{Intent, reason};
+use mainstay_raft::{IdentityError, identity};
 
+use crate::data_dir::{LOG_MARK, STORE};
 use crate::flags::cluster::{self, Members};
 
 /// Time between two reads of the file.
@@ -46,6 +48,35 @@ pub fn incarnation(member_dir: &Path) -> Result<u64, String> {
     }
 }
 
+/// The reason that a member reports if it has lost a part of its data. It contains the text that
+/// operators without [`reason::Code`] search for.
+pub fn data_lost(details: impl std::fmt::Display) -> String {
+    format!(
+        "this member has {} or incomplete: {details}",
+        reason::DATA_LOST
+    )
+}
+
+/// Returns the reason if a member has run in this directory with an intent, and has lost its identity.
+pub fn lost_identity(member_dir: &Path) -> Option<String> {
+    let has = |name| member_dir.join(name).exists();
+    let has_store = member_dir
+        .join(STORE)
+        .join(mainstay_mvcc::POINTER_FILE)
+        .exists();
+    let has_run = has(INCARNATION) && (has(LOG_MARK) || has_store);
+    let is_lost = matches!(
+        identity::load(member_dir),
+        Ok(None) | Err(IdentityError::Format { .. })
+    );
+    (has_run && is_lost).then(|| {
+        data_lost(format_args!(
+            "the identity file in {} is missing or damaged; remove the member from the cluster and add it again",
+            member_dir.display()
+        ))
+    })
+}
+
 /// Saves the incarnation durably.
 pub fn save_incarnation(member_dir: &Path, incarnation: u64) -> std::io::Result<()> {
     let temporary = member_dir.join("incarnation.tmp");
@@ -65,7 +96,6 @@ pub fn rename_old_data(dir: &Path, incarnation: u64) -> std::io::Result<PathBuf>
 
 #[cfg(test)]
 mod tests {
-    use mainstay_intent::reason;
     use mainstay_raft::{BootstrapError, JoinError};
 
     use super::*;
@@ -97,10 +127,32 @@ mod tests {
         for (error, text) in [
             (unreachable.to_string(), reason::NO_CLUSTER_FOUND),
             (mismatch.to_string(), reason::MEMBERS_DIFFER),
+            (data_lost("no log"), reason::DATA_LOST),
             (join_error.to_string(), reason::DATA_LOST),
             (bootstrap_error.to_string(), reason::DATA_LOST),
         ] {
             assert!(error.contains(text), "{error}");
+        }
+    }
+
+    #[test]
+    fn an_identity_is_lost_only_if_the_member_has_run() {
+        let dir = tempfile::tempdir().unwrap();
+        save_incarnation(dir.path(), 1).unwrap();
+        assert_eq!(
+            lost_identity(dir.path()),
+            None,
+            "an interrupted first start"
+        );
+        fs::write(dir.path().join(LOG_MARK), "").unwrap();
+        assert!(lost_identity(dir.path()).is_some());
+        for (text, is_lost) in [
+            ("", true),
+            ("mainstay-identity 2\n", false),
+            ("mainstay-identity 1\nmember 1\ncluster 2\n", false),
+        ] {
+            fs::write(dir.path().join("identity"), text).unwrap();
+            assert_eq!(lost_identity(dir.path()).is_some(), is_lost, "{text}");
         }
     }
 

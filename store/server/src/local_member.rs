@@ -152,7 +152,14 @@ fn save_initial(dir: &DataDir, initial: &InitialCluster) -> Result<()> {
 }
 
 fn load_initial(dir: &DataDir) -> Result<Option<InitialCluster>> {
-    let text = match fs::read_to_string(dir.member.join(INITIAL_CLUSTER)) {
+    let path = dir.member.join(INITIAL_CLUSTER);
+    let advice = || {
+        format!(
+            "{} is damaged; delete it to use --initial-cluster",
+            path.display()
+        )
+    };
+    let text = match fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error).context(INITIAL_CLUSTER),
@@ -160,7 +167,7 @@ fn load_initial(dir: &DataDir) -> Result<Option<InitialCluster>> {
     let (members, token) = text.split_once('\n').unwrap_or((&text, ""));
     let members = cluster::parse(members).map_err(anyhow::Error::msg);
     Ok(Some(InitialCluster {
-        members: peers(members.context(INITIAL_CLUSTER)?),
+        members: peers(members.with_context(advice)?),
         token: token.to_owned(),
     }))
 }

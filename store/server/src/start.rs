@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use mainstay_api::{InactiveMember, NotReady};
+use mainstay_intent::reason::Code;
 use mainstay_intent::{Decision, Intent, Mode, SavedData};
-use mainstay_raft::identity;
+use mainstay_raft::{DataError, identity};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -23,6 +24,8 @@ use crate::{intent, logging, not_ready, open_files, restoration, takeover};
 /// Time between two attempts to join a cluster that does not accept this member. An operator may write the intent
 /// before it adds the member to the cluster.
 const JOIN_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// Time between two checks of data that cannot be used. A missing volume may be mounted later.
+const DATA_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Runs the member until a signal or an error stops it.
 pub async fn run(settings: Settings, log: &logging::Guard) -> Result<()> {
@@ -78,6 +81,7 @@ async fn follow_intent(
             tokio::select! {
                 () = serve_not_ready(&settings, tls, &reason) => {}
                 () = wait_for_changed_intent(file, &parsed) => {}
+                () = sleep(DATA_RETRY_INTERVAL), if Code::of_text(&reason) == Some(Code::DataLost) => {}
                 () = restoration::wait_until_retry_may_succeed(&settings.data_dir, parsed.as_ref().ok(), conditions) => {}
                 signal = signals.recv() => return log_shutdown(signal),
             }
@@ -102,17 +106,32 @@ async fn follow_intent(
             intent: intent.clone(),
             file: file.to_owned(),
         };
-        match member::run(&settings, dir, tls, signals, Some(&watched_intent)).await? {
+        let outcome = member::run(&settings, dir, tls, signals, Some(&watched_intent)).await;
+        let (stop_reason, retry_interval) = match outcome {
+            Ok(stop_reason) => (stop_reason, JOIN_RETRY_INTERVAL),
+            Err(error) => (refusal_of_data(error)?, DATA_RETRY_INTERVAL),
+        };
+        match stop_reason {
             StopReason::Signal => return Ok(()),
             StopReason::Removed | StopReason::IntentChanged => {}
             StopReason::Refused(reason) => tokio::select! {
                 () = serve_not_ready(&settings, tls, &reason) => {}
                 () = wait_for_changed_intent(file, &parsed) => {}
-                () = sleep(JOIN_RETRY_INTERVAL) => {}
+                () = sleep(retry_interval) => {}
                 signal = signals.recv() => return log_shutdown(signal),
             },
         }
         return restart_process(log);
+    }
+}
+
+/// With an intent, a member that cannot use its data keeps running and reports the reason. Returns
+/// any other error unchanged.
+fn refusal_of_data(error: anyhow::Error) -> Result<StopReason> {
+    match error.downcast_ref() {
+        Some(DataError::Lost(..)) => Ok(StopReason::Refused(intent::data_lost(error))),
+        Some(DataError::Newer(_)) => Ok(StopReason::Refused(error.to_string())),
+        _ => Err(error),
     }
 }
 
@@ -155,6 +174,11 @@ fn prepare_and_decide(settings: &Settings, intent: &Intent) -> Result<Decision> 
     let member = settings.data_dir.join(MEMBER);
     if let Some(reason) = member_list_mismatch(settings, intent) {
         return Ok(Decision::Wait(reason));
+    }
+    if let Some(reason) = intent::lost_identity(&member)
+        && let Ok(incarnation) = intent::incarnation(&member)
+    {
+        return Ok(intent.decide_after_loss(incarnation, reason));
     }
     if let Err(error) = takeover::prepare(settings, intent.mode == Mode::Join) {
         return Ok(Decision::Wait(format!("{error:#}")));
@@ -218,8 +242,17 @@ async fn serve_not_ready(settings: &Settings, tls: &TlsConfigs, reason: &str) {
     // and the description is missing, the operator concludes that the member's volume is empty.
     let probes = not_ready::serve(&listeners, NotReady::new("the member is reading its log"));
     let member = not_ready::during_step(inactive_member(settings), probes).await;
+    let code = Code::of_text(reason).map(Code::name);
     let reason = reason.to_owned();
-    not_ready::serve(&listeners, NotReady { reason, member }).await;
+    not_ready::serve(
+        &listeners,
+        NotReady {
+            reason,
+            code,
+            member,
+        },
+    )
+    .await;
 }
 
 /// Opens the client ports. If a port is in use, waits until it is free.

@@ -15,6 +15,7 @@ pub mod planted;
 pub mod quorum;
 mod side_by_side;
 pub mod snapshot;
+pub mod upgrade;
 
 use std::{fs, future::Future, io::BufReader, sync::LazyLock, time::Duration};
 
@@ -100,6 +101,11 @@ pub const SUITES: &[Suite] = &[
         name: "members",
         about: "add, replace and remove members under load, and restart removed ones",
         cases: members::cases,
+    },
+    Suite {
+        name: "upgrade",
+        about: "data of earlier releases, and a rolling upgrade under load with the way back",
+        cases: upgrade::cases,
     },
     Suite {
         name: "replace",

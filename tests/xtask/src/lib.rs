@@ -7,6 +7,7 @@ pub mod clients;
 pub mod paths;
 pub mod peers;
 mod progress;
+pub mod release;
 pub mod server;
 pub mod setup;
 pub mod tasks;

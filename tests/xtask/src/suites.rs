@@ -115,6 +115,8 @@ pub const SUITES: &[Suite] = &[
         8,
         "mainstay-wire apiserver && mainstay-wire apiserver --tls --objects 1000",
     ),
+    // The first run also builds the previous release.
+    parallel("upgrade", 12, "mainstay-chaos upgrade"),
     parallel("etcdctl", 5, "mainstay-wire etcdctl"),
     parallel("http", 3, "mainstay-wire http"),
     parallel("bootstrap", 5, "mainstay-chaos bootstrap"),

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 
 use super::PeerError;
 use super::frame::{self, ConnectionKind, MessageKind, Preamble};
+use super::protocol::{PROTOCOLS, Protocols};
 use super::reachability::Reachability;
 use crate::membership::removal::Removal;
 
@@ -98,16 +99,14 @@ pub async fn dial(target: &Target, kind: ConnectionKind) -> Result<Connection, P
 }
 
 async fn dial_url(target: &Target, url: &str, kind: ConnectionKind) -> io::Result<Connection> {
-    let (reader, mut writer) = open(&target.dialler, &parse_url(url)?).await?;
-    let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
-    let preamble = Preamble {
+    let offer = Preamble {
+        version: PROTOCOLS.newest,
         kind,
         cluster: target.cluster,
         from: target.from,
         to: target.to,
     };
-    frame::write_preamble(&mut writer, &preamble).await?;
-    let response = frame::read_preamble(&mut reader).await?;
+    let (connection, response) = negotiate(&target.dialler, url, offer, PROTOCOLS).await?;
     if response.kind == ConnectionKind::Removed && response.cluster == target.cluster {
         target.removal.record();
         return Err(io::Error::other(
@@ -125,21 +124,57 @@ async fn dial_url(target: &Target, url: &str, kind: ConnectionKind) -> io::Resul
             ),
         ));
     }
-    Ok(Connection { reader, writer })
+    Ok(connection)
+}
+
+/// Connects and agrees on a version of the protocol, which is in the returned preamble.
+async fn negotiate(
+    dialler: &Dialler,
+    url: &str,
+    mut offer: Preamble,
+    known: Protocols,
+) -> io::Result<(Connection, Preamble)> {
+    let mut result = exchange_preambles(dialler, url, &offer).await;
+    // The first releases close the connection without a response if they do not know the offer.
+    let is_closed = |error: &io::Error| {
+        use io::ErrorKind::{ConnectionReset, UnexpectedEof};
+        matches!(error.kind(), UnexpectedEof | ConnectionReset)
+    };
+    if offer.version > known.oldest && result.as_ref().is_err_and(is_closed) {
+        offer.version = known.oldest;
+        result = exchange_preambles(dialler, url, &offer).await;
+    }
+    let (connection, response) = result?;
+    known.accept(offer.version, response.version, url)?;
+    Ok((connection, response))
+}
+
+async fn exchange_preambles(
+    dialler: &Dialler,
+    url: &str,
+    offer: &Preamble,
+) -> io::Result<(Connection, Preamble)> {
+    let (reader, mut writer) = open(dialler, &parse_url(url)?).await?;
+    let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
+    frame::write_preamble(&mut writer, offer).await?;
+    let response = frame::read_preamble(&mut reader).await?;
+    Ok((Connection { reader, writer }, response))
 }
 
 /// Asks the member at `url` for its cluster id and its member list.
 pub async fn fetch_members(dialler: &Dialler, url: &str) -> io::Result<peer::MembersResponse> {
-    let (reader, mut writer) = open(dialler, &parse_url(url)?).await?;
-    let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
-    let preamble = Preamble {
+    let offer = Preamble {
+        version: PROTOCOLS.newest,
         kind: ConnectionKind::MemberList,
         cluster: 0,
         from: 0,
         to: 0,
     };
-    frame::write_preamble(&mut writer, &preamble).await?;
-    frame::read_preamble(&mut reader).await?;
+    let (connection, _) = negotiate(dialler, url, offer, PROTOCOLS).await?;
+    let Connection {
+        mut reader,
+        mut writer,
+    } = connection;
     let mut request = BytesMut::new();
     frame::put_frame(
         &mut request,
@@ -212,6 +247,51 @@ fn parse_url(url: &str) -> io::Result<PeerAddress> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The version that a member with versions 1 to 3 uses with a member that responds like this.
+    async fn version_with(respond: fn(u8) -> Option<u8>) -> io::Result<u8> {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+        let url = format!("http://{}", listener.local_addr()?);
+        tokio::spawn(async move {
+            while let Ok((mut socket, _)) = listener.accept().await {
+                let offer = frame::read_preamble(&mut socket).await.unwrap();
+                if let Some(version) = respond(offer.version) {
+                    let response = Preamble { version, ..offer };
+                    frame::write_preamble(&mut socket, &response).await.unwrap();
+                }
+            }
+        });
+        let dialler = Dialler {
+            resolver: Resolver::system().unwrap(),
+            tls: None,
+        };
+        let offer = Preamble {
+            version: 3,
+            kind: ConnectionKind::Control,
+            cluster: 1,
+            from: 2,
+            to: 3,
+        };
+        let known = Protocols {
+            oldest: 1,
+            newest: 3,
+        };
+        Ok(negotiate(&dialler, &url, offer, known).await?.1.version)
+    }
+
+    #[tokio::test]
+    async fn a_later_release_finds_a_common_version_with_each_earlier_one() {
+        assert_eq!(version_with(Some).await.unwrap(), 3);
+        let this_release = |offer| Some(PROTOCOLS.respond(offer, ""));
+        assert_eq!(version_with(this_release).await.unwrap(), PROTOCOLS.newest);
+        let first_release = |offer| (offer == 1).then_some(1);
+        assert_eq!(version_with(first_release).await.unwrap(), 1);
+        let error = version_with(|_| Some(4)).await.unwrap_err().to_string();
+        assert!(
+            error.contains("version 4, but this member knows only versions 1 to 3"),
+            "{error}"
+        );
+    }
 
     #[test]
     fn a_peer_url_contains_a_host_and_port_or_a_socket_path() {

@@ -5,8 +5,9 @@
 //! frame     length u32 (of what follows)  kind u8  id u64  payload
 //! ```
 //!
-//! Both sides send a preamble. If the version, the cluster id or the member id does not match, the
-//! connection is closed, so foreign or misdirected data never reaches raft.
+//! Both sides send a preamble. If the cluster id or the member id does not match, the connection
+//! is closed, so foreign or misdirected data never reaches raft. The preamble is the same in all
+//! versions of the protocol; `protocol.rs` chooses the version of the frames.
 
 use std::io;
 
@@ -14,8 +15,6 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::yield_now;
 
-/// Must be increased when an older member would misread the new format.
-pub const VERSION: u8 = 1;
 /// Limit for the bytes of the entries or proposals in one frame. The consensus thread sends no heartbeat
 /// while it copies these bytes. etcd's messages have the same limit.
 pub const BATCH_BYTES_MAX: usize = 1 << 20;
@@ -63,6 +62,8 @@ impl ConnectionKind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Preamble {
+    /// The version of the protocol: an offer, or the response to it.
+    pub version: u8,
     pub kind: ConnectionKind,
     pub cluster: u64,
     pub from: u64,
@@ -130,7 +131,7 @@ pub async fn write_preamble<W: AsyncWrite + Unpin>(
 ) -> io::Result<()> {
     let mut bytes = Vec::with_capacity(PREAMBLE_BYTES);
     bytes.extend_from_slice(MAGIC);
-    bytes.push(VERSION);
+    bytes.push(preamble.version);
     bytes.push(preamble.kind as u8);
     bytes.extend_from_slice(&preamble.cluster.to_be_bytes());
     bytes.extend_from_slice(&preamble.from.to_be_bytes());
@@ -147,13 +148,9 @@ pub async fn read_preamble<R: AsyncRead + Unpin>(reader: &mut R) -> io::Result<P
         ));
     }
     let version = reader.read_u8().await?;
-    if version != VERSION {
-        return Err(invalid(&format!(
-            "the other side uses peer protocol version {version}, but this member uses version {VERSION}"
-        )));
-    }
     let kind = reader.read_u8().await?;
     Ok(Preamble {
+        version,
         kind: ConnectionKind::from_byte(kind).ok_or_else(|| invalid("unknown connection kind"))?,
         cluster: reader.read_u64().await?,
         from: reader.read_u64().await?,
@@ -278,11 +275,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn another_protocol_or_version_is_refused() {
+    async fn another_protocol_is_refused() {
         let mut http = &b"GET / HTTP/1.1\r\nhost: x\r\n\r\n              "[..];
         assert!(read_preamble(&mut http).await.is_err());
         let mut out = Vec::new();
         let ours = Preamble {
+            version: 9,
             kind: ConnectionKind::Append,
             cluster: 1,
             from: 2,
@@ -290,7 +288,5 @@ mod tests {
         };
         write_preamble(&mut out, &ours).await.unwrap();
         assert_eq!(read_preamble(&mut &out[..]).await.unwrap(), ours);
-        out[4] = VERSION + 1;
-        assert!(read_preamble(&mut &out[..]).await.is_err());
     }
 }

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::frame::{
     ConnectionKind, Frame, MessageKind, Preamble, read_frame, read_preamble, send, write_preamble,
 };
+use super::protocol::PROTOCOLS;
 use crate::codec;
 use crate::handler::{Handler, error_response};
 use crate::snapshot::receive;
@@ -86,6 +87,7 @@ async fn serve_connection<R, W>(
     let was_removed = |from| server.handler.applied_state.is_removed(from);
     let is_removed = preamble.cluster == server.cluster && was_removed(preamble.from);
     let response = Preamble {
+        version: PROTOCOLS.respond(preamble.version, &from),
         kind: if is_removed {
             ConnectionKind::Removed
         } else {
@@ -95,7 +97,8 @@ async fn serve_connection<R, W>(
         from: server.own_id,
         to: preamble.from,
     };
-    if write_preamble(&mut writer, &response).await.is_err() {
+    let is_too_old = preamble.version < response.version;
+    if write_preamble(&mut writer, &response).await.is_err() || is_too_old {
         return;
     }
     if is_removed {

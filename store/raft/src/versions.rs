@@ -1,0 +1,191 @@
+//! What the members of a cluster know: the format of commands and of the store, and the version of
+//! etcd's API.
+//!
+//! A member ignores fields that it does not know, so its data would differ from that of newer
+//! members without an error. Therefore a feature with a new format must call
+//! [`ClusterVersions::require_format`] before it proposes its first command. Nothing is cached,
+//! because a member may be restarted with an older release at any time.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use mainstay_proto::peer;
+use prost::encoding::decode_varint;
+
+use crate::codec::{KIND_COMMAND, KIND_MEMBERSHIP};
+use crate::membership::Members;
+use crate::node::Node;
+use crate::peer::frame::MessageKind;
+use crate::peer::protocol::PROTOCOLS;
+use crate::types::{AppendRequest, Peer};
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The first byte of a command: the key of its field `format`.
+const FORMAT_KEY: u8 = 0x08;
+
+/// The newest versions that a member knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Versions {
+    pub protocol: u32,
+    /// The format of commands and of the store.
+    pub format: u32,
+    /// Major and minor version of etcd's API.
+    pub api: (u32, u32),
+}
+
+impl Versions {
+    /// What the releases know that do not tell their versions.
+    pub const FIRST: Versions = Versions {
+        protocol: 1,
+        format: 1,
+        api: (3, 7),
+    };
+
+    pub const OWN: Versions = Versions {
+        protocol: PROTOCOLS.newest as u32,
+        format: mainstay_apply::FORMAT,
+        api: (3, 7),
+    };
+
+    pub(crate) fn encode(self) -> peer::Versions {
+        peer::Versions {
+            protocol: self.protocol,
+            format: self.format,
+            api_major: self.api.0,
+            api_minor: self.api.1,
+        }
+    }
+
+    fn decode(message: Option<peer::Versions>) -> Versions {
+        message.map_or(Versions::FIRST, |message| Versions {
+            protocol: message.protocol,
+            format: message.format,
+            api: (message.api_major, message.api_minor),
+        })
+    }
+}
+
+/// The versions of each voter and learner; `None` for a member that did not respond.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterVersions(pub BTreeMap<u64, Option<Versions>>);
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FormatError {
+    #[error(
+        "format {needed} is needed, but member {member:x} knows only format {known}; upgrade it"
+    )]
+    TooOld {
+        member: u64,
+        known: u32,
+        needed: u32,
+    },
+    #[error(
+        "format {needed} is needed, but member {member:x} does not say which formats it knows; \
+         start or remove it"
+    )]
+    Unknown { member: u64, needed: u32 },
+}
+
+impl ClusterVersions {
+    /// Fails unless every member knows this format. The error names a member that does not.
+    pub fn require_format(&self, needed: u32) -> Result<(), FormatError> {
+        for (&member, versions) in &self.0 {
+            let known = versions.unwrap_or(Versions::FIRST).format;
+            if known < needed {
+                return Err(match versions {
+                    Some(_) => FormatError::TooOld {
+                        member,
+                        known,
+                        needed,
+                    },
+                    None => FormatError::Unknown { member, needed },
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// The newest version of the API that all members know; `None` if a member did not respond.
+    pub fn api(&self) -> Option<(u32, u32)> {
+        let each = self
+            .0
+            .values()
+            .map(|versions| versions.map(|versions| versions.api));
+        each.min().flatten()
+    }
+}
+
+impl Node {
+    /// Asks every voter and learner for its versions. Takes up to a second if one does not respond.
+    pub async fn ask_versions(&self) -> ClusterVersions {
+        let own_id = self.member_id();
+        let request = &peer::ProbeRequest { member: own_id };
+        let responses = self
+            .other_members()
+            .into_iter()
+            .map(|(id, node)| async move {
+                let client = self.0.peers.client(id, &node);
+                let response = client
+                    .call(MessageKind::Probe, request, PROBE_TIMEOUT)
+                    .await;
+                let versions = response.map(|response: peer::ProbeResponse| response.versions);
+                (id, versions.ok().map(Versions::decode))
+            });
+        let mut versions = BTreeMap::from_iter(join_all(responses).await);
+        versions.insert(own_id, Some(Versions::OWN));
+        // A member may have been added in the meantime.
+        for id in self.other_members().into_keys() {
+            versions.entry(id).or_default();
+        }
+        ClusterVersions(versions)
+    }
+
+    /// The members in the log and the applied ones: a change that is not committed may be undone.
+    fn other_members(&self) -> BTreeMap<u64, Peer> {
+        let applied = self.members().into_iter().map(|member| {
+            let peer = Peer {
+                name: member.name,
+                peer_urls: member.peer_urls,
+                joining: false,
+            };
+            (member.id, peer)
+        });
+        let in_log = Members::new(self.member_id(), &self.0.raft).others();
+        let all = applied.chain(in_log);
+        all.filter(|(id, _)| *id != self.member_id()).collect()
+    }
+}
+
+/// Returns an error message if a newer release wrote this entry. Reads only its first bytes.
+pub(crate) fn newer_entry(index: u64, kind: u8, payload: &[u8]) -> Option<String> {
+    if kind > KIND_MEMBERSHIP {
+        return Some(format!(
+            "a newer release wrote entry {index}: it has the unknown kind {kind}"
+        ));
+    }
+    let (KIND_COMMAND, Some((&FORMAT_KEY, mut rest))) = (kind, payload.split_first()) else {
+        return None;
+    };
+    let (found, known) = (decode_varint(&mut rest).ok()?, Versions::OWN.format);
+    (found > u64::from(known)).then(|| {
+        format!("a newer release wrote entry {index}: it has format {found}, this program reads format {known}")
+    })
+}
+
+/// Like [`newer_entry`], for an append. Such an entry must not get into the log: this member would
+/// count in the quorum of an entry that it cannot apply.
+pub(crate) fn newer_append(request: &AppendRequest) -> Option<String> {
+    request.entries.iter().find_map(|entry| {
+        let openraft::EntryPayload::Normal(command) = &entry.payload else {
+            return None;
+        };
+        let reason = newer_entry(entry.log_id.index, KIND_COMMAND, &command.0)?;
+        Some(format!(
+            "{reason}. The entry was not stored. Upgrade this member"
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests;

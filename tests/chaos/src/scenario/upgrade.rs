@@ -1,0 +1,153 @@
+//! Replaces the members of the previous release one by one under load, goes back, and upgrades
+//! again. The module `frozen` opens the data of each release.
+
+mod content;
+mod frozen;
+
+use std::{path::Path, time::Duration};
+
+use anyhow::Context;
+use mainstay_harness::{member::Member, process::wait_async};
+use mainstay_proto::etcdserverpb as pb;
+use rand::{SeedableRng, rngs::StdRng};
+use tokio::time::sleep;
+use xtask::release;
+
+use super::{Case, scenario};
+use crate::{
+    cluster::Setup,
+    load::LoadConfig,
+    options::{Flags, Options},
+    session::Session,
+    tally::Tally,
+};
+
+const LIMIT: Duration = Duration::from_secs(90);
+/// The clients write this many revisions in each state of the cluster.
+const REVISIONS: i64 = 40;
+
+pub fn cases(_: &Flags) -> Vec<Case> {
+    let mut cases = frozen::cases();
+    cases.push(scenario("rolling upgrade and the way back", rolling));
+    cases
+}
+
+async fn rolling(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
+    let (old, new) = (release::previous_server()?, options.bin.clone());
+    let old_options = Options {
+        bin: old.clone(),
+        ..options.clone()
+    };
+    let setup = Setup {
+        // The log is so short that a stopped member soon needs a snapshot.
+        flags: vec![
+            "--snapshot-count=2".to_owned(),
+            "--snapshot-catchup-entries=10".to_owned(),
+        ],
+        ..Setup::without_mounts(3)
+    };
+    let config = LoadConfig {
+        watchers: 2,
+        ..LoadConfig::default()
+    };
+    let mut random = StdRng::seed_from_u64(options.seed);
+    let mut session = Session::start(&old_options, "run", &setup, config, &mut random).await?;
+    wait_for_writes(&session).await?;
+    for (direction, program) in [
+        ("upgrade", &new),
+        ("way back", &old),
+        ("second upgrade", &new),
+    ] {
+        let start = session.recorder.now();
+        let rolled = roll(&mut session, program).await;
+        // Each new leader gives the leases their full time again.
+        session.recorder.add_fault(direction, start);
+        let name = format!("{direction}: both releases lead, follow and send a snapshot");
+        if !tally.outcome(&name, rolled) {
+            break;
+        }
+    }
+    // The checkers find each acknowledged write that is missing in the events of a member.
+    session.finish(tally).await?;
+    Ok(())
+}
+
+/// Restarts each member with `program`.
+async fn roll(session: &mut Session, program: &Path) -> anyhow::Result<()> {
+    // The first member gets a snapshot from the other release, and then leads that release.
+    let installed = |member: &Member| count(member, "installing a snapshot");
+    session.cluster.members[0].stop()?;
+    let before = installed(&session.cluster.members[0]);
+    wait_for_compacted_logs(session).await?;
+    restart(session, 0, program).await?;
+    let has_snapshot = installed(&session.cluster.members[0]) > before;
+    anyhow::ensure!(has_snapshot, "the first member needed no snapshot");
+    make_leader(session, 0).await?;
+
+    // The second member has entries that are only in its log.
+    session.cluster.members[1].kill()?;
+    restart(session, 1, program).await?;
+
+    // The last member leads until it stops.
+    make_leader(session, 2).await?;
+    session.cluster.members[2].stop()?;
+    restart(session, 2, program).await
+}
+
+async fn restart(session: &mut Session, index: usize, program: &Path) -> anyhow::Result<()> {
+    session.cluster.members[index].program = program.to_owned();
+    session.cluster.recover().await?;
+    wait_for_writes(session).await
+}
+
+async fn wait_for_writes(session: &Session) -> anyhow::Result<()> {
+    let goal = session.recorder.revision() + REVISIONS;
+    let has_grown = async || Ok(session.recorder.revision() >= goal);
+    wait_async("the clients write", LIMIT, sleep, has_grown).await?;
+    Ok(())
+}
+
+/// Waits until the running members have removed entries that the stopped first member lacks.
+async fn wait_for_compacted_logs(session: &Session) -> anyhow::Result<()> {
+    wait_for_writes(session).await?;
+    let compactions =
+        |index: usize| count(&session.cluster.members[index], "compacted the raft log");
+    // The first compaction may have begun before the writes.
+    let goals = [1, 2].map(|index| (index, compactions(index) + 2));
+    let are_compacted = async || {
+        Ok(goals
+            .iter()
+            .all(|(index, goal)| compactions(*index) >= *goal))
+    };
+    wait_async("the logs are compacted", LIMIT, sleep, are_compacted).await?;
+    Ok(())
+}
+
+async fn make_leader(session: &Session, index: usize) -> anyhow::Result<()> {
+    let cluster = &session.cluster;
+    let status = cluster
+        .probe(index)
+        .maintenance()
+        .status(pb::StatusRequest {})
+        .await?;
+    let target_id = status.into_inner().header.context("no header")?.member_id;
+    wait_async(&format!("member {index} leads"), LIMIT, sleep, async || {
+        let leader = cluster.leader().await;
+        if let Some(other) = leader.filter(|leader| *leader != index) {
+            // A transfer fails if the target is behind, or if there is an election.
+            let request = pb::MoveLeaderRequest { target_id };
+            let _ = cluster
+                .probe(other)
+                .maintenance()
+                .move_leader(request)
+                .await;
+        }
+        Ok(leader == Some(index))
+    })
+    .await?;
+    wait_for_writes(session).await
+}
+
+fn count(member: &Member, message: &str) -> usize {
+    member.log_lines(|line| line.contains(message)).len()
+}

@@ -1,0 +1,303 @@
+//! The content of a frozen data directory: how it is written, and how it is read as text.
+
+use std::fmt::Write as _;
+
+use anyhow::Context;
+use mainstay_proto::{
+    authpb,
+    etcdserverpb::{self as pb, auth_client::AuthClient},
+    mvccpb::KeyValue,
+};
+use tonic::{Request, metadata::AsciiMetadataValue};
+
+use crate::{
+    connection::Connection,
+    convert::{self, text},
+};
+
+/// Ten years, in seconds.
+const TTL: i64 = 315_360_000;
+const PASSWORD: &str = "frozen";
+
+/// Writes keys with a history, a compaction, leases, a user, a role and a removed member.
+pub async fn write_first_part(member: &Connection) -> anyhow::Result<()> {
+    write_keys(member, "first", 1).await?;
+    let compaction = pb::CompactionRequest {
+        revision: 4,
+        physical: true,
+    };
+    member.kv().compact(compaction).await?;
+    add_user(member, "reader").await?;
+    let id = add_learner(member, "http://127.0.0.2:0").await?;
+    member
+        .cluster()
+        .member_remove(pb::MemberRemoveRequest { id })
+        .await?;
+    Ok(())
+}
+
+/// Writes more of each, and an alarm. Then it enables authentication.
+pub async fn write_second_part(member: &Connection) -> anyhow::Result<()> {
+    write_keys(member, "second", 3).await?;
+    member
+        .kv()
+        .put(convert::put("first/changed", "again", 0, false))
+        .await?;
+    add_user(member, "root").await?;
+    let id = add_learner(member, "http://127.0.0.3:0").await?;
+    let alarm = pb::AlarmRequest {
+        action: pb::alarm_request::AlarmAction::Activate.into(),
+        member_id: id,
+        alarm: pb::AlarmType::Nospace.into(),
+    };
+    member.maintenance().alarm(alarm).await?;
+    AuthClient::new(member.channel())
+        .auth_enable(pb::AuthEnableRequest {})
+        .await?;
+    Ok(())
+}
+
+/// Uses the leases `lease` and `lease + 1`, and revokes the second one.
+async fn write_keys(member: &Connection, prefix: &str, lease: i64) -> anyhow::Result<()> {
+    let (mut kv, revoked) = (member.kv(), lease + 1);
+    for id in [lease, revoked] {
+        member
+            .lease()
+            .lease_grant(pb::LeaseGrantRequest { ttl: TTL, id })
+            .await?;
+    }
+    for (key, value, lease) in [
+        ("changed", "1", 0),
+        ("changed", "2", 0),
+        ("deleted", "3", 0),
+        ("changed", "4", 0),
+        ("empty", "", 0),
+        ("leased", "5", lease),
+        ("revoked/a", "6", revoked),
+        ("revoked/b", "7", revoked),
+    ] {
+        kv.put(convert::put(
+            &format!("{prefix}/{key}"),
+            value,
+            lease,
+            false,
+        ))
+        .await?;
+    }
+    let binary_key = [prefix.as_bytes(), b"/\0\xff"].concat();
+    kv.put(convert::put_bytes(binary_key, vec![0, 0x80, 0xff]))
+        .await?;
+    kv.delete_range(convert::delete(&format!("{prefix}/deleted"), "", false))
+        .await?;
+    member
+        .lease()
+        .lease_revoke(pb::LeaseRevokeRequest { id: revoked })
+        .await?;
+    Ok(())
+}
+
+/// Adds a user, and a role with the same name.
+async fn add_user(member: &Connection, name: &str) -> anyhow::Result<()> {
+    let mut auth = AuthClient::new(member.channel());
+    let name = || name.to_owned();
+    let user = pb::AuthUserAddRequest {
+        name: name(),
+        password: PASSWORD.to_owned(),
+        ..Default::default()
+    };
+    auth.user_add(user).await?;
+    auth.role_add(pb::AuthRoleAddRequest { name: name() })
+        .await?;
+    let perm = Some(authpb::Permission {
+        key: text("first/"),
+        range_end: text("first0"),
+        ..Default::default()
+    });
+    auth.role_grant_permission(pb::AuthRoleGrantPermissionRequest { name: name(), perm })
+        .await?;
+    auth.user_grant_role(pb::AuthUserGrantRoleRequest {
+        user: name(),
+        role: name(),
+    })
+    .await?;
+    Ok(())
+}
+
+/// The learner never starts. Nothing can listen on port 0.
+async fn add_learner(member: &Connection, url: &str) -> anyhow::Result<u64> {
+    let request = pb::MemberAddRequest {
+        peer_ur_ls: vec![url.to_owned()],
+        is_learner: true,
+    };
+    let added = member.cluster().member_add(request).await?.into_inner();
+    Ok(added.member.context("no member")?.id)
+}
+
+/// The token of a user, for requests.
+struct Login(AsciiMetadataValue);
+
+impl Login {
+    async fn new(member: &Connection, name: &str) -> anyhow::Result<Login> {
+        let request = pb::AuthenticateRequest {
+            name: name.to_owned(),
+            password: PASSWORD.to_owned(),
+        };
+        let response = AuthClient::new(member.channel())
+            .authenticate(request)
+            .await?;
+        Ok(Login(response.into_inner().token.parse()?))
+    }
+
+    fn ask<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        request.metadata_mut().insert("token", self.0.clone());
+        request
+    }
+}
+
+/// Everything that a client can read, one fact in each line.
+pub async fn describe(member: &Connection) -> anyhow::Result<String> {
+    let (root, mut out) = (Login::new(member, "root").await?, String::new());
+    describe_keys(member, &root, &mut out).await?;
+    let leases = member
+        .lease()
+        .lease_leases(root.ask(pb::LeaseLeasesRequest {}))
+        .await?;
+    let mut ids: Vec<i64> = leases
+        .get_ref()
+        .leases
+        .iter()
+        .map(|lease| lease.id)
+        .collect();
+    ids.sort_unstable();
+    for id in ids {
+        let request = root.ask(pb::LeaseTimeToLiveRequest { id, keys: true });
+        let lease = member
+            .lease()
+            .lease_time_to_live(request)
+            .await?
+            .into_inner();
+        writeln!(out, "lease {id}: {} s, {:?}", lease.granted_ttl, lease.keys)?;
+    }
+    describe_users(member, &root, &mut out).await?;
+    let alarms = member
+        .maintenance()
+        .alarm(root.ask(pb::AlarmRequest::default()))
+        .await?;
+    for alarm in alarms.into_inner().alarms {
+        writeln!(out, "alarm {} of {:x}", alarm.alarm, alarm.member_id)?;
+    }
+    let members = member
+        .cluster()
+        .member_list(root.ask(pb::MemberListRequest::default()))
+        .await?;
+    for member in members.into_inner().members {
+        let (id, name, urls, learner) =
+            (member.id, member.name, member.peer_ur_ls, member.is_learner);
+        writeln!(out, "member {id:x}: {name:?}, {urls:?}, learner {learner}")?;
+    }
+    Ok(out)
+}
+
+async fn describe_keys(member: &Connection, root: &Login, out: &mut String) -> anyhow::Result<()> {
+    let hash = member
+        .maintenance()
+        .hash_kv(root.ask(pb::HashKvRequest::default()))
+        .await?
+        .into_inner();
+    let header = hash.header.context("no header")?;
+    writeln!(
+        out,
+        "member {:x} of cluster {:x}",
+        header.member_id, header.cluster_id
+    )?;
+    writeln!(
+        out,
+        "revision {}, compacted {}, hash {}",
+        header.revision, hash.compact_revision, hash.hash
+    )?;
+    let mut before: Vec<KeyValue> = Vec::new();
+    for revision in 1..=header.revision {
+        let all = pb::RangeRequest {
+            key: text("\0"),
+            range_end: text("\0"),
+            revision,
+            ..Default::default()
+        };
+        let now = match member.kv().range(root.ask(all)).await {
+            Ok(response) => response.into_inner().kvs,
+            Err(status) => {
+                writeln!(out, "{revision}: {}", status.message())?;
+                continue;
+            }
+        };
+        for kv in now.iter().filter(|kv| !before.contains(kv)) {
+            let numbers = [kv.create_revision, kv.mod_revision, kv.version, kv.lease];
+            writeln!(
+                out,
+                "{revision}: {:?} = {:?}, {numbers:?}",
+                kv.key, kv.value
+            )?;
+        }
+        for deleted in before
+            .iter()
+            .filter(|old| now.iter().all(|kv| kv.key != old.key))
+        {
+            writeln!(out, "{revision}: {:?} deleted", deleted.key)?;
+        }
+        before = now;
+    }
+    Ok(())
+}
+
+async fn describe_users(member: &Connection, root: &Login, out: &mut String) -> anyhow::Result<()> {
+    let mut auth = AuthClient::new(member.channel());
+    let status = auth
+        .auth_status(root.ask(pb::AuthStatusRequest {}))
+        .await?
+        .into_inner();
+    writeln!(
+        out,
+        "authentication {}, revision {}",
+        status.enabled, status.auth_revision
+    )?;
+    for name in auth
+        .user_list(root.ask(pb::AuthUserListRequest {}))
+        .await?
+        .into_inner()
+        .users
+    {
+        let user = auth
+            .user_get(root.ask(pb::AuthUserGetRequest { name: name.clone() }))
+            .await?;
+        let login = Login::new(member, &name).await?;
+        let mut reads = Vec::new();
+        for key in ["first/changed", "second/changed"] {
+            let request = login.ask(convert::range(key, "", 0, 0, false));
+            reads.push(member.kv().range(request).await.is_ok());
+        }
+        writeln!(
+            out,
+            "user {name}: {:?}, reads {reads:?}",
+            user.into_inner().roles
+        )?;
+    }
+    for role in auth
+        .role_list(root.ask(pb::AuthRoleListRequest {}))
+        .await?
+        .into_inner()
+        .roles
+    {
+        let found = auth
+            .role_get(root.ask(pb::AuthRoleGetRequest { role: role.clone() }))
+            .await?;
+        for perm in found.into_inner().perm {
+            writeln!(
+                out,
+                "role {role}: {}, {:?} to {:?}",
+                perm.perm_type, perm.key, perm.range_end
+            )?;
+        }
+    }
+    Ok(())
+}
