@@ -1,6 +1,6 @@
 //! Requests at a URL that serves other requests. The client and the log learn which URL is right.
 
-use std::net::IpAddr;
+use std::net::SocketAddr;
 
 use http::{Request, Response, StatusCode};
 use tonic::Status;
@@ -41,7 +41,7 @@ pub fn log_not_grpc<B>(request: &Request<B>) {
 }
 
 fn log<B>(request: &Request<B>, reason: &str) {
-    let from: Option<IpAddr> = request
+    let from: Option<SocketAddr> = request
         .extensions()
         .get()
         .map(|from: &ClientAddress| from.0);
