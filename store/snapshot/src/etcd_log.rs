@@ -8,7 +8,7 @@
 //! that contains the current checksum. The rest of a file after its last record is zero.
 
 use std::fs::{self, File};
-use std::io::{BufReader, Read};
+use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -139,8 +139,14 @@ fn for_each_record(
             let record = match records.next() {
                 Ok(Some(record)) => record,
                 Ok(None) => break,
-                Err(TruncatedRecord) if at == last_file => break,
-                Err(TruncatedRecord) => return Err(Error::damaged(format!("{name} is truncated"))),
+                Err(ReadError::Truncated) if at == last_file => break,
+                Err(ReadError::Truncated) => {
+                    return Err(Error::damaged(format!("{name} is truncated")));
+                }
+                Err(ReadError::Io(error)) => {
+                    let text = format!("cannot read {name}: {error}");
+                    return Err(io::Error::new(error.kind(), text).into());
+                }
             };
             let record = match record.check(&mut checksum) {
                 Ok(record) => record,
@@ -291,8 +297,12 @@ impl RawRecord {
     }
 }
 
-/// The file ends inside a record.
-struct TruncatedRecord;
+enum ReadError {
+    /// The file ends inside a record.
+    Truncated,
+    /// Never the end of the log: the entries behind it may be acknowledged.
+    Io(io::Error),
+}
 
 impl Records {
     fn open(path: &Path) -> Result<Records, Error> {
@@ -305,7 +315,7 @@ impl Records {
         })
     }
 
-    fn next(&mut self) -> Result<Option<RawRecord>, TruncatedRecord> {
+    fn next(&mut self) -> Result<Option<RawRecord>, ReadError> {
         let mut head = [0; 8];
         if self.left < head.len() as u64 {
             return Ok(None);
@@ -320,13 +330,14 @@ impl Records {
         let bytes = head & (u64::MAX >> 8);
         let padding = if head >> 63 == 1 { (head >> 56) & 7 } else { 0 };
         if bytes.saturating_add(padding) > self.left {
-            return Err(TruncatedRecord);
+            return Err(ReadError::Truncated);
         }
         let sector_offset = self.sector_offset;
-        let mut padded = vec![0; usize::try_from(bytes + padding).map_err(|_| TruncatedRecord)?];
+        let mut padded =
+            vec![0; usize::try_from(bytes + padding).map_err(|_| ReadError::Truncated)?];
         self.read(&mut padded)?;
         let padded = Bytes::from(padded);
-        let bytes = usize::try_from(bytes).map_err(|_| TruncatedRecord)?;
+        let bytes = usize::try_from(bytes).map_err(|_| ReadError::Truncated)?;
         Ok(Some(RawRecord {
             message: padded.slice(..bytes),
             padded,
@@ -334,10 +345,10 @@ impl Records {
         }))
     }
 
-    fn read(&mut self, into: &mut [u8]) -> Result<(), TruncatedRecord> {
+    fn read(&mut self, into: &mut [u8]) -> Result<(), ReadError> {
         self.left = self.left.saturating_sub(into.len() as u64);
         self.sector_offset = (self.sector_offset + into.len()) % SECTOR_BYTES;
-        self.input.read_exact(into).map_err(|_| TruncatedRecord)
+        self.input.read_exact(into).map_err(ReadError::Io)
     }
 }
 
@@ -462,6 +473,18 @@ mod tests {
         // Zeros that do not fill a sector are damage.
         whole[520..1024].fill(0);
         assert!(read(&whole, 0).is_err());
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_read_does_not_end_the_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = |sequence: u64| dir.path().join(format!("{sequence:016x}-{:016x}.wal", 0));
+        fs::write(path(0), log()).unwrap();
+        // A directory opens like a file, and then every read fails. The entry gives it a length.
+        fs::create_dir_all(path(1).join("some entry")).unwrap();
+        let error = read_log_tail(dir.path(), 0).unwrap_err();
+        assert!(matches!(error, Error::Io(_)), "{error}");
+        assert!(error.to_string().contains("0000000000000001-"), "{error}");
     }
 
     #[test]
