@@ -69,6 +69,15 @@ pub struct Session {
     stop_collectors: watch::Sender<bool>,
 }
 
+impl Drop for Session {
+    /// After an early error, the clients must not go on: another cluster may get the same ports.
+    fn drop(&mut self) {
+        self.tasks.iter().for_each(JoinHandle::abort);
+        self.stop_load.send_replace(true);
+        self.stop_collectors.send_replace(true);
+    }
+}
+
 impl Session {
     /// Starts a cluster in `<directory>/<name>`, and then starts the clients.
     ///
