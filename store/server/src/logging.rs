@@ -23,7 +23,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::settings::LogSettings;
 
-pub use awaited::{FATAL, has_foreign_data};
+pub use awaited::{FATAL, has_foreign_data, is_about_data};
 
 /// Prefix of our crates' names. Other crates log only warnings and errors.
 const OWN_CRATES: &str = "mainstay";

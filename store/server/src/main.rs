@@ -59,8 +59,9 @@ fn main() {
         Err(error) => Err(error.into()),
     };
     if let Err(error) = outcome {
+        let keep_data = logging::is_about_data(&error) || logging::has_foreign_data(&settings);
         let error = format!("{error:#}");
-        if logging::has_foreign_data(&settings) {
+        if keep_data {
             tracing::error!(error, "stopped");
         } else {
             tracing::error!(target: logging::FATAL, error, "stopped");

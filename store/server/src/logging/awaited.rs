@@ -3,7 +3,7 @@
 //! Bitnami's entry point deletes the data directory when it sees some of these texts anywhere in
 //! the log. So the member writes them only where it means them, and a client cannot write them.
 
-use crate::data_dir::MEMBER;
+use crate::data_dir::{DataDirError, MEMBER};
 use crate::foreign_data::{self, ETCD_DB, ETCD_SNAP};
 use crate::settings::Settings;
 
@@ -30,6 +30,18 @@ pub fn disarm(mut text: String) -> String {
     text
 }
 
+/// Whether the member has refused its own data. That data may be whole again after a mount or with
+/// another program, or may be the only copy of some writes. So no program must delete it.
+pub fn is_about_data(error: &anyhow::Error) -> bool {
+    error.chain().any(|cause| {
+        cause.is::<mainstay_raft::DataError>()
+            || cause.is::<mainstay_raft::IdentityError>()
+            || cause.is::<DataDirError>()
+            || cause.is::<mainstay_wal::Error>()
+            || cause.is::<mainstay_mvcc::Error>()
+    })
+}
+
 /// Whether the directories hold data that is not the data of this member, such as that of etcd.
 /// The cluster cannot give such data back, so a failed start must not make a program delete it.
 pub fn has_foreign_data(settings: &Settings) -> bool {
@@ -38,4 +50,19 @@ pub fn has_foreign_data(settings: &Settings) -> bool {
         return data_dir.join(MEMBER).join(ETCD_SNAP).join(ETCD_DB).exists();
     }
     foreign_data::find(data_dir, wal_dir, settings.join).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_of_the_data_is_recognised_below_its_context() {
+        let newer = mainstay_mvcc::Error::NewerFormat {
+            found: 2,
+            supported: 1,
+        };
+        assert!(is_about_data(&anyhow::Error::new(newer).context("start")));
+        assert!(!is_about_data(&anyhow::anyhow!("address in use")));
+    }
 }
