@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
-use mainstay_intent::reason::{self, Code};
+use mainstay_intent::reason::{self, Cause};
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::{MainstayClusterSpec, MainstayClusterStatus};
 
@@ -264,7 +264,7 @@ pub struct Probe {
     /// The reason that `/readyz` gives for not being ready.
     pub reason: Option<String>,
     /// What that reason means for the operator.
-    pub code: Option<Code>,
+    pub code: Option<Cause>,
     /// The last entry in the log on its disk. Only members with the intent `hold` report it.
     pub log: Option<LogEnd>,
     /// The size of its disk, if it reports one.
@@ -311,35 +311,35 @@ impl Probe {
         Probe {
             ready: body.is_none(),
             reason: body.map(|body| reason::without_code(body).to_owned()),
-            code: body.and_then(Code::of_response),
+            code: body.and_then(Cause::of_response),
             ..Probe::default()
         }
     }
 
     /// The member does not join the cluster because its intent is `hold`.
     pub fn is_held(&self) -> bool {
-        self.has_code(Code::Held)
+        self.has_code(Cause::Held)
     }
 
     /// The data directory is empty or incomplete, but the cluster already knows this member.
     pub fn has_lost_its_data(&self) -> bool {
-        self.has_code(Code::DataLost)
+        self.has_code(Cause::DataLost)
     }
 
     /// The data belongs to a member that was removed from the cluster.
     pub fn was_removed(&self) -> bool {
-        self.has_code(Code::Removed)
+        self.has_code(Cause::Removed)
     }
 
     /// The data directory is empty, and the member tries to join a cluster. If it was a voter before, it has lost its
     /// data.
     pub fn looks_for_a_cluster(&self) -> bool {
-        self.has_code(Code::NoClusterFound) || self.has_code(Code::MembersDiffer)
+        self.has_code(Cause::NoClusterFound) || self.has_code(Cause::MembersDiffer)
     }
 
     /// The snapshot that the member should restore is missing or damaged.
     pub fn cannot_restore(&self) -> bool {
-        self.has_code(Code::CannotRestore)
+        self.has_code(Cause::CannotRestore)
     }
 
     /// The volume is too small to hold both the snapshot file and the restored data.
@@ -348,7 +348,7 @@ impl Probe {
         self.cannot_restore() && reason.is_some_and(|reason| reason.contains(NO_SPACE))
     }
 
-    fn has_code(&self, code: Code) -> bool {
+    fn has_code(&self, code: Cause) -> bool {
         !self.ready && self.code == Some(code)
     }
 }

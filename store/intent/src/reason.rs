@@ -1,4 +1,4 @@
-//! The reasons that a member gives on `/readyz`: a text for people, and a [`Code`] for the operator.
+//! The reasons that a member gives on `/readyz`: a text for people, and a [`Cause`] for the operator.
 //!
 //! The first releases have no codes, and their operator searches for the texts below. So the texts
 //! must not change, and this operator searches for them if a member sends no code.
@@ -18,7 +18,7 @@ pub const CANNOT_RESTORE: &str = "cannot be restored";
 
 /// Why a member is not ready. It is the last line of `/readyz`, as in `code: DataLost`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Code {
+pub enum Cause {
     Held,
     DataLost,
     Removed,
@@ -28,27 +28,27 @@ pub enum Code {
 }
 
 /// Each code with its name and its text.
-const CODES: [(Code, &str, &str); 6] = [
-    (Code::Held, "Held", HELD),
-    (Code::DataLost, "DataLost", DATA_LOST),
-    (Code::Removed, "Removed", REMOVED),
-    (Code::NoClusterFound, "NoClusterFound", NO_CLUSTER_FOUND),
-    (Code::MembersDiffer, "MembersDiffer", MEMBERS_DIFFER),
-    (Code::CannotRestore, "CannotRestore", CANNOT_RESTORE),
+const CODES: [(Cause, &str, &str); 6] = [
+    (Cause::Held, "Held", HELD),
+    (Cause::DataLost, "DataLost", DATA_LOST),
+    (Cause::Removed, "Removed", REMOVED),
+    (Cause::NoClusterFound, "NoClusterFound", NO_CLUSTER_FOUND),
+    (Cause::MembersDiffer, "MembersDiffer", MEMBERS_DIFFER),
+    (Cause::CannotRestore, "CannotRestore", CANNOT_RESTORE),
 ];
 
-impl Code {
+impl Cause {
     /// The code of a reason that contains one of the texts.
-    pub fn of_text(reason: &str) -> Option<Code> {
+    pub fn of_text(reason: &str) -> Option<Cause> {
         let found = CODES.iter().find(|(.., text)| reason.contains(text));
         found.map(|(code, ..)| *code)
     }
 
     /// The code of a response of `/readyz`. `None` if it has a code that this release does not know.
-    pub fn of_response(body: &str) -> Option<Code> {
+    pub fn of_response(body: &str) -> Option<Cause> {
         let last_line = body.trim_end().lines().next_back()?;
         let Some(sent) = last_line.strip_prefix("code: ") else {
-            return Code::of_text(body);
+            return Cause::of_text(body);
         };
         let found = CODES.iter().find(|(_, name, _)| *name == sent);
         found.map(|(code, ..)| *code)
@@ -75,11 +75,11 @@ mod tests {
     fn a_code_counts_whatever_the_text_says() {
         for (code, name, _) in CODES {
             let body = format!("[-]membership failed: {HELD}, in other words\n\ncode: {name}\n");
-            assert_eq!((Code::of_response(&body), code.name()), (Some(code), name));
+            assert_eq!((Cause::of_response(&body), code.name()), (Some(code), name));
             assert!(without_code(&body).ends_with("in other words"));
         }
         assert_eq!(
-            Code::of_response(&format!("{DATA_LOST}\ncode: Newer")),
+            Cause::of_response(&format!("{DATA_LOST}\ncode: Newer")),
             None
         );
     }
@@ -88,8 +88,8 @@ mod tests {
     fn the_text_of_a_member_without_codes_is_understood() {
         let body = "[-]membership failed: member 8e9e05c52164694d has already been bootstrapped, but its \
                     data directory is empty; remove it from the cluster and add it again\n\n";
-        assert_eq!(Code::of_response(body), Some(Code::DataLost));
+        assert_eq!(Cause::of_response(body), Some(Cause::DataLost));
         assert_eq!(without_code(body), body.trim());
-        assert_eq!(Code::of_response("[-]linearizable_read failed"), None);
+        assert_eq!(Cause::of_response("[-]linearizable_read failed"), None);
     }
 }

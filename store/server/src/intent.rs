@@ -49,7 +49,7 @@ pub fn incarnation(member_dir: &Path) -> Result<u64, String> {
 }
 
 /// The reason that a member reports if it has lost a part of its data. It contains the text that
-/// operators without [`reason::Code`] search for.
+/// operators without [`reason::Cause`] search for.
 pub fn data_lost(details: impl std::fmt::Display) -> String {
     format!(
         "this member has {} or incomplete: {details}",

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use mainstay_api::{InactiveMember, NotReady};
-use mainstay_intent::reason::Code;
+use mainstay_intent::reason::Cause;
 use mainstay_intent::{Decision, Intent, Mode, SavedData};
 use mainstay_raft::{DataError, identity};
 use tokio::task::spawn_blocking;
@@ -81,7 +81,7 @@ async fn follow_intent(
             tokio::select! {
                 () = serve_not_ready(&settings, tls, &reason) => {}
                 () = wait_for_changed_intent(file, &parsed) => {}
-                () = sleep(DATA_RETRY_INTERVAL), if Code::of_text(&reason) == Some(Code::DataLost) => {}
+                () = sleep(DATA_RETRY_INTERVAL), if Cause::of_text(&reason) == Some(Cause::DataLost) => {}
                 () = restoration::wait_until_retry_may_succeed(&settings.data_dir, parsed.as_ref().ok(), conditions) => {}
                 signal = signals.recv() => return log_shutdown(signal),
             }
@@ -242,7 +242,7 @@ async fn serve_not_ready(settings: &Settings, tls: &TlsConfigs, reason: &str) {
     // and the description is missing, the operator concludes that the member's volume is empty.
     let probes = not_ready::serve(&listeners, NotReady::new("the member is reading its log"));
     let member = not_ready::during_step(inactive_member(settings), probes).await;
-    let code = Code::of_text(reason).map(Code::name);
+    let code = Cause::of_text(reason).map(Cause::name);
     let reason = reason.to_owned();
     not_ready::serve(
         &listeners,
