@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use hickory_resolver::proto::op::{Message, ResponseCode};
+use hickory_resolver::proto::op::{Message, ResponseCode as Rcode};
 use hickory_resolver::proto::rr::{RData, Record, RecordType};
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
@@ -122,9 +122,9 @@ fn respond(request: &Message, zone: &Zone) -> Vec<u8> {
     let name = query.name.to_ascii();
     let records = zone.records.iter().filter(|(known, _)| *known == name);
     if zone.fails {
-        response.metadata.response_code = ResponseCode::ServFail;
+        response.metadata.response_code = Rcode::ServFail;
     } else if records.clone().count() == 0 {
-        response.metadata.response_code = ResponseCode::NXDomain;
+        response.metadata.response_code = Rcode::NXDomain;
     } else {
         for (_, data) in records.filter(|(_, data)| data.record_type() == query.query_type) {
             response.add_answer(Record::from_rdata(query.name.clone(), 1, data.clone()));
