@@ -142,6 +142,12 @@ pub const SUITES: &[Suite] = &[
             "cargo xtask server --planted && mainstay-chaos planted",
         )
     },
+    exclusive("patterns", 6, "mainstay-chaos patterns --jobs 3"),
+    exclusive("files", 6, "mainstay-chaos files --jobs 3"),
+    Suite {
+        without_root: WithoutRoot::Skipped,
+        ..exclusive("names", 3, "mainstay-chaos names")
+    },
     exclusive("members", 8, "mainstay-chaos members"),
     exclusive("replace", 6, "mainstay-chaos replace --rounds 6"),
     exclusive("quorum", 8, "mainstay-chaos quorum"),
