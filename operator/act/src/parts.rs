@@ -21,7 +21,7 @@ use crate::error::Error;
 use crate::labels;
 use crate::render::meta::merge_labels;
 use crate::render::workload::{CLAIM, WorkloadState, claim_annotations};
-use crate::render::{ClusterInfo, budget, certificates, services, workload};
+use crate::render::{ClusterInfo, budget, certificates, services, strict_cas, workload};
 
 /// The Services of a cluster. They depend only on the spec.
 const SERVICE_PARTS: [Part; 3] = [Part::PeerService, Part::ClientService, Part::LeaderService];
@@ -88,6 +88,7 @@ pub fn workload_state(
             None => Some(claim_annotations()),
         },
         restore,
+        strict_cas: strict_cas::is_wanted(info, live),
     }
 }
 

@@ -11,6 +11,7 @@ pub(crate) mod meta;
 pub mod pod;
 pub mod security;
 pub mod services;
+pub mod strict_cas;
 pub mod workload;
 
 use std::collections::BTreeMap;

@@ -11,7 +11,10 @@ mod requests;
 pub use bundle::{CertificateInfo, bundle, is_signed_by, read_certificates};
 pub use issue::{CertificateRequest, CertificateWithKey, Purpose, issue_leaf, new_ca};
 pub use names::CertificateNames;
-pub use requests::{ROOT, ca_secret, issued_secrets, leaf_secret, request, required_names};
+pub use requests::{
+    ROOT, ca_common_name, ca_name_prefix, ca_secret, issued_secrets, leaf_secret, request,
+    required_names,
+};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

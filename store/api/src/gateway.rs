@@ -10,7 +10,7 @@ mod headers;
 mod input;
 mod json;
 mod meter;
-mod object_splitter;
+pub mod object_splitter;
 mod response_reader;
 mod routes;
 mod websocket;

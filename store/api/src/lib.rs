@@ -14,6 +14,8 @@ mod context;
 mod dispatch;
 mod error;
 mod file_system;
+#[doc(hidden)]
+pub mod fuzzing;
 mod gateway;
 mod grpc;
 mod header;

@@ -31,6 +31,8 @@ mod corruption;
 pub mod describe;
 mod force_new;
 mod former_leader;
+#[doc(hidden)]
+pub mod fuzzing;
 mod handler;
 mod health;
 mod heartbeat;

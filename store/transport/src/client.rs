@@ -63,7 +63,7 @@ impl ClientTls {
         let verifier = match trusted {
             Some(trusted) => {
                 let algorithms = provider.signature_verification_algorithms;
-                let trust = Arc::new(TrustStore::new(&trusted, &[], algorithms)?);
+                let trust = Arc::new(TrustStore::new(&trusted, &[], algorithms, &[])?);
                 ServerVerifier::with_roots(&trust, &[], &provider)?
             }
             None => ServerVerifier::accept_any(&provider),

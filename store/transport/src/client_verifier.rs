@@ -8,23 +8,21 @@ use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName};
 use rustls::{Error as TlsError, SignatureScheme};
 
 use crate::certificate::Certificate;
+use crate::chain::ChainVerifier;
 use crate::error::Error;
 use crate::policy::TlsPolicy;
 use crate::signatures;
 use crate::tls_files::FileContents;
 use crate::trust_store::{Purpose, TrustStore};
 
-/// Verifies with webpki. If webpki refuses, tries the rules of Go, which etcd uses (`trust_store.rs`).
-/// Then checks that the certificate contains an allowed name.
+/// Verifies the chain, then checks that the certificate contains an allowed name.
 #[derive(Debug)]
 struct ClientVerifier {
-    /// `None` if webpki can use none of the trusted CAs now.
-    webpki: Option<Arc<dyn ClientCertVerifier>>,
-    trust: Arc<TrustStore>,
+    chain: ChainVerifier<dyn ClientCertVerifier>,
     algorithms: WebPkiSupportedAlgorithms,
     /// Sent to clients, so that they can choose the right certificate.
     subjects: Vec<DistinguishedName>,
@@ -43,16 +41,10 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, TlsError> {
-        let webpki = self.webpki.as_ref();
-        let webpki_verdict = webpki.map(|webpki| {
-            let verified = webpki.verify_client_cert(end_entity, intermediates, now);
-            verified.map(drop)
-        });
-        let go_verdict = || {
-            let trust = &self.trust;
-            trust.verify(end_entity, intermediates, Purpose::Client, now)
-        };
-        webpki_or_go(webpki_verdict, go_verdict)?;
+        let chain = &self.chain;
+        chain.verify(end_entity, intermediates, now, |webpki, intermediates| {
+            webpki.verify_client_cert(end_entity, intermediates, now)
+        })?;
         match self.has_allowed_names(end_entity) {
             true => Ok(ClientCertVerified::assertion()),
             false => Err(CertificateError::ApplicationVerificationFailure.into()),
@@ -80,39 +72,6 @@ impl ClientCertVerifier for ClientVerifier {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
     }
-}
-
-/// Accepts what webpki accepts. If webpki refuses, Go's rules decide, except for a certificate that
-/// webpki knows to be revoked.
-pub(crate) fn webpki_or_go(
-    webpki: Option<Result<(), TlsError>>,
-    go_verdict: impl FnOnce() -> Result<(), CertificateError>,
-) -> Result<(), TlsError> {
-    let webpki_error = match webpki {
-        Some(Ok(())) => return Ok(()),
-        Some(Err(error)) => error,
-        None => return Ok(go_verdict()?),
-    };
-    if webpki_error == TlsError::InvalidCertificate(CertificateError::Revoked) {
-        return Err(webpki_error);
-    }
-    match go_verdict() {
-        Ok(()) => Ok(()),
-        // webpki's reason may be more precise.
-        Err(CertificateError::UnknownIssuer) if !is_format_error(&webpki_error) => {
-            Err(webpki_error)
-        }
-        Err(reason) => Err(reason.into()),
-    }
-}
-
-/// True if webpki refused the certificate only because of its format.
-fn is_format_error(webpki_error: &TlsError) -> bool {
-    use CertificateError::{BadEncoding, Other};
-    matches!(
-        webpki_error,
-        TlsError::InvalidCertificate(BadEncoding | Other(_))
-    )
 }
 
 impl ClientVerifier {
@@ -149,21 +108,14 @@ pub(crate) fn build(
             false => Ok(None),
         };
     };
-    let webpki = match roots(trust, Purpose::Client)? {
-        None => None,
-        Some(roots) => {
-            let mut builder = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
-            if !contents.crls.is_empty() {
-                // A revocation list covers only the certificates of its own issuer. Certificates of
-                // other issuers count as not revoked.
-                builder = builder
-                    .with_crls(contents.crls.clone())
-                    .allow_unknown_revocation_status();
-            }
-            let built = builder.build();
-            Some(built.map_err(|error| Error::Verifier(error.to_string()))?)
-        }
-    };
+    let chain = ChainVerifier::new(trust, Purpose::Client, |roots| {
+        // A revocation list covers only the certificates of its own issuer. Certificates of other
+        // issuers count as not revoked.
+        WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
+            .with_crls(contents.crls.clone())
+            .allow_unknown_revocation_status()
+            .build()
+    })?;
     let mut hostnames = Vec::new();
     for name in &policy.allowed_hostnames {
         let name = ServerName::try_from(name.clone())
@@ -171,25 +123,10 @@ pub(crate) fn build(
         hostnames.push(name);
     }
     Ok(Some(Arc::new(ClientVerifier {
-        webpki,
-        trust: trust.clone(),
+        chain,
         algorithms: provider.signature_verification_algorithms,
         subjects: trust.subjects(),
         common_names: policy.allowed_cns.clone(),
         hostnames,
     })))
-}
-
-/// The trusted CAs for webpki; `None` if webpki can use none of them now.
-pub(crate) fn roots(
-    trust: &TrustStore,
-    purpose: Purpose,
-) -> Result<Option<Arc<RootCertStore>>, Error> {
-    let mut store = RootCertStore::empty();
-    for certificate in trust.roots_for_webpki(purpose, UnixTime::now()) {
-        store
-            .add(certificate.clone())
-            .map_err(|error| Error::Verifier(format!("trusted CA: {error}")))?;
-    }
-    Ok((!store.is_empty()).then(|| Arc::new(store)))
 }

@@ -11,12 +11,15 @@ mod accept;
 mod address;
 mod certificate;
 mod certificate_monitor;
+mod chain;
 mod client;
 mod client_verifier;
 mod connect;
 mod connection_limiter;
 mod dial;
 mod error;
+#[doc(hidden)]
+pub mod fuzzing;
 mod handshake_limiter;
 mod host_url;
 mod listen_socket;

@@ -87,6 +87,9 @@ pub struct TlsPolicy {
     pub cipher_suites: Vec<String>,
     /// Do not verify the certificates of servers: with automatic TLS they are self-signed.
     pub trust_any_server: bool,
+    /// `--tls-strict-cas`: common names of the CAs for which the fallback verifier is off. A `*` at
+    /// the end of a name matches any text, so `*` alone turns the fallback verifier off for all CAs.
+    pub strict_cas: Vec<String>,
     /// Protocols offered and accepted inside TLS (RFC 7301).
     pub alpn: Vec<Vec<u8>>,
 }
@@ -102,6 +105,7 @@ impl Default for TlsPolicy {
             max_version: TlsVersion::Tls13,
             cipher_suites: Vec::new(),
             trust_any_server: false,
+            strict_cas: Vec::new(),
             alpn: Vec::new(),
         }
     }

@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName
 use rustls::server::ParsedCertificate;
 use rustls::{DigitallySignedStruct, Error as TlsError, SignatureScheme};
 
-use crate::client_verifier::{roots, webpki_or_go};
+use crate::chain::ChainVerifier;
 use crate::error::Error;
 use crate::signatures;
 use crate::trust_store::{Purpose, TrustStore};
@@ -29,12 +29,8 @@ enum Rule {
     /// the private key, as in etcd. This protects against eavesdropping, but not against a server that
     /// pretends to be another.
     Any,
-    /// Verifies with webpki. If webpki refuses the certificate, tries Go's rules (`trust_store.rs`).
-    Trusted {
-        /// `None` if webpki can use none of the trusted CAs now.
-        webpki: Option<Arc<WebPkiServerVerifier>>,
-        trust: Arc<TrustStore>,
-    },
+    /// Accepts a certificate that a trusted CA has signed.
+    Trusted(ChainVerifier<WebPkiServerVerifier>),
 }
 
 impl ServerVerifier {
@@ -50,24 +46,15 @@ impl ServerVerifier {
         crls: &[CertificateRevocationListDer<'static>],
         provider: &Arc<CryptoProvider>,
     ) -> Result<Arc<ServerVerifier>, Error> {
-        let webpki = match roots(trust, Purpose::Server)? {
-            None => None,
-            Some(roots) => {
-                let mut builder =
-                    WebPkiServerVerifier::builder_with_provider(roots, provider.clone());
-                if !crls.is_empty() {
-                    builder = builder
-                        .with_crls(crls.iter().cloned())
-                        .allow_unknown_revocation_status();
-                }
-                let built = builder.build();
-                Some(built.map_err(|error| Error::Verifier(error.to_string()))?)
-            }
-        };
-        let trust = trust.clone();
+        let chain = ChainVerifier::new(trust, Purpose::Server, |roots| {
+            WebPkiServerVerifier::builder_with_provider(roots, provider.clone())
+                .with_crls(crls.iter().cloned())
+                .allow_unknown_revocation_status()
+                .build()
+        })?;
         Ok(Arc::new(ServerVerifier {
             algorithms: provider.signature_verification_algorithms,
-            rule: Rule::Trusted { webpki, trust },
+            rule: Rule::Trusted(chain),
         }))
     }
 }
@@ -81,19 +68,9 @@ impl ServerCertVerifier for ServerVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
-        if let Rule::Trusted { webpki, trust } = &self.rule {
-            let verified = webpki.as_ref().map(|webpki| {
-                let verified = webpki.verify_server_cert(
-                    end_entity,
-                    intermediates,
-                    server_name,
-                    ocsp_response,
-                    now,
-                );
-                verified.map(drop)
-            });
-            webpki_or_go(verified, || {
-                trust.verify(end_entity, intermediates, Purpose::Server, now)
+        if let Rule::Trusted(chain) = &self.rule {
+            chain.verify(end_entity, intermediates, now, |webpki, allowed| {
+                webpki.verify_server_cert(end_entity, allowed, server_name, ocsp_response, now)
             })?;
             verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
         }

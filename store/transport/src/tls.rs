@@ -142,7 +142,8 @@ impl LoadedConfig {
         let versions = policy.versions()?;
         let algorithms = provider.signature_verification_algorithms;
         let trust = contents.trusted.as_ref();
-        let trust = trust.map(|bundle| TrustStore::new(bundle, &contents.crls, algorithms));
+        let trust = trust
+            .map(|bundle| TrustStore::new(bundle, &contents.crls, algorithms, &policy.strict_cas));
         let trust = trust.transpose()?.map(Arc::new);
         let client_verifier = client_verifier::build(contents, trust.as_ref(), policy, &provider)?;
         let server_verifier = match &trust {

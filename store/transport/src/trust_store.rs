@@ -1,10 +1,10 @@
-//! Verifies certificates by the rules of Go's `crypto/x509`. People create certificates with
-//! openssl and test them with etcd, but webpki refuses some of these certificates: those of X.509
-//! version 1, self-signed ones that are their own CA, and those with the extended key usage `any`.
+//! The fallback verifier: verifies certificates by the rules of Go's `crypto/x509`. People create
+//! certificates with openssl and test them with etcd, but webpki refuses some of these certificates:
+//! those of X.509 version 1, self-signed ones that are their own CA, and those with the extended key
+//! usage `any`.
 //!
-//! This module checks only certificates that webpki has not accepted. It never accepts a certificate
-//! that Go refuses. If a certificate needs a rule of Go that is missing here, such as name
-//! constraints, this module refuses it.
+//! This module checks only certificates that webpki has not accepted. It refuses a CA with name
+//! constraints, because only webpki supports them. SECURITY.md says where it is less strict than Go.
 
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -54,6 +54,8 @@ pub(crate) struct TrustStore {
 struct Root {
     subject: Vec<u8>,
     der: CertificateDer<'static>,
+    /// Only webpki may verify chains that end at this root.
+    is_strict: bool,
 }
 
 impl std::fmt::Debug for TrustStore {
@@ -63,18 +65,22 @@ impl std::fmt::Debug for TrustStore {
 }
 
 impl TrustStore {
+    /// `strict_cas` is [`TlsPolicy::strict_cas`](crate::TlsPolicy::strict_cas).
     pub fn new(
         bundle: &[CertificateDer<'static>],
         crls: &[CertificateRevocationListDer<'static>],
         algorithms: WebPkiSupportedAlgorithms,
+        strict_cas: &[String],
     ) -> Result<TrustStore, Error> {
         let mut roots = Vec::new();
         for der in bundle {
             let root =
                 parse(der).map_err(|error| Error::Verifier(format!("trusted CA: {error}")))?;
-            let subject = root.subject().as_raw().to_vec();
-            let der = der.clone();
-            roots.push(Root { subject, der });
+            roots.push(Root {
+                subject: root.subject().as_raw().to_vec(),
+                der: der.clone(),
+                is_strict: strict_cas.iter().any(|name| has_common_name(&root, name)),
+            });
         }
         let mut revoked = HashSet::new();
         for list in crls {
@@ -100,21 +106,23 @@ impl TrustStore {
             .collect()
     }
 
-    /// The roots that may sign other certificates at the time `now`. Two kinds of roots are left out:
-    /// - A root that limits the length of chains. webpki ignores this limit; only `verify` checks it.
+    /// The roots that may sign other certificates at the time `now`, each with the number of
+    /// intermediates that it allows. Two kinds of roots are left out:
+    /// - A root that limits the length of chains, unless it is strict. `verify` checks this limit
+    ///   for intermediates in any order.
     /// - A leaf certificate in the CA file. webpki would accept new certificates that the owner of the
     ///   leaf signs. `verify` accepts only the leaf certificate itself.
     pub fn roots_for_webpki(
         &self,
         purpose: Purpose,
         now: UnixTime,
-    ) -> impl Iterator<Item = &CertificateDer<'static>> {
-        let may_sign_now = move |root: &&Root| {
-            parse(&root.der).is_ok_and(|parsed| {
-                may_sign(&parsed, usize::MAX, true) && self.check(&parsed, purpose, now).is_ok()
-            })
-        };
-        self.roots.iter().filter(may_sign_now).map(|root| &root.der)
+    ) -> impl Iterator<Item = (usize, &CertificateDer<'static>)> {
+        self.roots.iter().filter_map(move |root| {
+            let parsed = parse(&root.der).ok()?;
+            self.check(&parsed, purpose, now).ok()?;
+            let max = intermediates_max(&parsed, true)?;
+            (root.is_strict || max == usize::MAX).then_some((max, &root.der))
+        })
     }
 
     /// The next time at which a root becomes valid or expires.
@@ -133,30 +141,27 @@ impl TrustStore {
     }
 
     /// Looks for a chain from the leaf certificate to a root. The other side has sent the
-    /// intermediates together with the leaf.
+    /// intermediates together with the leaf. Returns `None` if only webpki may verify this chain. If
+    /// all roots are strict, the certificates are not even parsed.
     pub fn verify(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         purpose: Purpose,
         now: UnixTime,
-    ) -> Result<(), CertificateError> {
-        let parsed = parse(leaf)?;
-        self.check(&parsed, purpose, now)?;
-        if self.roots.iter().any(|root| root.der == *leaf) {
-            return Ok(());
+    ) -> Option<Result<(), CertificateError>> {
+        if self.roots.iter().all(|root| root.is_strict) {
+            return None;
         }
-        let intermediates: Vec<_> = intermediates
-            .iter()
-            .filter_map(|der| parse(der).ok())
-            .collect();
         let mut search = Search {
             trust: self,
             purpose,
             now,
             signatures_left: SIGNATURES_MAX,
+            met_strict_root: false,
         };
-        search.extend(&[&parsed], &intermediates)
+        let verdict = search.start(leaf, intermediates);
+        (verdict.is_ok() || !search.met_strict_root).then_some(verdict)
     }
 
     /// Runs the checks that each certificate of a chain must pass, including the root.
@@ -201,9 +206,28 @@ struct Search<'a> {
     purpose: Purpose,
     now: UnixTime,
     signatures_left: usize,
+    met_strict_root: bool,
 }
 
 impl Search<'_> {
+    fn start(
+        &mut self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> Result<(), CertificateError> {
+        let parsed = parse(leaf)?;
+        self.trust.check(&parsed, self.purpose, self.now)?;
+        let is_leaf = |root: &Root| root.der == *leaf && !root.is_strict;
+        if self.trust.roots.iter().any(is_leaf) {
+            return Ok(());
+        }
+        let intermediates: Vec<_> = intermediates
+            .iter()
+            .filter_map(|der| parse(der).ok())
+            .collect();
+        self.extend(&[&parsed], &intermediates)
+    }
+
     /// Looks for the issuer of the last certificate in `chain`, recursively up to a root.
     fn extend(
         &mut self,
@@ -217,6 +241,10 @@ impl Search<'_> {
         let issuer = last.issuer().as_raw();
         let trust = self.trust;
         for root in trust.roots.iter().filter(|root| root.subject == issuer) {
+            if root.is_strict {
+                self.met_strict_root = true;
+                continue;
+            }
             match self.verify_issuer(&parse(&root.der)?, chain, true) {
                 Ok(()) => return Ok(()),
                 Err(other) => reason = other,
@@ -259,7 +287,8 @@ impl Search<'_> {
         };
         // Only webpki supports name constraints.
         let has_constraints = !matches!(issuer.name_constraints(), Ok(None));
-        if has_constraints || !may_sign(issuer, chain.len() - 1, is_root) {
+        let may_sign = intermediates_max(issuer, is_root).is_some_and(|max| chain.len() - 1 <= max);
+        if has_constraints || !may_sign {
             return Err(CertificateError::UnknownIssuer);
         }
         self.trust.check(issuer, self.purpose, self.now)?;
@@ -271,20 +300,29 @@ impl Search<'_> {
     }
 }
 
-/// True if `issuer` may sign in a chain. `intermediates` is the number of certificates between the issuer and the
-/// leaf. A certificate of X.509 version 1 does not say whether it is a CA, so it may sign only if it is a root.
-fn may_sign(issuer: &X509Certificate<'_>, intermediates: usize, is_root: bool) -> bool {
-    let (Ok(constraints), Ok(usage)) = (issuer.basic_constraints(), issuer.key_usage()) else {
-        return false;
+/// How many certificates may be between `issuer` and the leaf; `None` if `issuer` may not sign. A
+/// certificate of X.509 version 1 does not say whether it is a CA, so it may sign only if it is a root.
+fn intermediates_max(issuer: &X509Certificate<'_>, is_root: bool) -> Option<usize> {
+    let (constraints, usage) = (issuer.basic_constraints().ok()?, issuer.key_usage().ok()?);
+    let is_old_root = is_root && [X509Version::V1, X509Version::V2].contains(&issuer.version());
+    let (is_ca, max) = match constraints {
+        // Only version 3 has extensions, but x509-parser reads them for every version.
+        Some(_) if issuer.version() != X509Version::V3 && !is_old_root => return None,
+        Some(constraints) => (constraints.value.ca, constraints.value.path_len_constraint),
+        None => (is_old_root, None),
     };
-    let is_ca = match constraints {
-        Some(constraints) => {
-            let max = constraints.value.path_len_constraint;
-            constraints.value.ca && max.is_none_or(|max| intermediates as u64 <= u64::from(max))
-        }
-        None => is_root && issuer.version() != X509Version::V3,
-    };
-    is_ca && usage.is_none_or(|usage| usage.value.key_cert_sign())
+    let may_sign = is_ca && usage.is_none_or(|usage| usage.value.key_cert_sign());
+    may_sign.then(|| max.map_or(usize::MAX, |max| max as usize))
+}
+
+/// A `*` at the end of `pattern` matches any text.
+fn has_common_name(certificate: &X509Certificate<'_>, pattern: &str) -> bool {
+    let name = certificate.subject().iter_common_name().last();
+    let name = name.and_then(|name| name.as_str().ok()).unwrap_or_default();
+    match pattern.strip_suffix('*') {
+        Some(prefix) => name.starts_with(prefix),
+        None => name == pattern,
+    }
 }
 
 fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::Error;
 use crate::batch::PAGE;
 use crate::bytes_at::{u32_at, u64_at};
 use crate::storage::File;
+use crate::{Error, SEGMENT_BYTES_MAX};
 
 /// Offset of the first batch. The header fills the page before it.
 pub(crate) const FIRST_BATCH: u64 = PAGE as u64;
@@ -18,6 +18,8 @@ const MAGIC: [u8; 8] = *b"MSTNDWAL";
 const RECYCLED: u8 = 1;
 const HEADER_BYTES: usize = 60;
 const CHECKSUM_AT: usize = 56;
+/// No log has this many segments.
+const SEQUENCE_MAX: u64 = 1 << 62;
 
 /// The fields of a segment's header page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,14 +88,23 @@ impl SegmentHeader {
                 actual,
             });
         }
-        Ok(Self {
+        let header = Self {
             sequence: field(16)?,
             generation: field(24)?,
             capacity: field(32)?,
             recycled: page.get(9) == Some(&RECYCLED),
             previous_generation: field(40)?,
             previous_end: field(48)?,
-        })
+        };
+        // The log allocates a file of this size, and counts on from this sequence number.
+        let is_size = (FIRST_BATCH..=SEGMENT_BYTES_MAX).contains(&header.capacity)
+            && header.capacity.is_multiple_of(PAGE as u64);
+        if !is_size || header.sequence > SEQUENCE_MAX {
+            return Err(malformed(
+                "the header has an impossible size or sequence number",
+            ));
+        }
+        Ok(header)
     }
 }
 

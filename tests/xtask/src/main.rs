@@ -9,6 +9,7 @@ mod charts;
 mod crds;
 mod demo;
 mod dist;
+mod fuzz;
 mod image;
 mod kube;
 mod status;
@@ -51,6 +52,8 @@ enum Task {
     /// lists more commands
     #[command(disable_help_flag = true)]
     Bench(Arguments),
+    /// Fuzz the parsers of the server
+    Fuzz(fuzz::Options),
     /// Build etcd, Kubernetes and other tools in the versions of tests/peers
     Peers(ProgramOptions),
     /// Run a real Kubernetes node
@@ -129,6 +132,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Demo { workers } => demo::run(workers),
         Task::Test { only } => test::run(&only),
         Task::Bench(arguments) => bench::run(&arguments.arguments),
+        Task::Fuzz(options) => fuzz::run(&options),
         Task::Peers(options) => options.build(peers::ensure),
         Task::Kube(task) => kube::run(&task),
         Task::Charts { .. } => charts::render(),

@@ -13,7 +13,8 @@ use mainstay_operator_api::cluster::PullPolicy;
 use mainstay_operator_plan::record;
 
 use super::meta::merge_labels;
-use super::{ClusterInfo, args, destination, security, workload};
+use super::workload::WorkloadState;
+use super::{ClusterInfo, args, destination, security, strict_cas, workload};
 use crate::labels::{self, CLIENT_PORT, METRICS_PORT, PEER_PORT};
 
 /// The time that a member gets at shutdown to transfer its leadership and close its log.
@@ -22,8 +23,8 @@ const GRACE_SECONDS: i64 = 60;
 /// Volume with the membership intents.
 const INTENTS: &str = "members";
 
-pub fn template(info: &ClusterInfo<'_>, restore: Option<&SnapshotRef>) -> PodTemplateSpec {
-    let spec = info.spec;
+pub fn template(info: &ClusterInfo<'_>, state: &WorkloadState) -> PodTemplateSpec {
+    let (spec, restore) = (info.spec, state.restore.as_ref());
     let mut annotations = spec.pod_template.annotations.clone();
     if let Some(text) = info.annotations.get(annotation::RESTART) {
         annotations.insert(annotation::RESTART.to_owned(), text.clone());
@@ -40,11 +41,12 @@ pub fn template(info: &ClusterInfo<'_>, restore: Option<&SnapshotRef>) -> PodTem
             annotations: (!annotations.is_empty()).then_some(annotations),
             ..ObjectMeta::default()
         }),
-        spec: Some(pod(info, restore)),
+        spec: Some(pod(info, state)),
     }
 }
 
-fn pod(info: &ClusterInfo<'_>, restore: Option<&SnapshotRef>) -> PodSpec {
+fn pod(info: &ClusterInfo<'_>, state: &WorkloadState) -> PodSpec {
+    let restore = state.restore.as_ref();
     let (spec, scheduling) = (info.spec, &info.spec.scheduling);
     let template = &spec.pod_template;
     let affinity = scheduling.affinity.clone();
@@ -54,7 +56,7 @@ fn pod(info: &ClusterInfo<'_>, restore: Option<&SnapshotRef>) -> PodSpec {
     volumes.extend(restore.and_then(|snapshot| destination::volume(&snapshot.at, true)));
     PodSpec {
         init_containers: restore.and_then(|snapshot| Some(vec![fetch_container(info, snapshot)?])),
-        containers: vec![container(info)],
+        containers: vec![container(info, state)],
         volumes: Some(volumes),
         affinity: Some(affinity.unwrap_or_else(|| different_nodes(info))),
         topology_spread_constraints: Some(match spread.is_empty() {
@@ -126,7 +128,7 @@ fn pod_name() -> EnvVar {
     }
 }
 
-fn container(info: &ClusterInfo<'_>) -> Container {
+fn container(info: &ClusterInfo<'_>, state: &WorkloadState) -> Container {
     let port = |name: &str, number: u16| ContainerPort {
         name: Some(name.to_owned()),
         container_port: number.into(),
@@ -134,6 +136,9 @@ fn container(info: &ClusterInfo<'_>) -> Container {
         ..ContainerPort::default()
     };
     let mut env = vec![pod_name()];
+    if state.strict_cas {
+        env.extend(strict_cas::variable(info));
+    }
     env.extend(info.spec.pod_template.env.iter().cloned());
     Container {
         name: labels::PRODUCT.to_owned(),

@@ -48,6 +48,7 @@ fn state() -> WorkloadState {
         claim_labels: Some(crate::labels::of("db")),
         claim_annotations: Some(workload::claim_annotations()),
         restore: None,
+        strict_cas: false,
     }
 }
 
@@ -106,6 +107,42 @@ fn the_default_quota_fits_on_the_volume() {
         Some(1536 << 20)
     );
     assert_eq!(quota(json!({ "size": "1Gi", "maxSize": "8Gi" })), None);
+}
+
+#[test]
+fn only_a_new_cluster_with_the_operators_cas_turns_the_fallback_verifier_off() {
+    let (no_annotations, settings) = (BTreeMap::new(), Settings::default());
+    let render = |spec: serde_json::Value, live| {
+        let spec: MainstayClusterSpec = serde_json::from_value(spec).unwrap();
+        let info = info(&spec, &no_annotations, &settings);
+        let strict_cas = strict_cas::is_wanted(&info, live);
+        workload::render(
+            &info,
+            &WorkloadState {
+                strict_cas,
+                ..state()
+            },
+        )
+    };
+    let (new, old) = (
+        render(json!({}), None),
+        render(json!({"tls": {"source": "Secrets"}}), None),
+    );
+    let text = |set| serde_yaml::to_string(set).unwrap();
+    assert!(text(&new).contains("clients of prod/db *,members of prod/db *"));
+    assert!(!text(&old).contains("ETCD_"));
+    // Neither an upgrade of the operator nor a change of the source restarts the members.
+    assert_eq!(render(json!({}), Some(&old)), old);
+    assert_eq!(render(json!({}), Some(&new)), new);
+    assert_eq!(
+        render(json!({"tls": {"source": "Secrets"}}), Some(&new)),
+        new
+    );
+    let own_flag = render(
+        json!({"server": {"extraArgs": ["--tls-strict-cas="]}}),
+        Some(&new),
+    );
+    assert!(!text(&own_flag).contains("ETCD_"));
 }
 
 #[test]
@@ -260,6 +297,7 @@ fn every_field_of_the_spec_is_rendered() {
     let info = info(&spec, &annotations, &settings);
     let state = WorkloadState {
         storage_class: spec.storage.storage_class_name.clone(),
+        strict_cas: true,
         ..state()
     };
     assert_golden("workload-full", &[workload::render(&info, &state)]);

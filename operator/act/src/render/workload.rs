@@ -34,6 +34,8 @@ pub struct WorkloadState {
     /// The snapshot to restore. Only set while the first member starts: later pods must start without the backup,
     /// because somebody may have deleted the backup by then.
     pub restore: Option<SnapshotRef>,
+    /// See [`super::strict_cas`].
+    pub strict_cas: bool,
 }
 
 pub fn render(info: &ClusterInfo<'_>, state: &WorkloadState) -> StatefulSet {
@@ -46,7 +48,7 @@ pub fn render(info: &ClusterInfo<'_>, state: &WorkloadState) -> StatefulSet {
                 match_labels: Some(labels::of(info.name)),
                 ..LabelSelector::default()
             },
-            template: pod::template(info, state.restore.as_ref()),
+            template: pod::template(info, state),
             // Members wait for each other at the first start, so all pods must start at the same time.
             pod_management_policy: Some("Parallel".to_owned()),
             update_strategy: Some(StatefulSetUpdateStrategy {

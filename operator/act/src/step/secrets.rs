@@ -264,20 +264,8 @@ impl Executor<'_> {
     }
 
     fn new_ca(&self, plane: Plane) -> Result<CertificateWithKey, Error> {
-        let kind = match plane {
-            Plane::Client => "clients",
-            Plane::Peer => "members",
-        };
-        // Each CA needs a unique name: clients find the issuer of a certificate by name.
         let now = SystemTime::now();
-        let since_epoch = now
-            .duration_since(SystemTime::UNIX_EPOCH)
-            .unwrap_or_default();
-        let (name, namespace) = (self.info.name, self.info.namespace);
-        let text = format!("{kind} of {namespace}/{name} {}", since_epoch.as_secs());
-        // A common name has at most 64 characters (RFC 5280, ub-common-name). The end of the text is the unique part.
-        let reversed_end: String = text.chars().rev().take(64).collect();
-        let common_name: String = reversed_end.chars().rev().collect();
+        let common_name = tls::ca_common_name(&self.info, plane, now);
         let days = Duration::days(self.info.spec.tls.ca_days.into());
         Ok(tls::new_ca(&common_name, days, now)?)
     }

@@ -1,6 +1,7 @@
 //! The content of each certificate of a cluster, and the names of the Secrets.
 
 use std::collections::BTreeMap;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use mainstay_operator_api::tls::{TlsSource, TlsSpec};
 use mainstay_operator_plan::observed::{Leaf, Plane};
@@ -12,6 +13,30 @@ use crate::render::ClusterInfo;
 
 /// The user with all permissions, as in etcd.
 pub const ROOT: &str = "root";
+
+/// The common name of a CA that is created at `now`. Each CA needs a unique name: clients find the issuer of a
+/// certificate by name.
+pub fn ca_common_name(info: &ClusterInfo<'_>, plane: Plane, now: SystemTime) -> String {
+    let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or_default();
+    format!("{}{}", ca_name_prefix(info, plane), since_epoch.as_secs())
+}
+
+/// The start of the common names of all CAs that the operator creates for one plane of a cluster.
+pub fn ca_name_prefix(info: &ClusterInfo<'_>, plane: Plane) -> String {
+    // A common name has at most 64 characters (RFC 5280, ub-common-name), and the time needs ten.
+    const CHARACTERS_MAX: usize = 54;
+    let kind = match plane {
+        Plane::Client => "clients",
+        Plane::Peer => "members",
+    };
+    let text = format!("{kind} of {}/{} ", info.namespace, info.name);
+    let excess = text.len().saturating_sub(CHARACTERS_MAX);
+    // The server trims the names in `--tls-strict-cas`.
+    text.chars()
+        .skip(excess)
+        .skip_while(|c| *c == ' ')
+        .collect()
+}
 
 /// The certificate that members present to clients.
 pub fn server(

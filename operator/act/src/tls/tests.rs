@@ -3,7 +3,7 @@
 use std::time::{Duration as StdDuration, SystemTime};
 
 use mainstay_operator_api::MainstayClusterSpec;
-use mainstay_operator_plan::observed::Leaf;
+use mainstay_operator_plan::observed::{Leaf, Plane};
 use mainstay_transport::{
     ClientTls, HandshakeError, MemberTlsFiles, Resolver, Side, Tls, TlsPolicy,
 };
@@ -11,7 +11,7 @@ use time::Duration;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::*;
-use crate::render::{ClusterInfo, Settings, args};
+use crate::render::{ClusterInfo, Settings, args, strict_cas};
 
 fn request(purpose: Purpose) -> CertificateRequest {
     CertificateRequest {
@@ -136,9 +136,10 @@ async fn is_accepted_on_the_peer_port(leaf: Leaf, (name, namespace): (&str, &str
         settings: &settings,
     };
     let now = SystemTime::now();
-    let shared_ca = new_ca("shared", Duration::days(1), now).unwrap();
-    let issue = |request: &CertificateRequest| super::issue_leaf(&shared_ca, request, now).unwrap();
     let member = info("db", "prod");
+    let ca_name = ca_common_name(&member, Plane::Peer, now);
+    let shared_ca = new_ca(&ca_name, Duration::days(1), now).unwrap();
+    let issue = |request: &CertificateRequest| super::issue_leaf(&shared_ca, request, now).unwrap();
     let member_certificate = issue(&super::request(&member, Leaf::Peer));
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
@@ -156,7 +157,9 @@ async fn is_accepted_on_the_peer_port(leaf: Leaf, (name, namespace): (&str, &str
     let allowed_hostnames = args
         .iter()
         .filter_map(|arg| arg.strip_prefix("--peer-cert-allowed-hostname="));
+    let strict_cas = strict_cas::variable(&member).unwrap().value.unwrap();
     let policy = TlsPolicy {
+        strict_cas: strict_cas.split(',').map(str::to_owned).collect(),
         client_cert_auth: true,
         allowed_hostnames: allowed_hostnames.map(str::to_owned).collect(),
         ..TlsPolicy::default()
@@ -176,6 +179,27 @@ async fn is_accepted_on_the_peer_port(leaf: Leaf, (name, namespace): (&str, &str
         Ok(_) => true,
         Err(HandshakeError::NotAllowed) => false,
         Err(other) => panic!("{other}"),
+    }
+}
+
+#[test]
+fn the_name_of_a_ca_is_short_and_matches_the_strict_cas() {
+    let (spec, annotations) = (MainstayClusterSpec::default(), Default::default());
+    for length in 1..=63 {
+        let info = ClusterInfo {
+            name: "db",
+            namespace: &"n".repeat(length),
+            uid: "5f1c",
+            annotations: &annotations,
+            spec: &spec,
+            settings: &Settings::default(),
+        };
+        let patterns = strict_cas::variable(&info).unwrap().value.unwrap();
+        for (plane, pattern) in Plane::ALL.into_iter().zip(patterns.split(',')) {
+            let name = ca_common_name(&info, plane, SystemTime::now());
+            let prefix = pattern.trim().strip_suffix('*').unwrap();
+            assert!(name.len() <= 64 && name.starts_with(prefix), "{name:?}");
+        }
     }
 }
 

@@ -76,6 +76,8 @@ spec:
             fieldRef:
               apiVersion: v1
               fieldPath: metadata.name
+        - name: ETCD_TLS_STRICT_CAS
+          value: clients of prod/db *,members of prod/db *
         - name: TZ
           value: UTC
         image: registry.example/mainstay@sha256:0000000000000000000000000000000000000000000000000000000000000000

@@ -70,15 +70,15 @@ impl ObjectSplitter {
         while let Some(byte) = self.text.get(self.scanned) {
             let byte = *byte;
             self.scanned += 1;
-            if self.read_byte(byte) {
-                let object = self.text.split_to(self.scanned).freeze();
-                self.scanned = 0;
-                return Ok(Some(object));
-            }
             if self.scanned > self.limit {
                 let limit = self.limit;
                 let text = format!("mainstay: the request is larger than {limit} bytes of JSON");
                 return Err(Status::new(Code::ResourceExhausted, text));
+            }
+            if self.read_byte(byte) {
+                let object = self.text.split_to(self.scanned).freeze();
+                self.scanned = 0;
+                return Ok(Some(object));
             }
         }
         Ok(None)

@@ -24,7 +24,9 @@ pub fn help() -> String {
         "  --version\n  --help\n\n\
          To import the data directory of a stopped etcd member, run mainstay with\n\
          that member's flags and --import-etcd-data; etcd's files are kept.\n\n\
-         --client-threads=0 uses the number of cores minus one, but at least one.\n",
+         --client-threads=0 uses the number of cores minus one, but at least one.\n\
+         --tls-strict-cas lists the common names of CAs whose certificates only rustls\n\
+         verifies, without the fallback for unusual ones that etcd accepts. '*' is all.\n",
     );
     text
 }

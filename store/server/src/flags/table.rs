@@ -158,8 +158,9 @@ pub const FLAGS: &[Flag] = &[
     flag("auth-token", "simple", Text, Used),
     flag("bcrypt-cost", "10", Uint, Used),
     flag("auth-token-ttl", "300", Uint, Used),
-    // These three flags do not exist in etcd.
+    // These four flags do not exist in etcd.
     flag("client-threads", "0", Uint, Used),
+    flag("tls-strict-cas", "", Text, Used),
     flag("password-hash", "bcrypt", Text, Used),
     flag("auth-attempts-per-minute", "60", Uint, Used),
     // Logging, metrics and tracing.

@@ -263,6 +263,7 @@ fn policy(
         min_version: protocol.min_version,
         max_version: protocol.max_version,
         cipher_suites: protocol.cipher_suites.clone(),
+        strict_cas: names(values, "tls-strict-cas"),
         trust_any_server: matches!(certificate, TlsCertificate::SelfSigned { .. }),
         ..TlsPolicy::default()
     })
@@ -338,7 +339,9 @@ mod tests {
             "--trusted-ca-file=ca",
             "--tls-min-version=TLS1.3",
             "--client-cert-allowed-hostname=a,b",
+            "--tls-strict-cas=our CA *,other",
         ]);
+        assert_eq!(policy.strict_cas, ["our CA *", "other"]);
         assert_eq!(policy.min_version, TlsVersion::Tls13);
         assert_eq!(policy.allowed_hostnames, ["a", "b"]);
         assert_eq!(policy.alpn.len(), 2);

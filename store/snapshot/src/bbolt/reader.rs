@@ -219,8 +219,14 @@ fn leaf_rows(
     if header.kind != LEAF {
         return Err(Error::damaged("an inline bucket is not a leaf"));
     }
+    let mut row_bytes = 0;
     for at in 0..header.count {
         let row = page::row(node, at)?;
+        // Otherwise a small file could have thousands of rows that all point to one large value.
+        row_bytes += row.key.len() + row.value.len();
+        if row_bytes > node.len() {
+            return Err(Error::damaged("the rows of a page overlap"));
+        }
         order.check_row(row.key)?;
         take(row)?;
     }

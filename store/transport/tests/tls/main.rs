@@ -5,3 +5,4 @@ mod authority;
 mod certificates;
 mod many_clients;
 mod rotation;
+mod strict;
