@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mainstay_apply::AppliedState;
 use mainstay_wal::Wal;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
@@ -18,7 +17,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 pub struct Admission {
     pub raft: Raft,
     pub wal: Wal,
-    pub applied_state: AppliedState,
     pub health: Arc<Health>,
     pub log_bytes_max: u64,
 }
@@ -45,14 +43,15 @@ impl Admission {
         self.health.log.current_delay(Instant::now()) > self.health.election_timeout
     }
 
-    /// True if the log is above its limit, and cannot shrink until more entries are applied. Entries
-    /// that are not committed do not count, because only further appends can commit or replace them.
+    /// True if the log is far above its limit, because a disk is too slow to apply, flush or purge.
+    /// Entries that are not committed do not count: only further appends can commit or replace them.
     fn is_log_full(&self) -> bool {
-        let Some(must_purge_upto) = self.wal.purge_point_for_size(self.log_bytes_max) else {
+        // A healthy member purges long before it has written another quarter.
+        let limit = self.log_bytes_max.saturating_add(self.log_bytes_max / 4);
+        let Some(must_purge_upto) = self.wal.purge_point_for_size(limit) else {
             return false;
         };
         let committed = self.raft.data_metrics().borrow_watched().local_committed;
-        let committed = committed.map_or(0, |id| id.index);
-        self.applied_state.applied_index() < must_purge_upto.min(committed)
+        committed.is_some_and(|id| id.index >= must_purge_upto)
     }
 }

@@ -164,7 +164,6 @@ impl Consensus {
             admission: Admission {
                 raft: self.raft.clone(),
                 wal: self.wal.clone(),
-                applied_state: self.applied_state.clone(),
                 health: self.health.clone(),
                 log_bytes_max: settings.log_compaction.log_bytes_max,
             },

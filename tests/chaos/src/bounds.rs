@@ -32,13 +32,22 @@ pub struct Limits {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Gauge {
+    limit: u64,
     peak: u64,
     above_since: Option<Instant>,
     is_violated: bool,
 }
 
 impl Gauge {
-    fn record(&mut self, size: u64, limit: u64, now: Instant) {
+    fn new(limit: u64) -> Gauge {
+        Gauge {
+            limit,
+            ..Gauge::default()
+        }
+    }
+
+    fn record(&mut self, size: u64, now: Instant) {
+        let limit = self.limit;
         self.peak = self.peak.max(size);
         self.above_since = (size > limit).then(|| self.above_since.unwrap_or(now));
         let is_lasting = self.above_since.is_some_and(|since| now - since >= GRACE);
@@ -49,18 +58,22 @@ impl Gauge {
 /// The sizes of all members over time.
 #[derive(Debug)]
 pub struct Bounds {
-    /// In the order of [`NAMES`], like the gauges of each member.
-    limits: [u64; 3],
+    /// The gauges of each member are in the order of [`NAMES`].
     members: Vec<[Gauge; 3]>,
 }
 
 impl Bounds {
     #[must_use]
     pub fn new(cluster: &Cluster, limits: Limits) -> Bounds {
+        let gauges = [limits.memory, limits.log, limits.store].map(Gauge::new);
         Bounds {
-            limits: [limits.memory, limits.log, limits.store],
-            members: vec![Default::default(); cluster.members.len()],
+            members: vec![gauges; cluster.members.len()],
         }
+    }
+
+    pub fn raise_log_limit(&mut self, member: usize, mib: u64) {
+        let [_, log, _] = &mut self.members[member];
+        log.limit += mib;
     }
 
     /// Measures the members while `work` runs.
@@ -91,8 +104,8 @@ impl Bounds {
             let memory = pid.and_then(|pid| process::resident(pid).ok());
             let (log, store) = (bytes_in(&storage.log), bytes_in(&storage.data));
             let sizes = [memory.unwrap_or(0), log, store];
-            for ((gauge, size), limit) in gauges.iter_mut().zip(sizes).zip(self.limits) {
-                gauge.record(size >> 20, limit, Instant::now());
+            for (gauge, size) in gauges.iter_mut().zip(sizes) {
+                gauge.record(size >> 20, Instant::now());
             }
         }
     }
@@ -108,9 +121,9 @@ impl Bounds {
     pub fn check(&self, tally: &mut Tally) {
         let mut problems = Vec::new();
         for (member, gauges) in self.members.iter().enumerate() {
-            for ((gauge, name), limit) in gauges.iter().zip(NAMES).zip(self.limits) {
+            for (gauge, name) in gauges.iter().zip(NAMES) {
                 if gauge.is_violated {
-                    let peak = gauge.peak;
+                    let Gauge { peak, limit, .. } = gauge;
                     problems.push(format!(
                         "the {name} of m{member} grew to {peak} MiB; the limit is {limit} MiB"
                     ));
@@ -137,9 +150,9 @@ mod tests {
 
     /// The sizes are one second apart, and the limit is 10.
     fn is_violated(sizes: &[u64]) -> bool {
-        let (mut gauge, begin) = (Gauge::default(), Instant::now());
+        let (mut gauge, begin) = (Gauge::new(10), Instant::now());
         for (second, size) in (0..).zip(sizes) {
-            gauge.record(*size, 10, begin + Duration::from_secs(second));
+            gauge.record(*size, begin + Duration::from_secs(second));
         }
         gauge.is_violated
     }

@@ -135,7 +135,11 @@ async fn run_trial(options: &Options, trial: &Trial, tally: &mut Tally) -> anyho
     tally.note(format!("m{leader} is the leader in term {term}"));
     let mut healthy = cluster.connect()?;
     healthy.retain(|connection| Some(connection.member as usize) != victim);
-    let mut bounds = Bounds::new(&cluster, limits(fault));
+    let mut bounds = Bounds::new(&cluster, LIMITS);
+    if let (Some(victim), Fault::Leader(..) | Fault::Follower(..)) = (victim, fault) {
+        // Its purges are late, so it begins one more segment before it refuses entries.
+        bounds.raise_log_limit(victim, SEGMENT_BYTES >> 20);
+    }
     let written = bounds
         .during(&cluster, writers::write(&healthy, load, options.seed))
         .await;
@@ -170,18 +174,6 @@ async fn run_trial(options: &Options, trial: &Trial, tally: &mut Tally) -> anyho
         "{puts} puts, longest wait {longest:.1?}, {elections} new terms, {}",
         bounds.peaks()
     ))
-}
-
-/// A member whose own store does not flush cannot remove entries. Its log also has the entries in
-/// its two memtables, and the segment that it has begun when it refuses further entries.
-fn limits(fault: Fault) -> Limits {
-    match fault {
-        Fault::Leader(Part::Store, _) | Fault::Follower(Part::Store, _) => Limits {
-            log: LIMITS.log + 3 * (SEGMENT_BYTES >> 20),
-            ..LIMITS
-        },
-        _ => LIMITS,
-    }
 }
 
 /// A new member of Mainstay first fills a spare segment with zeros. A slow disk would spend the whole
