@@ -23,8 +23,7 @@ pub fn check(dir: &Path) -> Result<Option<CheckedStore>, Error> {
         return Ok(None);
     };
     if !database.join(directory::ROCKSDB_POINTER).exists() {
-        // The first start was interrupted, unless there is data.
-        if has_tables(&database)? {
+        if was_opened(&database)? {
             let (database, name) = (database.display(), directory::ROCKSDB_POINTER);
             return Err(Error::corrupt(format!("{database} has data but no {name}")));
         }
@@ -66,13 +65,18 @@ fn is_damage(error: &mainstay_rocksdb::Error) -> bool {
     }
 }
 
-fn has_tables(database: &Path) -> Result<bool, Error> {
+/// RocksDB writes its pointer before its first log file or table. Without those, the first start was interrupted.
+fn was_opened(database: &Path) -> Result<bool, Error> {
     let entries = match fs::read_dir(database) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
         entries => entries?,
     };
     for entry in entries {
-        if entry?.path().extension().is_some_and(|name| name == "sst") {
+        if entry?
+            .path()
+            .extension()
+            .is_some_and(|name| name == "sst" || name == "log")
+        {
             return Ok(true);
         }
     }
@@ -146,6 +150,25 @@ mod tests {
         }
         // The two pointer files, the manifest and the table.
         assert_eq!(refused, 2 * 4);
+    }
+
+    #[test]
+    fn a_store_without_tables_needs_the_pointer_of_rocksdb_too() {
+        let dir = tempfile::tempdir().unwrap();
+        drop(Store::open(Options::new(dir.path())).unwrap());
+        let remove = |is_selected: fn(&Path) -> bool| {
+            let paths = files(dir.path())
+                .into_keys()
+                .filter(|path| is_selected(path));
+            paths.for_each(|path| fs::remove_file(path).unwrap());
+        };
+        remove(|path| path.ends_with("CURRENT") || path.extension() == Some("sst".as_ref()));
+        assert!(matches!(check(dir.path()), Err(Error::Corrupt { .. })));
+        remove(|path| path.extension() == Some("log".as_ref()));
+        assert_eq!(
+            check(dir.path()).unwrap(),
+            Some(CheckedStore { applied: None })
+        );
     }
 
     fn raise_format(database: &Path) -> Db {
