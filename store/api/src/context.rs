@@ -19,9 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
-use crate::budget::Budget;
 use crate::error::Error;
-use crate::grpc::CallMetrics;
 use crate::http::member::feed::MemberFeed;
 use crate::http::page_cache::PageCache;
 use crate::http_access::HttpAccess;
@@ -30,6 +28,8 @@ use crate::logins::{LoginSettings, Logins};
 use crate::metadata::RequestMetadata;
 use crate::metrics::{RefusalCounters, ServiceMetrics, StorageMetrics};
 use crate::spans::Spans;
+use crate::wire::budget::Budget;
+use crate::wire::grpc::CallMetrics;
 use crate::{header, rights};
 
 /// The etcd version that this server reports. Kubernetes uses it to decide which features to

@@ -19,10 +19,8 @@ use tonic::{Code, Status};
 
 pub use grpc_request::{authenticate, header_bytes, waiting_call_bytes};
 
-use crate::budget::ConnectionState;
 use crate::context::Context;
 use crate::error::Error;
-use crate::grpc::{self, Body, Encoding, IncomingBody};
 use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::rights::{self, Learner, Method, Rpc, RpcKind};
@@ -31,6 +29,8 @@ use crate::services::{
     watch,
 };
 use crate::shorten::shorten;
+use crate::wire::budget::ConnectionState;
+use crate::wire::grpc::{self, Body, Encoding, IncomingBody};
 use grpc_request::GrpcRequest;
 
 /// Whether a request is gRPC. As in etcd, only HTTP/2 requests count as gRPC. Otherwise a web page could

@@ -121,7 +121,7 @@ errors! {
     PasswordTooLongForBcrypt => Unknown, "bcrypt: password length exceeds 72 bytes";
     // Not in etcd, which hashes all passwords with bcrypt.
     PasswordTooLong => InvalidArgument, "mainstay: password is longer than 512 bytes";
-    // Not in etcd, which crashes on such a request. See the table of differences in the README.
+    // Not in etcd, which crashes on such a request. See `docs/reference/differences-from-etcd.md`.
     UnknownAlarmAction => InvalidArgument, "etcdserver: unknown alarm action";
     // Not in etcd, which has no limit for alarms.
     TooManyAlarms => ResourceExhausted, "mainstay: too many alarms";

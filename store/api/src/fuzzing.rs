@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::io::AsyncRead;
 
-use crate::budget::{Budget, ConnectionState};
 use crate::gateway::object_splitter::ObjectSplitter;
 use crate::metrics::RefusalCounters;
-use crate::socket::Socket;
+use crate::wire::budget::{Budget, ConnectionState};
+use crate::wire::socket::Socket;
 
 /// The socket of an authenticated client, as hyper reads it.
 pub fn client_socket(received: &mut (dyn AsyncRead + Unpin)) -> Box<dyn AsyncRead + Unpin + '_> {

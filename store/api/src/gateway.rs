@@ -23,9 +23,9 @@ use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, heade
 use http_body_util::BodyDataStream;
 use tonic::{Code, Status};
 
-use crate::budget::ConnectionState;
 use crate::context::Context;
-use crate::grpc::{Body, Disconnected, IncomingBody};
+use crate::wire::budget::ConnectionState;
+use crate::wire::grpc::{Body, Disconnected, IncomingBody};
 use call::{GatewayCall, GatewayResponse, ObjectStream};
 use input::TextStream;
 
@@ -170,7 +170,7 @@ mod tests {
 
     #[tokio::test]
     async fn errors_of_rpcs_differ_from_errors_of_the_gateway() {
-        let rpc_response = crate::grpc::error_response(&Status::not_found("x"));
+        let rpc_response = crate::wire::grpc::error_response(&Status::not_found("x"));
         let mut messages = response_reader::ResponseReader::new(rpc_response);
         let error = messages.next().await.unwrap().unwrap_err();
         assert!(is_from_rpc(&error));

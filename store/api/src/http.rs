@@ -14,12 +14,12 @@ use std::sync::Arc;
 
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 
-use crate::budget::{ConnectionState, names};
 use crate::context::Context;
 use crate::gateway::{self, UpgradeTask};
-use crate::grpc::{Body, IncomingBody, text};
 use crate::http_access;
 use crate::logins::credentials::CertificateName;
+use crate::wire::budget::{ConnectionState, names};
+use crate::wire::grpc::{Body, IncomingBody, text};
 
 /// The listener that received a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

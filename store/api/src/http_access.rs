@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 
-use crate::grpc::{Body, text};
 use crate::shorten::shorten;
+use crate::wire::grpc::{Body, text};
 
 /// `--cors`, `--host-whitelist` and `--enable-grpc-gateway`. By default every request is allowed,
 /// as in etcd.

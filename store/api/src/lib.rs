@@ -5,10 +5,9 @@
 //! knows gRPC codes and the error texts of etcd. This crate must not decide what a command does:
 //! `store/apply` does that, with the same result on every member.
 //!
-//! Read `dispatch.rs` next, then `services/kv.rs` and `error.rs`. `store/api/README.md` lists the
-//! intended differences from etcd.
+//! Read `dispatch.rs` next, then `services/kv.rs` and `error.rs`. The intended differences from
+//! etcd are in `docs/reference/differences-from-etcd.md`.
 
-mod budget;
 mod check;
 mod context;
 mod dispatch;
@@ -17,7 +16,6 @@ mod file_system;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;
-mod grpc;
 mod header;
 mod http;
 mod http_access;
@@ -30,14 +28,13 @@ pub mod rights;
 mod serve;
 mod services;
 mod shorten;
-mod socket;
 mod spans;
+mod wire;
 
 pub use context::{
     CLUSTER_VERSION, Context, ContextParts, Feature, SERVER_VERSION, STORAGE_VERSION,
 };
 pub use error::Error;
-pub use grpc::Body;
 pub use http::{Listener, Protocols, member::InactiveMember};
 pub use http_access::{AllowList, HttpAccess};
 pub use limits::Limits;
@@ -48,3 +45,4 @@ pub use serve::{Api, ConnectionEnd, ConnectionInfo};
 pub use services::maintenance::alarm_name;
 pub use services::watch::reasons as watch_reasons;
 pub use spans::Spans;
+pub use wire::grpc::Body;

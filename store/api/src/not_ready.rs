@@ -13,9 +13,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::{Code, Status};
 
 use crate::dispatch;
-use crate::grpc::{self, Body, text};
 use crate::http::member::{self, InactiveMember};
 use crate::limits::{HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES};
+use crate::wire::grpc::{self, Body, text};
 
 /// Says why a process is not a member. Also describes the inactive member in its data directory, if there is one.
 #[derive(Clone, Debug)]

@@ -13,19 +13,19 @@ use hyper_util::server::conn::auto::Builder;
 use mainstay_transport::{RemoteAddress, Slot, host_network};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::budget::{ActiveRequest, ConnectionExecutor, ConnectionState, CpuLimiter, names};
 use crate::context::Context;
 use crate::dispatch::{self, header_bytes};
 use crate::gateway::UpgradeTask;
-use crate::grpc::{self, Body, RequestBody};
 use crate::http::{self, Listener, Protocols};
 use crate::limits::{
     CONNECTION_WINDOW_BYTES, ERROR_RESETS, HEADER_LIST_BYTES, HTTP1_BUFFER_BYTES, PENDING_RESETS,
     SEND_BUFFER_BYTES, STREAM_WINDOW_BYTES,
 };
 use crate::logins::credentials::{CertificateName, ClientAddress};
-use crate::socket::Socket;
 use crate::spans::LocalAddress;
+use crate::wire::budget::{ActiveRequest, ConnectionExecutor, ConnectionState, CpuLimiter, names};
+use crate::wire::grpc::{self, Body, RequestBody};
+use crate::wire::socket::Socket;
 
 /// The API of one member. Cloning is cheap.
 #[derive(Clone)]

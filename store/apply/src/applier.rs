@@ -37,10 +37,10 @@ const CACHE_CHECK_STEP: usize = 8;
 pub struct ApplyOptions {
     /// The id of this member. The applier replies only to requests that this member received.
     pub member_id: u64,
-    /// Quota in logical bytes (defined in `store/mvcc/README.md`). As in etcd, 0 means 2 GiB and a negative value
-    /// means no quota. This option is used only for entries without a quota of their own. Normally an entry contains the
-    /// proposer's quota, so that all members get the same result, even while the quota flag is changed on one member
-    /// after the other.
+    /// Quota in logical bytes (`docs/internals/store-format.md`). As in etcd, 0 means 2 GiB and a
+    /// negative value means no quota. This option is used only for entries without a quota of their
+    /// own. Normally an entry contains the proposer's quota, so that all members get the same
+    /// result, even while the quota flag is changed on one member after the other.
     pub quota_bytes: i64,
     /// A delete of at least this many keys gets its own commit. The server uses
     /// [`crate::LONG_DELETE_KEYS`], tests use less. The result of a delete does not depend on this value,

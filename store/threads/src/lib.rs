@@ -1,5 +1,5 @@
-//! The threads of a member, and the hand-overs between them. ARCHITECTURE.md says what runs on which
-//! thread.
+//! The threads of a member, and the hand-overs between them. `docs/internals/threads.md` says what
+//! runs on which thread.
 //!
 //! Waking another thread costs a system call, and often a context switch. So work moves between
 //! threads in batches, with one wake-up for each batch:

@@ -16,19 +16,19 @@ use tonic::{Code, Status};
 
 use super::admit;
 use super::request_log::{LoggedRequest, UnaryCall, log_refusal};
-use crate::budget::{ClientClass, ConnectionState, names};
 use crate::check::CountMode;
 use crate::context::Context;
 use crate::error::Error;
-use crate::grpc::{
-    self, Body, Call, Encoding, IncomingBody, MessageReader, MessageStream, RequestLimits,
-    RequestSize,
-};
 use crate::limits::{HEADER_BYTES, WAITING_CALL_BYTES};
 use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::rights::{Method, Right, Rpc};
 use crate::services::large_response;
+use crate::wire::budget::{ClientClass, ConnectionState, names};
+use crate::wire::grpc::{
+    self, Body, Call, Encoding, IncomingBody, MessageReader, MessageStream, RequestLimits,
+    RequestSize,
+};
 
 pub struct GrpcRequest<B> {
     pub context: Arc<Context>,

@@ -12,11 +12,11 @@ use bytes::Bytes;
 use mainstay_apply::describe::Text;
 use tonic::Status;
 
-use crate::budget::{log_limit, names};
 use crate::context::Context;
 use crate::error::Error;
 use crate::logins::credentials::Credentials;
 use crate::rights::{Method, Rpc};
+use crate::wire::budget::{log_limit, names};
 use content::Content;
 
 /// The errors for a client that has no permission, or no valid credentials.

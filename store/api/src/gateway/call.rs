@@ -18,14 +18,14 @@ use super::input::{InputError, JsonInput, TextStream};
 use super::json::{self, MessageTypes};
 use super::response_reader::ResponseReader;
 use super::{headers, routes};
-use crate::budget::ConnectionState;
 use crate::context::Context;
 use crate::dispatch;
 use crate::error::Error;
-use crate::grpc::{Body, Disconnected, RequestBody};
 use crate::limits::INLINE_JSON_BYTES;
 use crate::logins::credentials::ClientAddress;
 use crate::rights::{Rpc, RpcKind};
+use crate::wire::budget::ConnectionState;
+use crate::wire::grpc::{Body, Disconnected, RequestBody};
 
 /// The messages of a response as JSON objects, followed by an error if the call fails.
 pub type ObjectStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;

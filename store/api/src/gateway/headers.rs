@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, header::AUTHORIZATION, header::CO
 use tonic::Status;
 
 use super::json::invalid_request;
-use crate::grpc;
+use crate::wire::grpc;
 
 /// The prefix of headers that become metadata.
 const METADATA_PREFIX: &str = "grpc-metadata-";

@@ -11,12 +11,12 @@ use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::object_splitter::ObjectSplitter;
-use crate::budget::{ClientClass, ConnectionState, RequestMemory, decoded_bytes, names};
 use crate::context::Context;
 use crate::dispatch;
 use crate::error::Error;
-use crate::grpc::Disconnected;
 use crate::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_MESSAGE_BYTES};
+use crate::wire::budget::{ClientClass, ConnectionState, RequestMemory, decoded_bytes, names};
+use crate::wire::grpc::Disconnected;
 
 /// The body of a request in chunks, or an error if the client disconnects.
 pub type TextStream = Pin<Box<dyn Stream<Item = Result<Bytes, Disconnected>> + Send>>;

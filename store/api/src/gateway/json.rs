@@ -15,9 +15,9 @@ use prost_reflect::{
 };
 use tonic::{Code, Status};
 
-use crate::grpc::PREFIX_BYTES;
 use crate::rights::Rpc;
 use crate::shorten::shorten;
+use crate::wire::grpc::PREFIX_BYTES;
 
 /// The descriptors of the API. If they were invalid, the gateway would answer every path with
 /// "Not Found", and a test would fail.

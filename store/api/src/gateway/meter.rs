@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::budget::{ClientClass, ConnectionState, LimitExceeded, Reservation};
+use crate::wire::budget::{ClientClass, ConnectionState, LimitExceeded, Reservation};
 
 /// The size of the header of a ping or pong from a client, including its mask (RFC 6455, section 5.2).
 const CONTROL_HEADER_BYTES: usize = 6;
@@ -89,9 +89,9 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
-    use crate::budget::Budget;
     use crate::limits::REQUEST_CONNECTION_BYTES;
     use crate::metrics::RefusalCounters;
+    use crate::wire::budget::Budget;
 
     #[tokio::test]
     async fn an_endless_message_is_refused() {

@@ -6,7 +6,7 @@ use http_body_util::BodyExt;
 use tonic::{Code, Status};
 
 use crate::error::Error;
-use crate::grpc::{Body, PREFIX_BYTES};
+use crate::wire::grpc::{Body, PREFIX_BYTES};
 
 /// Reads one response. It reads no further than the next message.
 pub struct ResponseReader {
@@ -86,7 +86,7 @@ fn status(headers: &HeaderMap) -> Option<Result<(), Status>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::grpc::{self, CallMetrics, Encoding};
+    use crate::wire::grpc::{self, CallMetrics, Encoding};
 
     async fn read_all(response: Response<Body>) -> (Vec<Bytes>, Option<Status>) {
         let mut reader = ResponseReader::new(response);

@@ -27,11 +27,11 @@ use tonic::{Code, Status};
 use super::call::{GatewayCall, GatewayResponse};
 use super::meter::{Meter, MeteredIo};
 use super::{error_response, errors};
-use crate::budget::{ConnectionState, names};
 use crate::context::Context;
 use crate::dispatch;
-use crate::grpc::Body;
 use crate::limits::{UNAUTHENTICATED_MESSAGE_BYTES, WEBSOCKET_BUFFER_BYTES};
+use crate::wire::budget::{ConnectionState, names};
+use crate::wire::grpc::Body;
 
 /// The task that serves a websocket after the handshake. `None` if no client has asked for one.
 pub type UpgradeTask = Arc<Mutex<Option<Pin<Box<dyn Future<Output = ()> + Send>>>>>;

@@ -5,7 +5,7 @@ use mainstay_proto::etcdserverpb::{AlarmMember, AlarmType};
 
 use super::{query_values, readyz, refuse_unless_get};
 use crate::context::Context;
-use crate::grpc::{Body, text};
+use crate::wire::grpc::{Body, text};
 
 /// Fails if any member has an alarm, if there is no leader, or if a read fails. Alarms that are named
 /// in the query parameter `exclude` are ignored. With `serializable=true`, no leader is needed, and the

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 use super::{query_values, refuse_unless_get};
 use crate::context::Context;
-use crate::grpc::Body;
 use crate::logins::credentials::ClientAddress;
+use crate::wire::grpc::Body;
 
 /// A member that has data in the data directory but is not running.
 #[derive(Clone, Debug)]

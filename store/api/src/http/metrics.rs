@@ -24,8 +24,8 @@ use flate2::{Compression, bufread::GzEncoder};
 use http::{HeaderMap, HeaderValue, Response, header};
 
 use crate::context::Context;
-use crate::grpc::Body;
 use crate::metrics::MetricsText;
+use crate::wire::grpc::Body;
 
 const CONTENT_TYPE: HeaderValue =
     HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8; escaping=underscores");

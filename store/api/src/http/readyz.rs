@@ -6,8 +6,8 @@ use mainstay_proto::etcdserverpb::{AlarmType, RangeRequest};
 use super::{query_values, refuse_unless_get};
 use crate::context::Context;
 use crate::error::Error;
-use crate::grpc::{Body, text};
 use crate::metrics::{CHECKS, Check, CheckTest};
+use crate::wire::grpc::{Body, text};
 
 /// The checks that a path selects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{metrics::process, refuse_unless_get};
 use crate::context::Context;
-use crate::grpc::Body;
+use crate::wire::grpc::Body;
 
 /// Flags with secret values. `--discovery-user` can contain a password after a colon.
 const SECRET_FLAGS: [&str; 2] = ["discovery-password", "discovery-user"];

@@ -4,7 +4,7 @@ use http::{HeaderValue, Method, Response, header};
 
 use super::refuse_unless_get;
 use crate::context::{Context, SERVER_VERSION};
-use crate::grpc::Body;
+use crate::wire::grpc::Body;
 
 pub fn respond(context: &Context, method: &Method) -> Response<Body> {
     if let Some(refusal) = refuse_unless_get(method) {

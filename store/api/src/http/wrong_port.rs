@@ -6,9 +6,9 @@ use http::{Request, Response, StatusCode};
 use tonic::Status;
 
 use crate::dispatch::is_grpc;
-use crate::grpc::{self, Body};
 use crate::http::{Listener, Protocols};
 use crate::logins::credentials::ClientAddress;
+use crate::wire::grpc::{self, Body};
 
 const METRICS_URL: &str = "this URL is one of --listen-metrics-urls and serves only metrics and \
     health checks: use a URL of --listen-client-urls";

@@ -17,8 +17,8 @@ use tonic::Status;
 
 use crate::context::Context;
 use crate::error::Error;
-use crate::grpc::MessageStream;
 use crate::metadata::RequestMetadata;
+use crate::wire::grpc::MessageStream;
 
 pub struct AuthMonitor {
     context: Arc<Context>,

@@ -13,8 +13,8 @@ use tonic_health::pb::{
 
 use super::leader;
 use crate::context::Context;
-use crate::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::metadata::RequestMetadata;
+use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 
 pub async fn check(
     _: Arc<Context>,

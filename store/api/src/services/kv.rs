@@ -18,8 +18,8 @@ pub use super::range_stream::range_stream;
 use super::{range, read_txn};
 use crate::context::Context;
 use crate::error::Error;
-use crate::grpc::Encoding;
 use crate::metadata::RequestMetadata;
+use crate::wire::grpc::Encoding;
 use crate::{check, header, spans};
 
 /// Puts one key.

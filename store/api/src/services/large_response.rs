@@ -10,8 +10,8 @@ use prost::Message;
 use tonic::Status;
 
 use crate::context::Context;
-use crate::grpc::{self, Encoding};
 use crate::limits::{INLINE_COMPRESSED_BYTES, INLINE_RESPONSE_BYTES};
+use crate::wire::grpc::{self, Encoding};
 
 /// The estimated size of a record in addition to its key and value.
 const RECORD_BYTES: usize = 32;

@@ -18,8 +18,8 @@ use tonic::Status;
 use super::{kv::wrong_outcome, leader};
 use crate::context::{Context, Permit};
 use crate::error::Error;
-use crate::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::metadata::RequestMetadata;
+use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::{header, spans};
 
 /// Grants a lease. For id 0, this member chooses an id.

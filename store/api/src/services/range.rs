@@ -10,9 +10,9 @@ use tonic::Status;
 use super::large_response::{self, LargeResponse as _};
 use crate::context::Context;
 use crate::error::Error;
-use crate::grpc::{self, Encoding};
 use crate::header;
 use crate::limits::{INLINE_LIST_KEYS, LARGE_RESPONSE_BYTES};
+use crate::wire::grpc::{self, Encoding};
 
 /// Reads the keys and encodes the response.
 pub async fn read_and_encode(

@@ -19,9 +19,9 @@ use super::auth_monitor::AuthMonitor;
 use super::leader;
 use crate::context::Context;
 use crate::error::Error;
-use crate::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::limits::STREAM_FIRST_CHUNK_KEYS;
 use crate::metadata::RequestMetadata;
+use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::{check, header, spans};
 
 pub async fn range_stream<B: IncomingBody>(

@@ -16,12 +16,12 @@ use tonic::{Code, Status};
 use tonic_reflection::server::{Builder, Error as BuildError};
 use tower_service::Service;
 
-use crate::budget::{log_limit, names};
 use crate::error::Error;
-use crate::grpc::{self, Body, IncomingBody};
 use crate::limits::{CONCURRENT_REFLECTION_STREAMS, REFLECTION_REQUEST_BYTES};
 use crate::logins::credentials::Credentials;
 use crate::rights::Method;
+use crate::wire::budget::{log_limit, names};
+use crate::wire::grpc::{self, Body, IncomingBody};
 
 type ReflectionResponse =
     Pin<Box<dyn Future<Output = Result<Response<TonicBody>, Infallible>> + Send>>;
@@ -156,7 +156,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::grpc::{Encoding, PREFIX_BYTES, encode};
+    use crate::wire::grpc::{Encoding, PREFIX_BYTES, encode};
 
     /// Requests the list of services, with a host name of this length.
     async fn ask(host_bytes: usize) -> Response<Body> {

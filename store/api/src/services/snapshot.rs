@@ -22,9 +22,9 @@ use super::auth_monitor::AuthMonitor;
 use super::leader;
 use crate::context::Context;
 use crate::error::Error;
-use crate::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::limits::{BACKUP_MESSAGE_BYTES, BACKUP_READ_BYTES};
 use crate::metadata::RequestMetadata;
+use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use storage::{BackupStorage, ReservedSpace};
 
 pub async fn snapshot<B: IncomingBody>(

@@ -13,8 +13,8 @@ use tonic::Status;
 use super::{leader, watch_rights::WatchRights};
 use crate::context::Context;
 use crate::error::Error;
-use crate::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::metadata::RequestMetadata;
+use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 
 /// The texts with which etcd refuses a new watch. They are defined in this crate, because the crate of
 /// the hub must not contain texts of etcd.

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::context::Context;
 use crate::error::CODE_NAMES;
-use crate::grpc::MethodCounters;
 use crate::metrics::MetricsText;
 use crate::rights::{RPCS, Rpc};
+use crate::wire::grpc::MethodCounters;
 
 pub fn write(context: &Context, text: &mut MetricsText) {
     for rpc in RPCS.iter() {

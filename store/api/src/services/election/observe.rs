@@ -11,12 +11,12 @@ use prost::Message;
 use tonic::Status;
 
 use crate::context::Context;
-use crate::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::metadata::RequestMetadata;
 use crate::services::auth_monitor::AuthMonitor;
 use crate::services::contest::{self, with_code_unknown};
 use crate::services::key_watch::KeyWatch;
 use crate::services::leader;
+use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 
 /// Opens the stream. It ends when its client disconnects.
 pub async fn observe<B: IncomingBody>(

@@ -10,14 +10,14 @@ use http_body_util::StreamBody;
 use mainstay_proto::etcdserverpb::{AuthenticateRequest, PutRequest, TxnRequest};
 
 use super::*;
-use crate::budget::{Budget, ConnectionState, Reservation};
 use crate::check::CountMode;
-use crate::grpc::{CallMetrics, encode};
 use crate::limits::{
     REQUEST_CONNECTION_BYTES, STALLED_REQUEST_TIME, UNAUTHENTICATED_CONNECTION_BYTES,
     WAITING_CALL_BYTES,
 };
 use crate::metrics::RefusalCounters;
+use crate::wire::budget::{Budget, ConnectionState, Reservation};
+use crate::wire::grpc::{CallMetrics, encode};
 
 fn connection() -> Arc<ConnectionState> {
     ConnectionState::new(Budget::new(RefusalCounters::default()))

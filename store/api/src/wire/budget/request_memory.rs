@@ -67,9 +67,9 @@ pub fn decoded_bytes(message_bytes: usize, elements: usize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::budget::Budget;
     use crate::limits::{UNAUTHENTICATED_CONNECTION_BYTES, WAITING_CALL_BYTES};
     use crate::metrics::RefusalCounters;
+    use crate::wire::budget::Budget;
 
     const SHORT: usize = 1000;
     const LONG: usize = UNAUTHENTICATED_MESSAGE_BYTES + 1;

@@ -152,10 +152,10 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::budget::Budget;
     use crate::limits::UNAUTHENTICATED_READ_BYTES;
     use crate::metrics::RefusalCounters;
-    use crate::socket::Socket;
+    use crate::wire::budget::Budget;
+    use crate::wire::socket::Socket;
 
     const STEP: Duration = Duration::from_millis(1);
 

@@ -180,9 +180,9 @@ impl ConnectionState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::budget::Budget;
     use crate::limits::UNAUTHENTICATED_BYTES;
     use crate::metrics::RefusalCounters;
+    use crate::wire::budget::Budget;
 
     #[test]
     fn a_new_connection_closes_the_one_that_uses_most_memory() {

@@ -10,9 +10,9 @@ use tokio::time::{Instant, Sleep};
 use tonic::{Code, Status};
 
 use super::gzip;
-use crate::budget::{ClientClass, ConnectionState, RequestMemory, decoded_bytes, names};
 use crate::check::CountMode;
 use crate::limits::{STALLED_REQUEST_TIME, UNAUTHENTICATED_MESSAGE_BYTES};
+use crate::wire::budget::{ClientClass, ConnectionState, RequestMemory, decoded_bytes, names};
 
 /// A message that is being decompressed outside the client thread.
 type Decompression = Pin<Box<dyn Future<Output = Result<Bytes, Status>> + Send>>;

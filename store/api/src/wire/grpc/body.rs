@@ -12,9 +12,9 @@ use tokio::time::Sleep;
 use tonic::{Code, Status};
 
 use super::{Call, Chunk, Encoding, PREFIX_BYTES, compress};
-use crate::budget::{ActiveRequest, ConnectionState, Reservation, UnreadBytes, UnreadStream};
 use crate::error::Error;
 use crate::limits::{COALESCE_BYTES, UNCOPIED_BYTES};
+use crate::wire::budget::{ActiveRequest, ConnectionState, Reservation, UnreadBytes, UnreadStream};
 
 /// Encoded messages without their prefixes, followed by an error if the call fails.
 pub type MessageStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
@@ -326,7 +326,7 @@ mod tests {
     use http_body_util::BodyExt;
 
     use super::*;
-    use crate::grpc::CallMetrics;
+    use crate::wire::grpc::CallMetrics;
 
     async fn frames(messages: Vec<Result<Bytes, Status>>) -> (Vec<Vec<u8>>, HeaderMap) {
         let source = Box::pin(futures::stream::iter(messages));

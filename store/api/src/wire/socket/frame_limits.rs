@@ -9,8 +9,8 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use super::frames::{FrameHeader, Kind};
-use crate::budget::names;
 use crate::limits::HEADER_LIST_BYTES;
+use crate::wire::budget::names;
 
 /// How many pings may come too early before the connection is closed (grpc-go: `maxPingStrikes`).
 const STRIKES_MAX: u32 = 2;

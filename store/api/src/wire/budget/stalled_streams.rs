@@ -159,9 +159,9 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
-    use crate::budget::{Budget, ConnectionExecutor, CpuLimiter, UnreadBytes};
     use crate::limits::{LARGE_RESPONSE_BYTES as MIB, UNREAD_BYTES, UNREAD_TIME};
     use crate::metrics::RefusalCounters;
+    use crate::wire::budget::{Budget, ConnectionExecutor, CpuLimiter, UnreadBytes};
 
     fn connect(budget: &Arc<Budget>) -> Arc<ConnectionState> {
         let connection = ConnectionState::new(budget.clone());

@@ -3,7 +3,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::PREFIX_BYTES;
-use crate::budget::UnreadBytes;
+use crate::wire::budget::UnreadBytes;
 
 /// A part of a body. A large message is not copied: its gRPC length prefix is sent in a separate slice.
 pub struct Chunk {

@@ -15,9 +15,9 @@ use tokio::task::coop::consume_budget;
 use tonic::{Code, Status};
 
 use super::{PREFIX_BYTES, ReceivedCounter, RequestLimits, gzip::Encoding};
-use crate::budget::ClientClass;
 use crate::error::Error;
 use crate::limits::{QUOTED_BYTES, UNAUTHENTICATED_MESSAGE_BYTES};
+use crate::wire::budget::ClientClass;
 
 /// Reads the messages of one request body. Dropping a pending [`MessageReader::next`] loses no
 /// data.
