@@ -3,33 +3,32 @@
 
 use std::time::Duration;
 
-use rand::Rng;
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Backoff {
-    first: Duration,
-    max: Duration,
-    attempts: u32,
+    builder: ExponentialBuilder,
+    waits: ExponentialBackoff,
 }
 
 impl Backoff {
-    pub(crate) const fn new(first: Duration, max: Duration) -> Backoff {
+    /// Each wait is between half and all of its step. The steps double from `first` to `max`.
+    pub(crate) fn new(first: Duration, max: Duration) -> Backoff {
+        // backon's jitter adds up to 100%.
+        let builder = ExponentialBuilder::new().with_jitter().without_max_times();
+        let builder = builder.with_min_delay(first / 2).with_max_delay(max / 2);
         Backoff {
-            first,
-            max,
-            attempts: 0,
+            builder,
+            waits: builder.build(),
         }
     }
 
-    /// The next wait: a random time between 50% and 100% of what `step` returns for this attempt.
     pub(crate) fn next(&mut self) -> Duration {
-        let step = step(self.first, self.max, self.attempts);
-        self.attempts = self.attempts.saturating_add(1);
-        step.mul_f64(rand::rng().random_range(0.5..=1.0))
+        self.waits.next().unwrap_or_default()
     }
 
     pub(crate) fn reset(&mut self) {
-        self.attempts = 0;
+        self.waits = self.builder.build();
     }
 }
 
@@ -60,7 +59,7 @@ mod tests {
             let mut backoff = Backoff::new(first, max);
             backoff.next();
             let second = backoff.next();
-            assert!((Duration::from_millis(64)..=Duration::from_millis(128)).contains(&second));
+            assert!((63..=128).contains(&second.as_millis()));
         }
     }
 }

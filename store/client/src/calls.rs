@@ -66,6 +66,7 @@ pub(crate) struct Calls {
     channels: Vec<Channel>,
     index: AtomicUsize,
     tokens: Tokens,
+    retries: bool,
 }
 
 /// The member for one attempt.
@@ -84,14 +85,15 @@ impl std::fmt::Debug for SelectedMember {
 }
 
 impl Calls {
-    /// `channels` must not be empty.
-    pub(crate) fn new(channels: Vec<Channel>, tokens: Tokens) -> Arc<Calls> {
+    /// `channels` must not be empty. Without `retries`, each call has one attempt.
+    pub(crate) fn new(channels: Vec<Channel>, tokens: Tokens, retries: bool) -> Arc<Calls> {
         // Start at a random member, so that clients with the same endpoints spread over the members.
         let index = AtomicUsize::new(rand::random_range(0..channels.len().max(1)));
         Arc::new(Calls {
             channels,
             index,
             tokens,
+            retries,
         })
     }
 
@@ -161,6 +163,7 @@ impl Calls {
             kind,
             within,
             deadline: Instant::now() + within,
+            retries: self.retries,
             token_discarded: false,
             last_failure: "no attempt was made yet".to_owned(),
         };
@@ -225,6 +228,7 @@ struct CallState {
     kind: CallKind,
     within: Duration,
     deadline: Instant,
+    retries: bool,
     token_discarded: bool,
     last_failure: String,
 }
@@ -258,7 +262,11 @@ impl CallState {
                 NextStep::Fail(refused(self.call, status))
             }
             (ErrorClass::NotProcessed, _) | (ErrorClass::Unknown, CallKind::Read) => {
-                NextStep::RetryOtherMember(index)
+                if self.retries {
+                    NextStep::RetryOtherMember(index)
+                } else {
+                    NextStep::Fail(unprocessed(self.call, status))
+                }
             }
             (ErrorClass::Unknown, CallKind::Write) => NextStep::Fail(Error::OutcomeUnknown {
                 call: self.call,
@@ -313,6 +321,18 @@ pub(crate) fn refused(call: &'static str, status: &Status) -> Error {
     }
 }
 
+/// The error of a call that changed nothing and is not retried.
+pub(crate) fn unprocessed(call: &'static str, status: &Status) -> Error {
+    // Only an error of the connection has a source.
+    match std::error::Error::source(status) {
+        Some(_) => Error::Unreachable {
+            call,
+            reason: status_text(status),
+        },
+        None => refused(call, status),
+    }
+}
+
 /// The text of an error. For a connection error this is the innermost cause.
 pub(crate) fn status_text(status: &Status) -> String {
     match std::error::Error::source(status) {
@@ -328,7 +348,7 @@ mod tests {
     /// Whether the current member changes after a failed write. If `failure` is `None`, the write gets no response.
     async fn changes_member(failure: Option<Status>) -> bool {
         let channel = Channel::from_static("http://127.0.0.1:1").connect_lazy();
-        let calls = Calls::new(vec![channel.clone(), channel], Tokens::new(None));
+        let calls = Calls::new(vec![channel.clone(), channel], Tokens::new(None), true);
         let first = calls.index.load(Ordering::Relaxed);
         let send = |_| async {
             match &failure {

@@ -6,6 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use mainstay_proto::etcdserverpb::kv_client::KvClient;
 use mainstay_transport::ClientFiles;
+use tonic::transport::Channel;
+use tonic::{Response, Status};
 
 use crate::calls::{CallKind, Calls, MemberChannel};
 use crate::endpoint::{self, Address};
@@ -142,7 +144,7 @@ impl Builder {
             .map(|address| endpoint::open(address, tls.clone()))
             .collect::<Result<_, _>>()?;
         Ok(Client {
-            calls: Calls::new(channels, Tokens::new(self.user)),
+            calls: Calls::new(channels, Tokens::new(self.user), true),
             namespace: Namespace::new(&self.namespace),
             deadline: self.deadline.unwrap_or(DEADLINE),
             max_response_bytes: self.max_response_bytes.unwrap_or(usize::MAX),
@@ -153,6 +155,17 @@ impl Builder {
 impl Client {
     pub fn builder() -> Builder {
         Builder::default()
+    }
+
+    /// A client over a connection that you have opened, for programs that choose the member and retry
+    /// by themselves. It does not log in, and it gives each call one attempt.
+    pub fn over(channel: Channel) -> Client {
+        Client {
+            calls: Calls::new(vec![channel], Tokens::new(None), false),
+            namespace: Namespace::new(&[]),
+            deadline: DEADLINE,
+            max_response_bytes: usize::MAX,
+        }
     }
 
     /// Returns a client whose namespace is the namespace of this client followed by `prefix`. Both clients
@@ -210,17 +223,32 @@ impl Client {
     /// Compacts the history before `revision`. Current values stay, but reads and watches at older
     /// revisions fail.
     pub async fn compact(&self, revision: i64) -> Result<(), Error> {
-        let request = mainstay_proto::etcdserverpb::CompactionRequest {
-            revision,
-            physical: false,
-        };
+        self.send_compaction(revision, false).await
+    }
+
+    pub(crate) async fn send_compaction(&self, revision: i64, physical: bool) -> Result<(), Error> {
+        let request = mainstay_proto::etcdserverpb::CompactionRequest { revision, physical };
         let send = |channel| async move { self.kv(channel).compact(request).await };
         // `CallKind::Write` prevents retries: a second compaction at the same revision would be an error.
-        let calls = self.calls();
-        calls
-            .call("Compact", CallKind::Write, self.deadline, send)
-            .await?;
-        Ok(())
+        self.call("Compact", CallKind::Write, send).await.map(drop)
+    }
+
+    /// Sends a call with the client's deadline.
+    pub(crate) async fn call<R, A, F>(
+        &self,
+        call: &'static str,
+        kind: CallKind,
+        send: A,
+    ) -> Result<R, Error>
+    where
+        A: Fn(MemberChannel) -> F,
+        F: Future<Output = Result<Response<R>, Status>>,
+    {
+        self.calls.call(call, kind, self.deadline, send).await
+    }
+
+    pub(crate) fn with_deadline(self, deadline: Duration) -> Client {
+        Client { deadline, ..self }
     }
 
     pub(crate) fn calls(&self) -> &Arc<Calls> {

@@ -26,6 +26,7 @@ use futures::future::BoxFuture;
 use mainstay_proto::mvccpb::KeyValue;
 use tracing::Instrument;
 
+pub use crate::compat::controller::*;
 use crate::error::Error;
 use crate::reflector::Reflector;
 use crate::resource::{KeyRole, Object, Resource, Resources};

@@ -18,7 +18,8 @@ pub enum Error {
     /// A certificate, a key or a CA bundle is invalid.
     #[error(transparent)]
     Tls(#[from] mainstay_transport::Error),
-    /// A write did not reach a member before the deadline. Nothing was changed.
+    /// A write did not reach a member before the deadline, or the connection of a call that is not retried
+    /// has failed. Nothing was changed.
     #[error("{call}: no member is reachable: {reason}")]
     Unreachable { call: &'static str, reason: String },
     /// No member responded to a read before the deadline.

@@ -16,13 +16,19 @@ const TOKEN_TEXTS: [&str; 3] = [
     "etcdserver: user name is empty",
 ];
 /// Errors that a retry cannot solve. They must be recognised by their text, because etcd returns them
-/// with the gRPC code `Unknown`.
-const REFUSED_TEXTS: [&str; 2] = [
+/// with the gRPC code `Unknown` or `Unavailable`.
+const REFUSED_TEXTS: [&str; 4] = [
+    "etcdserver: unhealthy cluster",
+    "re-configuration failed due to not enough started members",
     "password was given for no password user",
     "bcrypt: password length exceeds",
 ];
 /// The member rejected the request before it proposed anything.
-const NOT_PROCESSED_TEXTS: [&str; 2] = ["etcdserver: too many requests", "etcdserver: not capable"];
+const NOT_PROCESSED_TEXTS: [&str; 3] = [
+    "etcdserver: too many requests",
+    "etcdserver: not capable",
+    "etcdserver: not leader",
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorClass {

@@ -11,6 +11,7 @@ mod pages;
 mod put;
 mod txn;
 
+pub use crate::compat::kv::*;
 pub use compare::Compare;
 pub use delete::{Delete, DeleteResponse};
 pub use get::{Get, GetResponse};

@@ -24,6 +24,7 @@
 //! - [`watch`]: events of keys, each exactly once, even when connections end. If the next events have
 //!   been compacted, the watch ends with [`Error::Compacted`].
 //! - [`access`]: users, roles and permissions.
+//! - [`cluster`] and [`maintenance`]: members, status, alarms and backups.
 //! - [`concurrency`]: locks and elections, with the same keys as `etcdctl lock` and `etcdctl elect`.
 //! - [`reflector`]: a local copy of a range of keys.
 //! - [`resource`]: typed objects stored in keys, with status, finalizers and optimistic locking.
@@ -33,6 +34,8 @@ pub mod access;
 mod backoff;
 mod calls;
 mod client;
+pub mod cluster;
+mod compat;
 pub mod concurrency;
 pub mod controller;
 mod endpoint;
@@ -42,6 +45,7 @@ mod error_class;
 mod keys;
 pub mod kv;
 mod lease;
+pub mod maintenance;
 pub mod reflector;
 pub mod resource;
 mod tls;
@@ -49,6 +53,8 @@ mod token;
 pub mod watch;
 
 pub use client::{Builder, Client};
+#[allow(deprecated)]
+pub use compat::contend;
 pub use error::Error;
 pub use lease::Lease;
 pub use mainstay_proto::etcdserverpb::compare::CompareResult;

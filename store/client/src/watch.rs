@@ -28,6 +28,8 @@ use crate::keys::KeyRange;
 use messages::Message;
 use open::{OpenError, RETRY_FIRST, RETRY_MAX, Stream};
 
+pub use crate::compat::watch::*;
+
 /// The settings of a watch. `.await` starts it.
 #[must_use = "a watch is started by .await"]
 #[derive(Clone, Debug)]

@@ -1,6 +1,7 @@
 //! Tests our own client (`store/client`) with both servers: it must behave the same with etcd and with
 //! the subject, also when members are killed, responses are lost or revisions are compacted.
 
+pub mod cluster;
 pub mod controllers;
 pub mod examples;
 pub mod fleet;
@@ -173,6 +174,8 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
     case!("elections", locks::elections, plain);
     case!("users", users::renewal, plain);
     case!("access", users::access, plain);
+    case!("members", cluster::members, plain);
+    case!("maintenance", cluster::maintenance, plain);
     case!("controller", controllers::lifecycle, plain);
     case!(
         "controller and a child with a new owner",

@@ -9,8 +9,10 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::{paths, progress};
 
+/// The commits of all releases.
+pub const RELEASES: [&str; 2] = ["1f09a4c6", "2bc161a1"];
 /// The commit of the previous release.
-pub const PREVIOUS: &str = "2bc161a1";
+pub const PREVIOUS: &str = RELEASES[RELEASES.len() - 1];
 /// If this variable is set, it names the program, and nothing is built.
 const VARIABLE: &str = "MAINSTAY_PREVIOUS_BIN";
 
@@ -27,7 +29,8 @@ pub fn previous_server() -> Result<PathBuf> {
     lock.lock()?;
     if !program.exists() {
         let source = folder.join("source");
-        extract(&source)?;
+        let advice = format!("{VARIABLE} can name the server of the previous release instead");
+        extract(PREVIOUS, &[], &source).context(advice)?;
         let temporary = program.with_extension("new");
         fs::copy(build(&source)?, &temporary).context("cannot copy the previous release")?;
         fs::rename(&temporary, &program)?;
@@ -36,19 +39,21 @@ pub fn previous_server() -> Result<PathBuf> {
     Ok(program)
 }
 
-fn extract(source: &Path) -> Result<()> {
+/// Writes the files of a commit into the new folder `source`: those below `paths`, or all.
+pub fn extract(commit: &str, paths: &[&str], source: &Path) -> Result<()> {
     let mut git = Command::new("git");
     git.current_dir(paths::checkout()?).stderr(Stdio::null());
     if source.exists() {
         fs::remove_dir_all(source)?;
     }
-    fs::create_dir(source)?;
+    fs::create_dir_all(source)?;
     let archive = source.join("source.tar");
-    git.args(["archive", PREVIOUS, "--output"]).arg(&archive);
+    git.args(["archive", commit, "--output"])
+        .arg(&archive)
+        .args(paths);
     if !git.status().is_ok_and(|status| status.success()) {
         bail!(
-            "git cannot read the previous release, commit {PREVIOUS}. If this is a shallow clone, run \
-             `git fetch --unshallow`. Or set {VARIABLE} to the server of that release"
+            "git cannot read commit {commit}. If this is a shallow clone, run `git fetch --unshallow`"
         );
     }
     let mut tar = Command::new("tar");

@@ -31,6 +31,8 @@ pub struct Leader {
     pub lease: i64,
     /// The revision at which the leader entered the election.
     pub create_revision: i64,
+    #[deprecated = "use `create_revision`"]
+    pub elected: i64,
 }
 
 /// Reports each change of the leader.
@@ -89,11 +91,13 @@ impl Election {
 }
 
 impl Leader {
+    #[allow(deprecated)]
     fn of(kv: &KeyValue) -> Leader {
         Leader {
             value: kv.value.clone(),
             lease: kv.lease,
             create_revision: kv.create_revision,
+            elected: kv.create_revision,
         }
     }
 }

@@ -129,6 +129,9 @@ pub struct TxnResponse {
     pub revision: i64,
     /// One response for each operation that was applied.
     pub responses: Vec<OpResponse>,
+    #[deprecated = "use `responses`"]
+    #[allow(deprecated)]
+    pub outcomes: Vec<super::Outcome>,
 }
 
 impl TxnResponse {
@@ -207,12 +210,15 @@ impl Txn {
         };
         let response = self.client.calls().call("Txn", kind, within, send).await?;
         let responses = response.responses.into_iter();
+        let responses: Vec<OpResponse> = responses
+            .map(|response| op_response(response, namespace))
+            .collect::<Result<_, _>>()?;
+        #[allow(deprecated)]
         Ok(TxnResponse {
             succeeded: response.succeeded,
             revision: response.header.map_or(0, |header| header.revision),
-            responses: responses
-                .map(|response| op_response(response, namespace))
-                .collect::<Result<_, _>>()?,
+            outcomes: crate::compat::outcomes(&responses),
+            responses,
         })
     }
 }

@@ -1,0 +1,51 @@
+//! The download of a backup.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use mainstay_proto::etcdserverpb::SnapshotResponse;
+use tonic::Streaming;
+
+use crate::calls::{status_text, unprocessed};
+use crate::error::Error;
+
+pub(super) const CALL: &str = "Snapshot";
+
+/// The pieces of a backup. Its last 32 bytes are the SHA-256 of all others; a restore verifies them.
+#[derive(Debug)]
+pub struct Snapshot {
+    stream: Streaming<SnapshotResponse>,
+    within: Duration,
+    failure: Option<String>,
+}
+
+impl Snapshot {
+    pub(super) fn new(stream: Streaming<SnapshotResponse>, within: Duration) -> Snapshot {
+        Snapshot {
+            stream,
+            within,
+            failure: None,
+        }
+    }
+
+    /// The next piece, or `None` when the backup is complete. A failed download cannot continue,
+    /// because another member's file would have other bytes.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        // After an error, the stream would report a normal end.
+        if let Some(reason) = self.failure.clone() {
+            return Err(Error::Unreachable { call: CALL, reason });
+        }
+        match tokio::time::timeout(self.within, self.stream.message()).await {
+            Ok(Ok(message)) => Ok(message.map(|message| message.blob)),
+            Ok(Err(status)) => {
+                self.failure = Some(status_text(&status));
+                Err(unprocessed(CALL, &status))
+            }
+            Err(_) => Err(Error::Deadline {
+                call: CALL,
+                within: self.within,
+                reason: "the member has stopped sending data".to_owned(),
+            }),
+        }
+    }
+}
