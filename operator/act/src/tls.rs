@@ -4,12 +4,13 @@
 //! The planner decides when to create and when to drop a certificate.
 
 mod bundle;
-mod issue;
 mod names;
 mod requests;
 
 pub use bundle::{CertificateInfo, bundle, is_signed_by, read_certificates};
-pub use issue::{CertificateRequest, CertificateWithKey, Purpose, issue_leaf, new_ca};
+pub use mainstay_transport::issue::{
+    CertificateRequest, CertificateWithKey, Purpose, issue_leaf, new_ca,
+};
 pub use names::CertificateNames;
 pub use requests::{
     ROOT, ca_common_name, ca_name_prefix, ca_secret, issued_secrets, leaf_secret, request,
@@ -18,8 +19,8 @@ pub use requests::{
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("cannot create a certificate: {0}")]
-    Make(#[from] rcgen::Error),
+    #[error(transparent)]
+    Make(#[from] mainstay_transport::issue::Error),
     #[error("{0} contains no valid certificate")]
     Unreadable(String),
 }

@@ -1,4 +1,4 @@
-//! Conditions of a cluster and their reasons. `operator/README.md` explains what to do about each reason; a test
+//! Conditions of a cluster and their reasons. `docs/reference/conditions.md` explains what to do about each reason; a test
 //! checks that no reason is missing there.
 //!
 //! Flux and other tools judge a resource by the rules of kstatus: it is in progress while `Reconciling` is True,

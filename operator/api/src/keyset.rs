@@ -241,7 +241,7 @@ pub struct KeyConflict {
 /// Generates the enum and the list of all reasons from one table.
 macro_rules! reasons {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
-        /// The reasons of the condition `Ready`. `operator/README.md` explains what to do about each.
+        /// The reasons of the condition `Ready`. `docs/reference/conditions.md` explains what to do about each.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum KeySetReason {
             $($(#[doc = $doc])+ $name,)+

@@ -1,4 +1,4 @@
-//! Checks that `crds/` and `operator/README.md` match the types. Paths are relative to the folder of the package, where
+//! Checks that `crds/` and `docs/reference/conditions.md` match the types. Paths are relative to the folder of the package, where
 //! cargo runs tests. The tests do not use `CARGO_MANIFEST_DIR`, because it is wrong if two checkouts share a target
 //! folder.
 
@@ -61,16 +61,19 @@ fn collect_undocumented(schema: &serde_json::Value, path: &str, undocumented: &m
 
 #[test]
 fn the_readme_explains_every_reason() {
-    let page = std::fs::read_to_string("../README.md").unwrap();
+    let page = std::fs::read_to_string("../../docs/reference/conditions.md").unwrap();
     for reason in mainstay_operator_api::condition::Reason::ALL {
         let row = format!("| `{reason}` |");
         assert!(
             page.contains(&row),
-            "operator/README.md has no row for {reason}"
+            "docs/reference/conditions.md has no row for {reason}"
         );
     }
     for reason in mainstay_operator_api::keyset::KeySetReason::ALL {
         let row = format!("| `{}` |", reason.text());
-        assert!(page.contains(&row), "operator/README.md has no row {row}");
+        assert!(
+            page.contains(&row),
+            "docs/reference/conditions.md has no row {row}"
+        );
     }
 }

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::time::Duration;
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use parking_lot::Mutex;
-use rand::Rng;
 
 const FIRST_DELAY: Duration = Duration::from_secs(1);
 const LONGEST_DELAY: Duration = Duration::from_secs(120);
@@ -27,8 +27,7 @@ impl<K: Eq + Hash> Backoff<K> {
         let count = failures.entry(key).or_insert(0);
         let delay = delay(*count);
         *count = count.saturating_add(1);
-        // Jitter: between half and all of the delay, so that many objects are not retried at the same moment.
-        delay.mul_f64(rand::rng().random_range(0.5..=1.0))
+        delay
     }
 
     /// The number of failures since the last success.
@@ -42,9 +41,17 @@ impl<K: Eq + Hash> Backoff<K> {
     }
 }
 
+/// Between half and all of the doubling delay, so that many objects are not retried at the same moment.
 fn delay(failures: u32) -> Duration {
-    let factor = 2_u32.saturating_pow(failures.min(16));
-    FIRST_DELAY.saturating_mul(factor).min(LONGEST_DELAY)
+    // backon's jitter adds up to 100%.
+    let delays = ExponentialBuilder::new().with_jitter().without_max_times();
+    let delays = delays
+        .with_min_delay(FIRST_DELAY / 2)
+        .with_max_delay(LONGEST_DELAY / 2);
+    delays
+        .build()
+        .nth(failures.min(16) as usize)
+        .unwrap_or(LONGEST_DELAY)
 }
 
 #[cfg(test)]
@@ -64,6 +71,6 @@ mod tests {
         backoff.record_success(&"a");
         assert_eq!(backoff.failures(&"a"), 0);
         assert!(backoff.record_failure("a") <= FIRST_DELAY);
-        assert_eq!(delay(u32::MAX), LONGEST_DELAY);
+        assert!((LONGEST_DELAY / 2..=LONGEST_DELAY).contains(&delay(u32::MAX)));
     }
 }

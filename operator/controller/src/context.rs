@@ -13,7 +13,6 @@ use mainstay_operator_plan::StepResults;
 use parking_lot::Mutex;
 
 use crate::backoff::Backoff;
-use crate::keysets::Budget;
 use crate::labels;
 use crate::lease::Leadership;
 use crate::metrics::{Metrics, ObjectName};
@@ -32,8 +31,6 @@ pub struct Context {
     pub roles: Roles,
     /// Clients for the keys and users of clusters.
     pub sessions: Sessions,
-    /// The memory budget for all key sets.
-    pub keyset_budget: Arc<Budget>,
     pub backoff: Backoff<(&'static str, ObjectName)>,
     /// After an upgrade of the operator, lets only one cluster at a time replace its pods.
     pub upgrade_lock: UpgradeLock,
@@ -58,13 +55,12 @@ impl Context {
         Context {
             recorder: Recorder::new(client.clone(), reporter),
             roles: Roles::new(client.clone()),
+            sessions: Sessions::new(client.clone(), settings.clone()),
             client,
             settings,
             leadership,
             applied_objects: AppliedObjects::default(),
             metrics,
-            sessions: Sessions::default(),
-            keyset_budget: Arc::default(),
             backoff: Backoff::default(),
             upgrade_lock: UpgradeLock::default(),
             step_results: Mutex::default(),

@@ -15,8 +15,6 @@ mod set_state;
 mod store;
 mod triggers;
 
-pub use desired::budget::Budget;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -1,10 +1,9 @@
-//! The process of the operator: controllers for all resources, leader election, metrics, and the `kubectl` plugin.
+//! The process of the operator: controllers for all resources, leader election and metrics.
 //!
 //! Read `run.rs` for the start of the process, `clusters.rs` for what triggers a reconcile of a cluster, and
 //! `reconcile.rs` for the reconcile itself. `operator/plan` makes the decisions, `operator/act` carries them out.
 
 mod access;
-pub mod agent;
 mod backoff;
 mod backups;
 pub mod check;
@@ -19,7 +18,6 @@ mod lease;
 pub mod log;
 mod metrics;
 pub mod options;
-pub mod plugin;
 mod probes;
 mod reconcile;
 mod reconcile_common;

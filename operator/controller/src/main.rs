@@ -2,7 +2,7 @@
 
 use clap::Parser;
 use mainstay_operator::options::{Command, Options};
-use mainstay_operator::{agent, check, run};
+use mainstay_operator::{check, run};
 
 fn main() -> anyhow::Result<()> {
     let options = Options::parse();
@@ -13,7 +13,7 @@ fn main() -> anyhow::Result<()> {
         .build()?;
     runtime.block_on(async {
         match options.command {
-            Some(Command::Agent(task)) => agent::run(task).await,
+            Some(Command::Agent(task)) => mainstay_operator_agent::run(task).await,
             Some(Command::Check(arguments)) => check::run(&arguments).await,
             None => run::run(options.run).await,
         }

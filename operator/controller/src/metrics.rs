@@ -1,6 +1,8 @@
 //! The metrics of this process and of the resources that it reconciles.
 
 mod backups;
+#[cfg(test)]
+mod reference;
 
 use std::hash::Hash;
 use std::sync::atomic::AtomicU64;
@@ -53,6 +55,11 @@ macro_rules! metrics {
             pub keyset_correction: Histogram,
             $(#[doc = $help] pub $field: $kind,)*
         }
+
+        /// Name, type and help text of each row.
+        #[cfg(test)]
+        const ROWS: &[(&str, prometheus_client::metrics::MetricType, &str)] =
+            &[$(($name, <$kind as prometheus_client::metrics::TypedMetric>::TYPE, $help)),*];
 
         impl Default for Metrics {
             fn default() -> Metrics {

@@ -13,12 +13,11 @@ use mainstay_client::access::AuthStatus;
 use mainstay_client::{Client, TlsPem};
 use mainstay_operator_act::labels::CLIENT_PORT;
 use mainstay_operator_act::render::ClusterInfo;
+use mainstay_operator_act::render::Settings;
 use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::secret::PasswordRef;
 use mainstay_operator_api::{MainstayCluster, MainstayUser};
 use parking_lot::Mutex;
-
-use crate::context::Context;
 
 /// The data keys of a TLS Secret.
 const FILES: [&str; 3] = ["ca.crt", "tls.crt", "tls.key"];
@@ -73,8 +72,9 @@ impl SessionError {
 /// Namespace, cluster and user.
 type ClientKey = (String, String, Identity);
 
-#[derive(Default)]
 pub struct Sessions {
+    kube: kube::Client,
+    settings: Settings,
     clients: Mutex<HashMap<ClientKey, CachedClient>>,
     /// The number of clients that were created.
     created_count: AtomicU64,
@@ -95,18 +95,29 @@ struct Credentials {
 }
 
 impl Sessions {
+    pub fn new(kube: kube::Client, settings: Settings) -> Sessions {
+        Sessions {
+            kube,
+            settings,
+            clients: Mutex::default(),
+            created_count: AtomicU64::default(),
+        }
+    }
+
     /// Returns a client for the cluster. First reads the cluster, the user and their Secrets from the API server.
     ///
     /// # Errors
     /// [`SessionError`], with the reason for the condition of the caller's resource.
     pub async fn open(
         &self,
-        context: &Context,
         namespace: &str,
         cluster: &str,
         identity: &Identity,
     ) -> Result<Session, SessionError> {
-        let reader = NamespaceReader { context, namespace };
+        let reader = NamespaceReader {
+            sessions: self,
+            namespace,
+        };
         let cluster = Arc::new(reader.cluster(cluster).await?);
         let root = reader.certificate_of_root(&cluster).await?;
         let credentials = match identity {
@@ -184,13 +195,13 @@ impl Sessions {
 }
 
 struct NamespaceReader<'a> {
-    context: &'a Context,
+    sessions: &'a Sessions,
     namespace: &'a str,
 }
 
 impl NamespaceReader<'_> {
     async fn cluster(&self, name: &str) -> Result<MainstayCluster, SessionError> {
-        let api: Api<MainstayCluster> = self.context.api(Some(self.namespace));
+        let api: Api<MainstayCluster> = Api::namespaced(self.sessions.kube.clone(), self.namespace);
         let found = api.get_opt(name).await;
         let found = found.map_err(|error| SessionError::api_error("the cluster", &error))?;
         let Some(cluster) = found else {
@@ -225,7 +236,7 @@ impl NamespaceReader<'_> {
             uid: "",
             annotations: cluster.annotations(),
             spec: &cluster.spec,
-            settings: &self.context.settings,
+            settings: &self.sessions.settings,
         };
         let secret = self.secret(&info.secrets().operator).await?;
         Ok(Credentials {
@@ -242,7 +253,7 @@ impl NamespaceReader<'_> {
         name: &str,
         root: Credentials,
     ) -> Result<Credentials, SessionError> {
-        let api: Api<MainstayUser> = self.context.api(Some(self.namespace));
+        let api: Api<MainstayUser> = Api::namespaced(self.sessions.kube.clone(), self.namespace);
         let found = api.get_opt(name).await;
         let found = found.map_err(|error| SessionError::api_error("the user", &error))?;
         let Some(user) = found else {
@@ -294,7 +305,7 @@ impl NamespaceReader<'_> {
     }
 
     async fn secret(&self, name: &str) -> Result<Secret, SessionError> {
-        let api: Api<Secret> = self.context.api(Some(self.namespace));
+        let api: Api<Secret> = Api::namespaced(self.sessions.kube.clone(), self.namespace);
         let found = api.get_opt(name).await;
         let found = found.map_err(|error| SessionError::api_error("a Secret", &error))?;
         found

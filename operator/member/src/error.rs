@@ -1,28 +1,15 @@
 //! The errors of calls to a member.
 
-use std::time::Duration;
-
-use tonic::Code;
-
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("invalid credentials: {0}")]
     Credentials(#[from] mainstay_transport::Error),
     #[error("{host} is unreachable: {reason}")]
     Unreachable { host: String, reason: String },
-    #[error("{host} did not respond to {call} within {} s", .timeout.as_secs_f32())]
-    Timeout {
+    #[error("{host}: {error}")]
+    Call {
         host: String,
-        call: &'static str,
-        timeout: Duration,
-    },
-    /// The member rejected the call.
-    #[error("{host} rejected {call}: {text}")]
-    Refused {
-        host: String,
-        call: &'static str,
-        code: Code,
-        text: String,
+        error: Box<mainstay_client::Error>,
     },
     #[error("{host} returned status {status} for {path}: {text}")]
     Status {
@@ -40,8 +27,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the member rejected the call with an error that contains `text`.
+    /// Whether a call failed with an error that contains `text`.
     pub fn contains(&self, text: &str) -> bool {
-        matches!(self, Error::Refused { text: message, .. } if message.contains(text))
+        matches!(self, Error::Call { error, .. } if error.to_string().contains(text))
     }
 }

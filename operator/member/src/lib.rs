@@ -13,4 +13,4 @@ pub mod probe_port;
 pub use calls::{Member, NOT_IN_SYNC, UNHEALTHY_CLUSTER};
 pub use connect::{Address, Credentials};
 pub use error::Error;
-pub use mainstay_proto::etcdserverpb as pb;
+pub use mainstay_client::{cluster, maintenance};

@@ -1,18 +1,21 @@
 //! Requests to the port for probes and metrics, over plain HTTP. This port gives no access to the data.
 
+use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use futures::Stream;
+use bytes::Bytes;
 use futures::stream::try_unfold;
-use http::{Request, StatusCode};
+use futures::{Stream, StreamExt, TryStreamExt};
+use http::StatusCode;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use mainstay_transport::root_cause;
 use tokio::time::timeout;
+use tokio_util::codec::{FramedRead, LinesCodec};
+use tokio_util::io::StreamReader;
 
 use crate::error::Error;
 
@@ -57,56 +60,30 @@ pub async fn lines(
             text: String::new(),
         });
     }
-    let initial = (response.into_body(), BytesMut::new());
-    Ok(try_unfold(initial, move |(body, buffer)| {
-        next_line(socket, body, buffer, max_silence)
-    }))
-}
-
-async fn next_line(
-    socket: SocketAddr,
-    mut body: Incoming,
-    mut buffer: BytesMut,
-    max_silence: Duration,
-) -> Result<Option<(String, (Incoming, BytesMut))>, Error> {
-    loop {
-        if let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
-            let text = buffer.split_to(end + 1);
-            let text = String::from_utf8_lossy(&text).trim().to_owned();
-            // The member sends empty lines as a keep-alive.
-            if text.is_empty() {
-                continue;
-            }
-            return Ok(Some((text, (body, buffer))));
-        }
-        if buffer.len() > LINE_BYTES_MAX {
-            return Err(unreachable(socket, "a line of the stream is too long"));
-        }
-        let frame = match timeout(max_silence, body.frame()).await {
-            Ok(Some(frame)) => frame.map_err(|error| unreachable(socket, error))?,
-            Ok(None) => return Ok(None),
-            Err(_) => return Err(unreachable(socket, "the stream sent no data in time")),
+    let bytes = response.into_data_stream().map_err(io::Error::other);
+    let codec = LinesCodec::new_with_max_length(LINE_BYTES_MAX);
+    let lines = FramedRead::new(StreamReader::new(bytes), codec);
+    let lines = try_unfold(lines, move |mut lines| async move {
+        let Ok(line) = timeout(max_silence, lines.next()).await else {
+            return Err(unreachable(socket, "the stream sent no data in time"));
         };
-        if let Some(data) = frame.data_ref() {
-            buffer.extend_from_slice(data);
-        }
-    }
+        let line = line
+            .transpose()
+            .map_err(|error| unreachable(socket, error))?;
+        Ok(line.map(|line| (line.trim().to_owned(), lines)))
+    });
+    // The member sends empty lines as a keep-alive.
+    Ok(lines.try_filter(|line| std::future::ready(!line.is_empty())))
 }
 
 async fn open(socket: SocketAddr, path: &str) -> Result<hyper::Response<Incoming>, Error> {
-    let to_error = |error: hyper::Error| unreachable(socket, error);
-    let stream = TcpStream::connect(socket).await;
-    let stream = stream.map_err(|error| unreachable(socket, error))?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(to_error)?;
-    // This task ends when the response has been read or dropped.
-    tokio::spawn(connection);
-    let request = Request::get(path)
-        .header(http::header::HOST, socket.to_string())
-        .body(Empty::<Bytes>::new());
-    let request = request.map_err(|error| unreachable(socket, error))?;
-    sender.send_request(request).await.map_err(to_error)
+    let url = format!("http://{socket}{path}").parse();
+    let url = url.map_err(|error: http::uri::InvalidUri| unreachable(socket, error))?;
+    let client = Client::builder(TokioExecutor::new())
+        .pool_max_idle_per_host(0)
+        .build_http::<Empty<Bytes>>();
+    let response = client.get(url).await;
+    response.map_err(|error| unreachable(socket, root_cause(&error)))
 }
 
 fn unreachable(socket: SocketAddr, reason: impl ToString) -> Error {

@@ -5,6 +5,7 @@
 
 pub mod auth;
 mod certificates;
+mod cluster;
 #[cfg(test)]
 mod fake_api;
 mod members;
@@ -19,6 +20,7 @@ mod record;
 pub mod restore;
 mod volumes;
 
+pub use cluster::{Reader, observe_cluster};
 pub use observation::{Observation, Ports, Route, Source, observe};
 pub use problems::pod_creation_error;
 
@@ -29,4 +31,6 @@ pub enum Error {
         kind: String,
         source: Box<kube::Error>,
     },
+    #[error("cannot compare the objects of the cluster: {0}")]
+    Drift(mainstay_operator_act::Error),
 }

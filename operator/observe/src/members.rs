@@ -7,9 +7,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryFutureExt};
+use mainstay_operator_member::cluster::MemberList;
+use mainstay_operator_member::maintenance::Status;
 use mainstay_operator_member::member_info::{self, MemberInfo};
 use mainstay_operator_member::metrics::{self, Metrics};
-use mainstay_operator_member::pb::{MemberListResponse, StatusResponse};
 use mainstay_operator_member::{Address, Credentials, Error, Member, probe_port};
 
 /// The time limit of requests to a pod that is being deleted. Its IP address can disappear at any moment, and then nothing
@@ -35,7 +36,7 @@ pub struct MemberPod {
 pub struct MemberResponses {
     /// The connection to the member.
     pub member: Result<Member, String>,
-    pub status: Result<StatusResponse, String>,
+    pub status: Result<Status, String>,
     /// `Ok(None)` if the process has answered that it runs no member.
     pub info: Result<Option<MemberInfo>, String>,
     /// Why the member is not ready. `Ok(None)` if it is ready.
@@ -91,7 +92,7 @@ async fn limit_if_stopping<T>(
 async fn connect(
     pod: &MemberPod,
     credentials: Option<&Credentials>,
-) -> Result<(Member, Result<StatusResponse, String>), String> {
+) -> Result<(Member, Result<Status, String>), String> {
     let credentials = credentials.ok_or("the operator has no client certificate yet")?;
     let address = Address {
         socket: pod.client_address,
@@ -147,7 +148,7 @@ async fn readiness(address: SocketAddr) -> Result<Option<String>, String> {
 pub async fn list(
     responses: &BTreeMap<u32, MemberResponses>,
     is_quorum_lost: bool,
-) -> Result<(MemberListResponse, bool), String> {
+) -> Result<(MemberList, bool), String> {
     let mut reason = connection_error(responses);
     let member_list = |response: &MemberResponses, linearizable: bool| {
         let member = response.member.clone();
@@ -197,7 +198,7 @@ fn connection_error(responses: &BTreeMap<u32, MemberResponses>) -> String {
 
 /// The member id and the kind of each alarm in the status of a member. The status has each alarm as a text such as
 /// `memberID:1 alarm:NOSPACE`, without `memberID` if the id is 0. Unlike the `Alarm` call, the status needs no quorum.
-pub fn alarms(status: &StatusResponse) -> Vec<(u64, String)> {
+pub fn alarms(status: &Status) -> Vec<(u64, String)> {
     let texts = status.errors.iter();
     texts.filter_map(|text| alarm(text)).collect()
 }
@@ -218,6 +219,12 @@ fn to_text(error: Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn status_with(change: impl FnOnce(&mut Status)) -> Status {
+        let mut status = Status::default();
+        change(&mut status);
+        status
+    }
 
     #[tokio::test]
     async fn if_no_member_responds_the_error_of_the_first_one_is_returned() {
@@ -277,10 +284,7 @@ mod tests {
     fn only_members_with_a_leader_are_asked_while_the_quorum_is_lost() {
         let with_leader = |leader: u64| MemberResponses {
             member: Err(String::new()),
-            status: Ok(StatusResponse {
-                leader,
-                ..StatusResponse::default()
-            }),
+            status: Ok(status_with(|status| status.leader = leader)),
             info: Err(String::new()),
             unready_reason: Ok(None),
             metrics: Err(String::new()),
@@ -294,14 +298,13 @@ mod tests {
 
     #[test]
     fn alarms_are_parsed_from_the_errors_of_a_status() {
-        let status = StatusResponse {
-            errors: vec![
+        let status = status_with(|status| {
+            status.errors = vec![
                 "etcdserver: no leader".to_owned(),
                 "memberID:10276657743932975437 alarm:NOSPACE ".to_owned(),
                 "alarm:CORRUPT ".to_owned(),
-            ],
-            ..StatusResponse::default()
-        };
+            ];
+        });
         let expected = [
             (10_276_657_743_932_975_437, "NOSPACE".to_owned()),
             (0, "CORRUPT".to_owned()),

@@ -11,7 +11,7 @@ use kube::{Client, ResourceExt};
 use mainstay_operator_api::condition::ConditionType;
 use mainstay_operator_api::owner::{owns, takes_over};
 use mainstay_operator_api::{FINALIZER, MainstayCluster, quantity};
-use mainstay_operator_member::pb::StatusResponse;
+use mainstay_operator_member::maintenance::Status;
 use mainstay_operator_member::{Credentials, Member as Connection};
 use mainstay_operator_plan::observed::{
     Alarm, AlarmKind, Cluster, DataIdentity, Disk, Leaf, LogEnd, Member, MemberStatus, MemberView,
@@ -298,22 +298,19 @@ async fn member_view(
         Ok(found) => found,
         Err(reason) => return MemberView::Unknown(reason),
     };
-    let cluster_id = list.header.as_ref().map_or(0, |header| header.cluster_id);
+    let cluster_id = list.cluster_id;
     let mut statuses = BTreeMap::new();
     for response in responses.values() {
         let Ok(status) = &response.status else {
             continue;
         };
-        let Some(header) = &status.header else {
-            continue;
-        };
-        if header.cluster_id != cluster_id {
-            let (one, other) = (header.cluster_id, cluster_id);
+        if status.cluster_id != cluster_id {
+            let (one, other) = (status.cluster_id, cluster_id);
             return MemberView::Unknown(format!(
                 "the members belong to different clusters, {one:x} and {other:x}"
             ));
         }
-        statuses.insert(header.member_id, member_status(status, response));
+        statuses.insert(status.member_id, member_status(status, response));
     }
     MemberView::Known(Members {
         cluster_id,
@@ -323,17 +320,17 @@ async fn member_view(
     })
 }
 
-fn to_member(member: mainstay_operator_member::pb::Member) -> Member {
+fn to_member(member: mainstay_operator_member::cluster::Member) -> Member {
     Member {
         id: member.id,
         name: member.name,
-        peer_urls: member.peer_ur_ls,
-        client_urls: member.client_ur_ls,
+        peer_urls: member.peer_urls,
+        client_urls: member.client_urls,
         learner: member.is_learner,
     }
 }
 
-fn member_status(status: &StatusResponse, response: &MemberResponses) -> MemberStatus {
+fn member_status(status: &Status, response: &MemberResponses) -> MemberStatus {
     let size = |bytes: i64| u64::try_from(bytes).unwrap_or(0);
     let alarms = members::alarms(status)
         .into_iter()
@@ -350,7 +347,7 @@ fn member_status(status: &StatusResponse, response: &MemberResponses) -> MemberS
         leader: status.leader,
         term: status.raft_term,
         applied: status.raft_applied_index,
-        revision: status.header.as_ref().map_or(0, |header| header.revision),
+        revision: status.revision,
         compacted: response
             .metrics
             .as_ref()
@@ -414,7 +411,7 @@ fn disk(response: &MemberResponses) -> Option<Disk> {
 }
 
 fn connection(response: MemberResponses) -> Option<(u64, Connection)> {
-    let id = response.status.ok()?.header?.member_id;
+    let id = response.status.ok()?.member_id;
     Some((id, response.member.ok()?))
 }
 

@@ -177,13 +177,23 @@ fn adopted_member(view: &ClusterView<'_>, phase: MemberPhase, incarnation: u64) 
     }
 }
 
-/// What the volume at `ordinal` contains, as its member reports: the member id and the identity of the data.
-/// `None` if the member has not reported yet. `Some(None)` if the volume is empty.
-fn contents(view: &ClusterView<'_>, ordinal: u32) -> Option<Option<(u64, DataIdentity)>> {
-    let probe = view.observed.probes.get(&ordinal)?;
+/// What a volume contains, as its member reports.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Contents {
+    NotReported,
+    Empty,
+    /// The member id and the identity of the data.
+    Data(u64, DataIdentity),
+}
+
+fn contents(view: &ClusterView<'_>, ordinal: u32) -> Contents {
+    let Some(probe) = view.observed.probes.get(&ordinal) else {
+        return Contents::NotReported;
+    };
     match probe.data {
-        Some(data) => Some(Some((probe.id, data))),
-        None => (probe.is_held() && probe.id == 0).then_some(None),
+        Some(data) => Contents::Data(probe.id, data),
+        None if probe.is_held() && probe.id == 0 => Contents::Empty,
+        None => Contents::NotReported,
     }
 }
 
@@ -199,8 +209,8 @@ pub(crate) fn identify(view: &ClusterView<'_>) -> Option<Decision> {
     let unidentified = unidentified_members(record);
     let mut data_by_ordinal = BTreeMap::new();
     for ordinal in &unidentified {
-        if let Some(Some(data)) = contents(view, *ordinal) {
-            data_by_ordinal.insert(*ordinal, data);
+        if let Contents::Data(id, data) = contents(view, *ordinal) {
+            data_by_ordinal.insert(*ordinal, (id, data));
         }
     }
     let cluster = match record.cluster_id.as_deref() {
@@ -275,7 +285,7 @@ pub(crate) fn has_no_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
     match record.members.get(&ordinal) {
         None => record.adopting,
         Some(member) if member.phase == MemberPhase::Identifying => {
-            contents(view, ordinal) == Some(None)
+            contents(view, ordinal) == Contents::Empty
         }
         Some(_) => false,
     }
@@ -291,7 +301,7 @@ fn agree_on_cluster(
 ) -> Result<u64, Option<Decision>> {
     let silent: Vec<String> = unidentified
         .iter()
-        .filter(|ordinal| contents(view, **ordinal).is_none())
+        .filter(|ordinal| contents(view, **ordinal) == Contents::NotReported)
         .map(|ordinal| view.observed.cluster.member(*ordinal))
         .collect();
     let is_late = view.time_since(record.bootstrap.at) > STALL_TIMEOUT;
@@ -345,7 +355,7 @@ fn may_have_other_data(view: &ClusterView<'_>, ordinal: u32) -> bool {
 /// Refuses to use a volume at one of these ordinals if it has no data of a member but may have the data of another application.
 fn refuse_other_data(view: &ClusterView<'_>, ordinals: &[u32]) -> Option<Decision> {
     let refused = ordinals.iter().filter(|ordinal| {
-        contents(view, **ordinal) == Some(None) && may_have_other_data(view, **ordinal)
+        contents(view, **ordinal) == Contents::Empty && may_have_other_data(view, **ordinal)
     });
     let names = refused.map(|ordinal| format!("data-{}", view.observed.cluster.member(*ordinal)));
     let names: Vec<String> = names.collect();
@@ -389,7 +399,7 @@ pub(crate) fn compare(view: &ClusterView<'_>) -> Option<Decision> {
     }
     let ordinal = *unidentified_members(record).first()?;
     let name = view.observed.cluster.member(ordinal);
-    if let Some(Some((_, data))) = contents(view, ordinal) {
+    if let Contents::Data(_, data) = contents(view, ordinal) {
         let message = format!(
             "data-{name} belongs to another cluster, {:x}. Bind its volume to a claim with another name; then the \
              member gets an empty volume",
@@ -402,7 +412,9 @@ pub(crate) fn compare(view: &ClusterView<'_>) -> Option<Decision> {
     }
     let since = record.members.get(&ordinal)?.since;
     let is_late = view.time_since(since) > STALL_TIMEOUT;
-    if contents(view, ordinal).is_none() && (!is_late || may_have_other_data(view, ordinal)) {
+    if contents(view, ordinal) == Contents::NotReported
+        && (!is_late || may_have_other_data(view, ordinal))
+    {
         let message = format!("waiting for {name} to report what its volume contains");
         return match is_late {
             true => adopting(message).stalled(Reason::MemberStalled).wait(),
@@ -465,12 +477,13 @@ fn incarnation_of(
     listed: &Member,
     former: Option<&MemberRecord>,
 ) -> Option<u64> {
-    let reported = contents(view, ordinal).flatten();
-    let reported = reported.filter(|(id, _)| *id == listed.id);
+    if let Contents::Data(id, data) = contents(view, ordinal)
+        && id == listed.id
+    {
+        return Some(data.incarnation);
+    }
     let recorded = former.filter(|member| {
         member.phase != MemberPhase::Identifying && member.id() == Some(listed.id)
     });
-    reported
-        .map(|(_, data)| data.incarnation)
-        .or_else(|| recorded.map(|member| member.incarnation))
+    recorded.map(|member| member.incarnation)
 }

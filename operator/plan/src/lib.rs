@@ -1,4 +1,5 @@
-//! The planner: decides on the next step for a cluster. It contains every safety rule of the operator.
+//! The planner: decides on the next step for a cluster. It has the operator's safety rules;
+//! `operator/act` only adds preconditions to its writes.
 //!
 //! `plan` is a pure function: it uses no client, clock, random number or global state. It takes an
 //! [`Observed`] and returns at most one [`Step`], the new status, and the time of the next reconcile. Before a

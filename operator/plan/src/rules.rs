@@ -16,11 +16,27 @@ use crate::{
 
 type Rule = for<'a> fn(&ClusterView<'a>) -> Option<Decision>;
 
-const RULES: &[Rule] = &[
+/// The phases in order of priority.
+const PHASES: &[&[Rule]] = &[
+    STOP,
+    PREPARE,
+    RUN_PODS,
+    FIND_QUORUM,
+    REPAIR_MEMBERS,
+    FOLLOW_SPEC,
+    REPORT,
+];
+
+/// The cluster is being deleted, or the operator must not act.
+const STOP: &[Rule] = &[
     deletion::next,
     deletion::wait_for_kubernetes,
     paused,
     unreadable_record,
+];
+
+/// What a pod needs before it can start: certificates, Services, the record and the intents.
+const PREPARE: &[Rule] = &[
     objects::add_finalizer,
     bootstrap::created_hibernated,
     external_certificates::next,
@@ -28,7 +44,11 @@ const RULES: &[Rule] = &[
     objects::apply_objects,
     bootstrap::create_record,
     intent_refresh::next,
-    // While a recovery is in progress, the rules end with `recovery::resume`.
+];
+
+/// Keeps pods and volumes running. Needs no quorum. A recovery in progress ends the rules at the
+/// beginning of this phase, and a hibernated cluster at its end.
+const RUN_PODS: &[Rule] = &[
     recovery::resume,
     storage_class::correct,
     objects::apply_workload,
@@ -42,11 +62,14 @@ const RULES: &[Rule] = &[
     adoption::identify,
     bootstrap::confirm_formed,
     claim_owners::remove,
-    // For a hibernated cluster, the rules end with `hibernated`.
     hibernated,
-    recovery::begin,
-    // The rules after `quorum::next` run only while the cluster has a quorum.
-    quorum::next,
+];
+
+/// The phases after this one run only while the cluster has a quorum.
+const FIND_QUORUM: &[Rule] = &[recovery::begin, quorum::next];
+
+/// Makes the member list agree with the record, and replaces what has failed.
+const REPAIR_MEMBERS: &[Rule] = &[
     recovery::discard_request,
     adoption::compare,
     bootstrap::confirm_late_members,
@@ -56,6 +79,10 @@ const RULES: &[Rule] = &[
     held_members::next,
     unknown_members,
     inventory::next,
+];
+
+/// Changes of a cluster whose members agree with the record.
+const FOLLOW_SPEC: &[Rule] = &[
     auth::next,
     certificate::reissue_on_request,
     rotation::next,
@@ -67,9 +94,10 @@ const RULES: &[Rule] = &[
     rollout::wait_for_template,
     volume::grow_refused_claims,
     volume::label_claims,
-    membership_change::report_stuck,
-    hibernation::report_refused,
 ];
+
+/// Says what cannot be done.
+const REPORT: &[Rule] = &[membership_change::report_stuck, hibernation::report_refused];
 
 /// The rules whose failed writes the operator can postpone, because most other rules can continue without these
 /// writes. Later, `retry_postponed` asks the rules in this list again.
@@ -81,7 +109,7 @@ const WRITERS: &[Rule] = &[
 ];
 
 pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
-    let decision = RULES.iter().find_map(|rule| rule(view));
+    let decision = PHASES.iter().copied().flatten().find_map(|rule| rule(view));
     let activity = match decision {
         Some(Decision {
             step: None,

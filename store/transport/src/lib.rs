@@ -22,6 +22,7 @@ mod error;
 pub mod fuzzing;
 mod handshake_limiter;
 mod host_url;
+pub mod issue;
 mod listen_socket;
 mod policy;
 mod raw_stream;

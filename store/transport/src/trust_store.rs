@@ -4,7 +4,8 @@
 //! usage `any`.
 //!
 //! This module checks only certificates that webpki has not accepted. It refuses a CA with name
-//! constraints, because only webpki supports them. SECURITY.md says where it is less strict than Go.
+//! constraints, because only webpki supports them. docs/security.md says where it is less strict
+//! than Go.
 
 use std::collections::HashSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -3,6 +3,7 @@
 
 use anyhow::{Context, Result};
 use mainstay_tidy::manifest::{self, Manifest};
+use mainstay_tidy::tree::{self, Source};
 
 /// For each crate of the store, the crates of the workspace that it may depend on.
 const STORE_CRATES: &[(&str, &str)] = &[
@@ -39,11 +40,19 @@ const OPERATOR_CRATES: &[(&str, &str)] = &[
     ("api", ""),
     ("plan", "operator-api"),
     ("member", ""),
-    ("observe", "operator-plan operator-api operator-member"),
     ("act", "operator-plan operator-api operator-member"),
     (
+        "observe",
+        "operator-act operator-plan operator-api operator-member",
+    ),
+    ("agent", "operator-api operator-member"),
+    (
+        "plugin",
+        "operator-observe operator-act operator-plan operator-api",
+    ),
+    (
         "controller",
-        "operator-observe operator-act operator-plan operator-api operator-member",
+        "operator-agent operator-observe operator-act operator-plan operator-api operator-member",
     ),
 ];
 /// The crates of the store that the operator may use. None of them needs RocksDB.
@@ -109,6 +118,19 @@ fn every_store_crate_is_named_after_its_folder() -> Result<()> {
         if let Some(name) = manifest.folder.strip_prefix("store/") {
             assert_eq!(manifest.name, format!("mainstay-{name}"));
         }
+    }
+    Ok(())
+}
+
+/// A user of the client library or of a released program must not get tokio's pausable clock.
+#[test]
+fn only_tests_enable_test_util() -> Result<()> {
+    for Source { path, text } in tree::sources("Cargo.toml")? {
+        let released = text.split("[dev-dependencies]").next().unwrap_or_default();
+        assert!(
+            path.starts_with("tests/") || !released.contains("test-util"),
+            "{path}"
+        );
     }
     Ok(())
 }

@@ -75,6 +75,19 @@ fn only_api_and_client_use_grpc_codes_and_error_texts() -> Result<()> {
 }
 
 #[test]
+fn the_wire_layer_uses_no_service() -> Result<()> {
+    let words = [
+        "crate::services",
+        "crate::context",
+        "crate::dispatch",
+        "mainstay_raft",
+    ];
+    forbid(&words, "the wire layer is below the services", |path| {
+        path.starts_with("store/api/src/wire")
+    })
+}
+
+#[test]
 fn the_state_machine_reads_no_clock_environment_or_random_number() -> Result<()> {
     let words = [
         "SystemTime",

@@ -54,6 +54,7 @@ fn certificate(
         .partition(|name| name.parse::<std::net::IpAddr>().is_ok());
     let usages: &[&str] = match request.purpose {
         Purpose::Member => &["digital signature", "server auth", "client auth"],
+        Purpose::Server => &["digital signature", "server auth"],
         Purpose::Client => &["digital signature", "client auth"],
     };
     let kind = match issuer.kind {

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Secret;
 use mainstay_operator_api::cluster::AuthSpec;
-use mainstay_operator_member::pb::AlarmType;
+use mainstay_operator_member::maintenance;
 use mainstay_operator_member::{Member, NOT_IN_SYNC, UNHEALTHY_CLUSTER};
 use mainstay_operator_plan::observed::{Alarm, AlarmKind};
 
@@ -49,10 +49,14 @@ impl Executor<'_> {
 
     pub(super) async fn disarm(&self, alarm: Alarm) -> Result<(), Error> {
         let kind = match alarm.kind {
-            AlarmKind::NoSpace => AlarmType::Nospace,
-            AlarmKind::Corrupt => AlarmType::Corrupt,
+            AlarmKind::NoSpace => maintenance::AlarmKind::NoSpace,
+            AlarmKind::Corrupt => maintenance::AlarmKind::Corrupt,
         };
-        Ok(self.any_member()?.disarm(alarm.member, kind).await?)
+        let member_id = alarm.member;
+        Ok(self
+            .any_member()?
+            .disarm(maintenance::Alarm { member_id, kind })
+            .await?)
     }
 
     pub(super) async fn enable_auth(&self) -> Result<(), Error> {

@@ -123,7 +123,8 @@ impl Executor<'_> {
             certificate: text(&ca_name, &data, CERTIFICATE)?,
             key: text(&ca_name, &data, KEY)?,
         };
-        let new_leaf = tls::issue_leaf(&signing_ca, &self.request(leaf), SystemTime::now())?;
+        let new_leaf = tls::issue_leaf(&signing_ca, &self.request(leaf), SystemTime::now());
+        let new_leaf = new_leaf.map_err(tls::Error::from)?;
         let new_data = BTreeMap::from([
             (CERTIFICATE.to_owned(), bytes(&new_leaf.certificate)),
             (KEY.to_owned(), bytes(&new_leaf.key)),
@@ -267,7 +268,7 @@ impl Executor<'_> {
         let now = SystemTime::now();
         let common_name = tls::ca_common_name(&self.info, plane, now);
         let days = Duration::days(self.info.spec.tls.ca_days.into());
-        Ok(tls::new_ca(&common_name, days, now)?)
+        Ok(tls::new_ca(&common_name, days, now).map_err(tls::Error::from)?)
     }
 
     fn ca_name(&self, plane: Plane) -> String {

@@ -7,8 +7,8 @@ use mainstay_operator_api::tls::{TlsSource, TlsSpec};
 use mainstay_operator_plan::observed::{Leaf, Plane};
 use time::Duration;
 
-use super::issue::{CertificateRequest, Purpose};
 use super::names::CertificateNames;
+use super::{CertificateRequest, Purpose};
 use crate::render::ClusterInfo;
 
 /// The user with all permissions, as in etcd.

@@ -100,7 +100,8 @@ pub async fn issue_if_needed(
                 purpose: Purpose::Client,
                 lifetime: time::Duration::days(cluster.spec.tls.certificate_days.into()),
             };
-            let issued_pair = tls::issue_leaf(&authority.pair, &request, now)?;
+            let issued_pair =
+                tls::issue_leaf(&authority.pair, &request, now).map_err(tls::Error::from)?;
             desired = BTreeMap::from([
                 (BUNDLE.to_owned(), bytes(&authority.bundle)),
                 (CERTIFICATE.to_owned(), bytes(&issued_pair.certificate)),

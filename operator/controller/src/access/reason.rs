@@ -1,4 +1,4 @@
-//! The reasons in the condition `Ready` of users and roles. Each has a line in `operator/README.md` that says what to do;
+//! The reasons in the condition `Ready` of users and roles. Each has a line in `docs/reference/conditions.md` that says what to do;
 //! a test checks that no line is missing. `sessions.rs` has further reasons, for clusters to which the operator cannot
 //! connect.
 
@@ -35,7 +35,7 @@ mod tests {
 
     #[test]
     fn the_readme_explains_every_reason() {
-        let page = std::fs::read_to_string("../README.md").unwrap();
+        let page = std::fs::read_to_string("../../docs/reference/conditions.md").unwrap();
         let (_, section) = page.split_once("## Users and roles").unwrap();
         for reason in [
             RECONCILED,

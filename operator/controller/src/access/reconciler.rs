@@ -184,9 +184,7 @@ impl<K: AuthResource> Reconciler<'_, K> {
         let (context, namespace) = (&self.controller.context, &self.object_name.namespace);
         let cluster = self.object.cluster();
         let sessions = &context.sessions;
-        sessions
-            .open(context, namespace, cluster, &Identity::Operator)
-            .await
+        sessions.open(namespace, cluster, &Identity::Operator).await
     }
 
     /// The name of an older resource that declares the same user or role.

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt;
 
-use crate::agent::StoredSnapshot;
+use mainstay_operator_agent::StoredSnapshot;
 
 /// The number of keys and the revision of a restored snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use mainstay_operator_observe::pod_creation_error;
 
 use super::outcome::{self, RestoreResult};
 use super::{Error, job};
-use crate::agent::StoredSnapshot;
 use crate::context::Context;
+use mainstay_operator_agent::StoredSnapshot;
 
 /// The label that contains the uid of a pod's Job.
 const JOB_UID: &str = "batch.kubernetes.io/controller-uid";

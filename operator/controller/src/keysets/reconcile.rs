@@ -225,7 +225,7 @@ impl Reconciler<'_> {
         let is_same_set = |found: &MainstayKeySet| found.metadata.uid == self.set.metadata.uid;
         let set = found.filter(is_same_set).ok_or(Error::Outdated)?;
         let namespace = &self.object_name.namespace;
-        let mut reservation = self.context.keyset_budget.reserve(namespace);
+        let mut reservation = self.states.budget.reserve(namespace);
         let (source_data, version) =
             sources::read(self.context, &set, namespace, &mut reservation).await?;
         // Rendering can take long and must not block other async tasks.
@@ -244,12 +244,7 @@ impl Reconciler<'_> {
         let identity = spec.user.clone().map_or(Identity::Operator, Identity::User);
         let sessions = &self.context.sessions;
         let opened = sessions
-            .open(
-                self.context,
-                &self.object_name.namespace,
-                &spec.cluster,
-                &identity,
-            )
+            .open(&self.object_name.namespace, &spec.cluster, &identity)
             .await;
         let session = opened.map_err(|error| ReadyState {
             ready: error.reason == HIBERNATED,

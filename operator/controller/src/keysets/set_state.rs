@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::KIND;
-use super::desired::budget::RenderedValues;
+use super::desired::budget::{Budget, RenderedValues};
 use super::desired::{Kind, Source};
 use super::ownership::claims;
 use super::ownership::registry::Registry;
@@ -147,6 +147,8 @@ struct ReferencedObject {
 /// The states of all sets that the operator manages.
 pub struct SetStates {
     pub context: Arc<Context>,
+    /// The memory for all key sets.
+    pub budget: Arc<Budget>,
     trigger: UnboundedSender<ObjectRef<GuardedKeySet>>,
     states: Mutex<HashMap<ObjectName, Arc<SetState>>>,
     references: Mutex<HashMap<Reference, ReferencedObject>>,
@@ -163,6 +165,7 @@ impl SetStates {
     ) -> SetStates {
         SetStates {
             context,
+            budget: Arc::default(),
             trigger,
             states: Mutex::default(),
             references: Mutex::default(),

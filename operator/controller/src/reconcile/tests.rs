@@ -1,10 +1,12 @@
 //! Tests what a reconcile observes, with an API server that has no objects. Also tests how a pod is deleted, and the metrics
 //! that follow from a plan.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use http::{Method, Uri};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use mainstay_operator_act::applied_objects::AppliedObjects;
 use mainstay_operator_act::render::Settings;
 use mainstay_operator_api::FINALIZER;
 use mainstay_operator_plan::observed::{Pod, StoredRecord};

@@ -1,4 +1,4 @@
-//! Checks each step of the planner against the guarantees in `operator/README.md`. The checks use the real state of the
+//! Checks each step of the planner against the guarantees in `docs/internals/operator.md`. The checks use the real state of the
 //! simulation, not the possibly outdated state that the planner has seen.
 
 use std::ops::Range;

@@ -98,7 +98,7 @@ fn a_deleted_cluster_keeps_its_volumes() {
     assert_eq!(world.volumes.len(), 3);
 }
 
-/// If the status reports `RecordLost`, the README advises to delete the cluster with `whenDeleted: Retain`. The volumes must
+/// If the status reports `RecordLost`, the manual advises to delete the cluster with `whenDeleted: Retain`. The volumes must
 /// stay, although the operator cannot update the StatefulSet without a record.
 #[test]
 fn volumes_stay_if_retain_is_set_after_the_record_was_lost() {

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::agent::StoredSnapshot;
 use crate::backups::outcome::RestoreResult;
 use crate::fake_api;
+use mainstay_operator_agent::StoredSnapshot;
 
 fn schedule(status: Value) -> MainstayBackupSchedule {
     serde_json::from_value(json!({

@@ -7,13 +7,12 @@ use mainstay_operator_act::render::{ClusterInfo, Settings};
 use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_api::condition::ConditionType;
 use mainstay_operator_api::tls::TlsSource;
-use mainstay_operator_observe::Route;
+use mainstay_operator_observe::{Reader, Route, observe_cluster};
 use mainstay_operator_plan::observed::{MemberView, Observed, TlsView};
 use mainstay_operator_plan::step::Plan;
 
 use super::{forward, rights};
-use crate::plugin::{Target, condition};
-use crate::reconcile::{self, Reader};
+use crate::{Target, condition};
 
 /// Returns an error if the planner cannot run on the user's machine.
 pub async fn run(target: &Target, cluster: &MainstayCluster) -> Result<(Observed, Plan)> {
@@ -45,7 +44,7 @@ pub async fn run(target: &Target, cluster: &MainstayCluster) -> Result<(Observed
         applied_objects: &AppliedObjects::trusting_operator(),
         route: Route::Forwarded(&forwards.ports),
     };
-    let (observation, _) = reconcile::observe_cluster(&reader, cluster, &info).await?;
+    let (observation, _) = observe_cluster(&reader, cluster, &info).await?;
     let mut observed = observation.observed;
     if let Some(why) = unreachable_from_here(&observed) {
         bail!(

@@ -1,4 +1,4 @@
-//! For each reason of a condition, the commands that help the user. The reasons are explained in `operator/README.md`.
+//! For each reason of a condition, the commands that help the user. The reasons are explained in `docs/reference/conditions.md`.
 
 use kube::ResourceExt;
 use mainstay_operator_api::condition::Reason;

@@ -8,7 +8,7 @@ use mainstay_operator_api::scheduling::SchedulingSpec;
 use mainstay_operator_api::service::ServicesSpec;
 use mainstay_operator_api::tls::TlsSource;
 
-use crate::labels::{INSTANCE, NAME, PRODUCT};
+use mainstay_operator_act::labels::{INSTANCE, NAME, PRODUCT};
 
 /// Refuses a spec whose certificates must not be copied.
 pub fn check_certificates(source: TlsSource) -> Result<()> {

@@ -4,11 +4,18 @@ use std::time::SystemTime;
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData,
 };
 use time::{Duration, OffsetDateTime};
 
-use super::Error;
+/// Why a certificate cannot be created.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("cannot create a certificate: {0}")]
+    Make(#[from] rcgen::Error),
+    #[error("{0}")]
+    InvalidCa(&'static str),
+}
 
 /// Certificates are already valid this long before their creation, because the clocks of nodes differ.
 const SKEW: Duration = Duration::hours(1);
@@ -31,6 +38,8 @@ impl std::fmt::Debug for CertificateWithKey {
 pub enum Purpose {
     /// A server certificate of a member. Members also use it as a client certificate.
     Member,
+    /// A server certificate that no client can use.
+    Server,
     /// A client certificate.
     Client,
 }
@@ -91,6 +100,7 @@ pub fn issue_leaf(
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
         ],
+        Purpose::Server => vec![ExtendedKeyUsagePurpose::ServerAuth],
         Purpose::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
     };
     set_validity(&mut params, now, request.lifetime);
@@ -102,6 +112,23 @@ pub fn issue_leaf(
         certificate: certificate.pem(),
         key: key.serialize_pem(),
     })
+}
+
+/// When a CA expires. Fails if the certificate and key cannot sign other certificates.
+pub fn ca_expiry(ca: &CertificateWithKey) -> Result<OffsetDateTime, Error> {
+    let unreadable = || Error::InvalidCa("this is not a certificate in PEM format");
+    let pem = x509_parser::pem::parse_x509_pem(ca.certificate.as_bytes());
+    let (_, pem) = pem.map_err(|_| unreadable())?;
+    let certificate = pem.parse_x509().map_err(|_| unreadable())?;
+    if !certificate.is_ca() {
+        return Err(Error::InvalidCa("the certificate is not that of a CA"));
+    }
+    let key = KeyPair::from_pem(&ca.key)
+        .map_err(|_| Error::InvalidCa("its key is not an unencrypted key in PEM format"))?;
+    if key.der_bytes() != certificate.public_key().subject_public_key.as_ref() {
+        return Err(Error::InvalidCa("the certificate belongs to another key"));
+    }
+    Ok(certificate.validity().not_after.to_datetime())
 }
 
 fn set_validity(params: &mut CertificateParams, now: SystemTime, lifetime: Duration) {

@@ -9,7 +9,7 @@ use kube::Api;
 use kube::api::PostParams;
 use mainstay_operator_api::tls::TlsSource;
 
-use crate::plugin::Target;
+use crate::Target;
 
 /// The API group, resource and verb of each right. One of the cluster's Secrets has the client certificate for
 /// connecting to the members.

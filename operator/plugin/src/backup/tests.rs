@@ -7,7 +7,7 @@ use mainstay_operator_api::tls::TlsSource;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::plugin::{Command, Options};
+use crate::{Command, Options};
 
 fn parse_backup(arguments: &str) -> Result<Backup, clap::Error> {
     let arguments = ["kubectl-mainstay", "backup"]
@@ -114,7 +114,7 @@ fn a_restored_cluster_is_neither_paused_nor_hibernated() {
 /// to either cluster.
 #[test]
 fn a_restored_cluster_uses_no_name_of_the_original() {
-    let sample = include_str!("../../../../../deploy/samples/production.yaml");
+    let sample = include_str!("../../../../deploy/samples/production.yaml");
     let (_, cluster) = sample.rsplit_once("\n---\n").unwrap();
     let original: MainstayCluster = serde_yaml::from_str(cluster).unwrap();
     let (mut spec, original_name) = (original.spec.clone(), original.name_any());

@@ -103,9 +103,9 @@ async fn receive(member: &Member, path: &Path) -> Result<StoredSnapshot> {
     let mut pieces = member.snapshot().await?;
     let mut file = File::create(path).await?;
     loop {
-        let piece = timeout(CHUNK_TIMEOUT, pieces.message()).await;
+        let piece = timeout(CHUNK_TIMEOUT, pieces.next()).await;
         match piece.context("timeout while receiving the snapshot")?? {
-            Some(piece) => file.write_all(&piece.blob).await?,
+            Some(piece) => file.write_all(&piece).await?,
             None => break,
         }
     }

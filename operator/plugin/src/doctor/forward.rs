@@ -13,7 +13,7 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use crate::plugin::{Target, objects};
+use crate::{Target, objects};
 
 /// The forwarded ports. They are closed when this is dropped.
 pub struct Forwards {

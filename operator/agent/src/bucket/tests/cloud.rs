@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::agent::bucket::connector::Connector;
-use crate::agent::bucket::{Access, connect};
+use crate::bucket::connector::Connector;
+use crate::bucket::{Access, connect};
 
 /// A pattern and a response body. If the first line of a request contains the pattern, the server responds with the body.
 type Answer = (&'static str, &'static str);

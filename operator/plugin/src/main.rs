@@ -100,7 +100,9 @@ enum Member {
     },
 }
 
-pub async fn run(options: Options) -> Result<()> {
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
+    let options = Options::parse();
     let config = config(&options).await?;
     let namespace = options.namespace.clone();
     let namespace = namespace.unwrap_or_else(|| config.default_namespace.clone());
