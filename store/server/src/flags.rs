@@ -14,9 +14,12 @@ mod discovery;
 mod env;
 mod gates;
 mod go;
-mod help;
+pub mod help;
+#[cfg(test)]
+mod reference;
 mod removed;
 mod rotation;
+mod suggest;
 mod table;
 mod telemetry;
 mod tls;

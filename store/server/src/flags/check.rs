@@ -339,7 +339,7 @@ fn log_level(given: &str) -> Result<String, FlagError> {
         "error" | "dpanic" | "panic" | "fatal" => "error",
         _ => {
             return Err(FlagError::new(format!(
-                "invalid value {given:?} for flag -log-level: unrecognized level"
+                "invalid value {given:?} for flag -log-level: unrecognized level; use debug, info, warn or error"
             )));
         }
     };
@@ -423,13 +423,13 @@ mod tests {
 
     #[test]
     fn no_number_is_too_large_unless_etcd_refuses_it_too() {
-        use super::super::table::{FLAGS, Kind};
+        use super::super::table::{self, Kind};
         let limited_in_etcd = [
             "heartbeat-interval",
             "election-timeout",
             "max-concurrent-streams",
         ];
-        for flag in FLAGS {
+        for flag in table::all() {
             let largest = match flag.kind {
                 _ if limited_in_etcd.contains(&flag.name) || flag.name == "client-threads" => {
                     continue;

@@ -1,9 +1,9 @@
 //! Parses the command line by the rules of Go's flag package: a flag begins with one or two dashes. Its value follows
 //! an equals sign or is the next argument. A boolean flag never takes the next argument; without a value it is true.
 
-use super::FlagError;
 use super::table::{Kind, find};
 use super::values::Values;
+use super::{FlagError, suggest};
 
 /// The result of parsing the command line.
 #[derive(Debug)]
@@ -19,7 +19,9 @@ pub fn read(arguments: &[String]) -> Result<CommandLine, FlagError> {
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let Some(flag) = without_dashes(argument)? else {
-            return Err(FlagError::new(format!("'{argument}' is not a valid flag")));
+            let advice = suggest::command(argument);
+            let error = format!("'{argument}' is not a valid flag{advice}");
+            return Err(FlagError::new(error));
         };
         let (name, value) = match flag.split_once('=') {
             Some((name, value)) => (name, Some(value)),
@@ -67,7 +69,7 @@ fn without_dashes(argument: &str) -> Result<Option<&str>, FlagError> {
 }
 
 fn unknown_flag(name: &str) -> String {
-    let advice = super::removed::advice(name);
+    let advice = suggest::advice(name, |flag| format!("--{flag}"));
     format!("flag provided but not defined: -{name}{advice}")
 }
 
@@ -105,7 +107,7 @@ mod tests {
         let error_of = |line: &[&str]| values(line).unwrap_err();
         assert_eq!(
             error_of(&["--nmae=a"]),
-            "flag provided but not defined: -nmae"
+            "flag provided but not defined: -nmae (did you mean --name?)"
         );
         assert_eq!(
             error_of(&["--enable-v9"]),

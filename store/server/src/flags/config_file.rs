@@ -17,7 +17,7 @@ use std::path::Path;
 
 use super::table::{Flag, Kind, find};
 use super::values::Values;
-use super::{FlagError, env, go, removed};
+use super::{FlagError, env, go, suggest};
 use crate::settings::DEFAULT_INITIAL_CLUSTER;
 pub use keys::CLIENT_ALLOWED_CN;
 use yaml::{Map, Node};
@@ -141,7 +141,8 @@ fn skip_unknown(values: &mut Values, path: &[String], value: &Node) -> Result<()
         ));
     }
     let name = path.join(".");
-    let (section, advice) = (keys::section_hint(path), removed::advice(&name));
+    let section = keys::section_hint(path);
+    let advice = suggest::advice(&name, keys::path_of);
     let warning = format!("--{FLAG}: unrecognized key {name}{section}{advice}");
     values.warnings.push(warning);
     Ok(())

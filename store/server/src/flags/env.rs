@@ -2,7 +2,7 @@
 //! `_` instead of `-`.
 
 use super::FlagError;
-use super::table::FLAGS;
+use super::table;
 use super::values::Values;
 
 const PREFIX: &str = "ETCD_";
@@ -14,9 +14,9 @@ pub fn read(
     environment: impl Iterator<Item = (String, String)>,
 ) -> Result<(), FlagError> {
     for (variable, value) in environment.filter(|(name, _)| name.starts_with(PREFIX)) {
-        let Some(flag) = FLAGS.iter().find(|flag| variable_of(flag.name) == variable) else {
+        let Some(flag) = table::all().find(|flag| variable_of(flag.name) == variable) else {
             let name = variable.trim_start_matches(PREFIX).to_ascii_lowercase();
-            let advice = super::removed::advice(&name.replace('_', "-"));
+            let advice = super::suggest::advice(&name.replace('_', "-"), variable_of);
             let warning = format!("unrecognized environment variable {variable}{advice}");
             values.warnings.push(warning);
             continue;
@@ -73,7 +73,7 @@ mod tests {
         let values = read_variables(&[("ETCD_NMAE", "x"), ("ETCDCTL_API", "3")]).unwrap();
         assert_eq!(
             values.warnings,
-            ["unrecognized environment variable ETCD_NMAE"]
+            ["unrecognized environment variable ETCD_NMAE (did you mean ETCD_NAME?)"]
         );
         let error = read_variables(&[("ETCD_PRE_VOTE", "x")]).unwrap_err();
         assert!(

@@ -1,34 +1,71 @@
 //! The output of `--help` and `--version`.
 
-use super::table::{FLAGS, Status};
+use clap::{Arg, ArgAction, Command, ValueHint};
 
-/// The usage, and every flag with its default and whether it has an effect.
-pub fn help() -> String {
-    let mut text = String::from(
-        "Usage: mainstay [flags]\n\
-         \x20      mainstay snapshot save|status|restore ...\n\
-         \x20      mainstay import ...\n\
-         \x20      mainstay inspect wal|db|members ...\n\n\
-         Runs a member, or an offline command (see its --help). Flags, defaults and\n\
-         ETCD_* variables are those of etcd 3.7.\n\n",
-    );
-    for flag in FLAGS {
-        let note = match flag.status {
-            Status::Used => String::new(),
-            Status::Ignored => " (no effect)".to_owned(),
-            Status::Replaced(what) => format!(" (no effect: {what})"),
-        };
-        text.push_str(&format!("  --{} '{}'{note}\n", flag.name, flag.default));
+use super::table::{Flag, Kind, Status, TOPICS};
+
+const ABOUT: &str =
+    "Runs a member of a Mainstay cluster, a key-value store with the v3 API of etcd.";
+
+/// What is true for all flags of a member.
+pub const RULES: &str = "\
+    Flags and defaults are those of etcd 3.7. Each flag has a variable, such as `ETCD_DATA_DIR` for \
+    `--data-dir`; setting both is an error. Commas separate the items of a list. A DURATION has a unit, \
+    such as `500ms`, `10s` or `1h30m`. To turn a switch off, write `--pre-vote=false`.";
+
+/// Describes the whole program for the help, the manual pages and the completions. It parses nothing:
+/// the flags of a member follow Go's rules (`command_line.rs`).
+pub fn command() -> Command {
+    let mut command = crate::offline::commands()
+        .about(ABOUT)
+        .long_about(format!("{ABOUT}\n\n{RULES}"))
+        .override_usage("mainstay [FLAGS]\n       mainstay <COMMAND> [--help]")
+        .subcommand_required(false)
+        .version(env!("CARGO_PKG_VERSION"))
+        .disable_version_flag(true)
+        .max_term_width(100)
+        .arg(switch("version").help("Print the version"));
+    for (heading, flags) in TOPICS {
+        command = command.args(
+            flags
+                .iter()
+                .map(|flag| argument(flag).help_heading(heading)),
+        );
     }
-    text.push_str(
-        "  --version\n  --help\n\n\
-         To import the data directory of a stopped etcd member, run mainstay with\n\
-         that member's flags and --import-etcd-data; etcd's files are kept.\n\n\
-         --client-threads=0 uses the number of cores minus one, but at least one.\n\
-         --tls-strict-cas lists the common names of CAs whose certificates only rustls\n\
-         verifies, without the fallback for unusual ones that etcd accepts. '*' is all.\n",
-    );
-    text
+    command
+}
+
+fn switch(name: &'static str) -> Arg {
+    Arg::new(name).long(name).action(ArgAction::SetTrue)
+}
+
+fn argument(flag: &'static Flag) -> Arg {
+    let mut text = description(flag);
+    if !flag.default.is_empty() {
+        text.push_str(&format!(" [default: {}]", flag.default));
+    }
+    let argument = switch(flag.name).help(text);
+    if matches!(flag.kind, Kind::Bool | Kind::Any) {
+        return argument;
+    }
+    let hint = match flag.value_name {
+        "FILE" => ValueHint::FilePath,
+        "DIR" => ValueHint::DirPath,
+        _ => ValueHint::Other,
+    };
+    let argument = argument.action(ArgAction::Set);
+    argument.value_name(flag.value_name).value_hint(hint)
+}
+
+pub fn description(flag: &Flag) -> String {
+    match flag.status {
+        Status::Used | Status::Ignored => flag.help.to_owned(),
+        Status::Replaced(alternative) => format!("{} In Mainstay, {alternative}.", flag.help),
+    }
+}
+
+pub fn help() -> String {
+    command().render_long_help().to_string()
 }
 
 /// The four lines that `etcd --version` prints, then the version of Mainstay.

@@ -16,14 +16,8 @@ const GATES: [(&str, &str); 7] = [
     ),
 ];
 
-/// Text to append to the message about an unknown flag, variable or key. Empty if etcd never had it.
-pub fn advice(name: &str) -> String {
-    replacement(name).map_or_else(String::new, |advice| {
-        format!(" (removed from etcd: {advice})")
-    })
-}
-
-fn replacement(name: &str) -> Option<String> {
+/// What to use instead of a removed flag. `None` if etcd never had it.
+pub fn replacement(name: &str) -> Option<String> {
     let stable = name.strip_prefix("experimental-").unwrap_or(name);
     if let Some((_, gate)) = GATES.iter().find(|(flag, _)| *flag == stable) {
         return Some(format!("use --feature-gates={gate}=true or =false"));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::table::{FLAGS, Flag, Kind, Status, find};
+use super::table::{self, Flag, Kind, Status, find};
 use super::{FlagError, go};
 
 /// The values that were set by flags, environment variables or a config file. If a method takes the name of a flag, this
@@ -24,9 +24,14 @@ impl Values {
             } else {
                 "value"
             };
-            let name = flag.name;
+            let (name, unit) = (flag.name, flag.value_name);
+            let expected = match flag.kind {
+                Kind::Bool => "true or false".to_owned(),
+                Kind::Duration => "a duration such as 500ms or 1h30m".to_owned(),
+                _ => format!("only digits, as in --{name} {unit}"),
+            };
             FlagError::new(format!(
-                "invalid {kind} {value:?} for flag -{name}: {reason}"
+                "invalid {kind} {value:?} for flag -{name}: {reason}; expected {expected}"
             ))
         })?;
         self.set.insert(flag.name, value.to_owned());
@@ -78,7 +83,7 @@ impl Values {
 
     /// Adds a warning for each flag that has no effect, unless the flag has its default value.
     pub fn warn_about_ignored_flags(&mut self) {
-        for flag in FLAGS {
+        for flag in table::all() {
             let Some(value) = self.set.get(flag.name) else {
                 continue;
             };
@@ -151,12 +156,12 @@ mod tests {
             .unwrap_err();
         assert_eq!(
             error.to_string(),
-            "invalid value \"x\" for flag -heartbeat-interval: parse error"
+            "invalid value \"x\" for flag -heartbeat-interval: parse error; expected only digits, as in --heartbeat-interval MILLISECONDS"
         );
         let error = values.set(find("pre-vote").unwrap(), "maybe").unwrap_err();
         assert_eq!(
             error.to_string(),
-            "invalid boolean value \"maybe\" for flag -pre-vote: parse error"
+            "invalid boolean value \"maybe\" for flag -pre-vote: parse error; expected true or false"
         );
     }
 }

@@ -1,23 +1,23 @@
 //! The keys of a config file, and their flags. A path is a key with its sections, in lower case.
 
-use crate::flags::table::{Flag, Kind, Status, find};
+use crate::flags::table::{self, Flag, Kind, find};
 
 /// The allowed common names of clients. etcd has this setting only in files.
-pub const CLIENT_ALLOWED_CN: Flag = Flag {
-    name: "client-transport-security.allowed-cn",
-    default: "",
-    kind: Kind::Text,
-    status: Status::Used,
-};
+pub const CLIENT_ALLOWED_CN: Flag = table::flag(
+    "client-transport-security.allowed-cn",
+    "",
+    Kind::Text,
+    "NAMES",
+    "Accepts only clients whose certificate has one of these common names.",
+);
 
-/// Either value is right, because neither etcd nor Mainstay compares the address of a client with
-/// its certificate.
-const CLIENT_SKIP_SAN: Flag = Flag {
-    name: "client-transport-security.skip-client-san-verification",
-    default: "false",
-    kind: Kind::Bool,
-    status: Status::Used,
-};
+const CLIENT_SKIP_SAN: Flag = table::flag(
+    "client-transport-security.skip-client-san-verification",
+    "false",
+    Kind::Bool,
+    "",
+    "Either value is right: neither etcd nor Mainstay compares a client's address with its certificate.",
+);
 
 const ONLY_IN_FILES: [&Flag; 2] = [&CLIENT_ALLOWED_CN, &CLIENT_SKIP_SAN];
 
@@ -154,6 +154,14 @@ fn section_of(name: &str) -> Option<(&'static [&'static str], &'static str)> {
             .find(|(key, flag)| *flag == name && *key != "crlfile");
         found.map(|(key, _)| (*section, *key))
     })
+}
+
+/// The key of a flag, with its sections.
+pub fn path_of(flag: &str) -> String {
+    match section_of(flag) {
+        Some((section, key)) => format!("{}.{key}", section.join(".")),
+        None => flag.to_owned(),
+    }
 }
 
 /// If a top-level key names a flag that belongs in a section, returns a text with the correct key. Otherwise the text is empty.

@@ -47,7 +47,7 @@ fn a_file_replaces_the_flags_and_an_ignored_flag_causes_a_warning() {
     assert!(!settings.pre_vote);
     let warnings = &settings.log.warnings;
     assert!(
-        warnings.contains(&"--config-file: unrecognized key nmae".to_owned())
+        warnings.contains(&"--config-file: unrecognized key nmae (did you mean name?)".to_owned())
             && warnings.contains(&"--name is ignored: --config-file replaces it".to_owned()),
         "{warnings:?}"
     );
@@ -281,4 +281,20 @@ fn encodings_and_line_ends_do_not_matter() {
     assert!(super::read(&little[..9]).unwrap_err().contains("UTF-16"));
     let latin1 = super::read(b"name: a\n# caf\xe9\n").unwrap_err();
     assert!(latin1.starts_with("line 2 is not UTF-8"), "{latin1}");
+}
+
+#[test]
+fn the_file_of_the_debian_package_is_valid_with_and_without_its_examples() {
+    let text = std::fs::read_to_string("../../deploy/debian/mainstay.yaml").unwrap();
+    let is_prose = |line: &&str| line.starts_with("# ") && !line.starts_with("#  ");
+    let examples = text.lines().filter(|line| !is_prose(line));
+    let examples = Vec::from_iter(examples.map(|line| line.trim_start_matches('#'))).join("\n");
+    for (text, members) in [(text.clone(), 1), (examples, 3)] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        let flag = format!("--config-file={}", file.path().display());
+        let settings = crate::flags::tests::settings(&[&flag], &[]).unwrap();
+        assert_eq!(settings.initial_cluster.len(), members);
+        assert_eq!(settings.log.warnings, [""; 0]);
+    }
 }

@@ -1,0 +1,73 @@
+//! Generates the manual's page of flags from the same table as `--help`.
+
+use clap::Command;
+
+use super::help::{RULES, description};
+use super::table::TOPICS;
+
+fn page() -> String {
+    let mut page = format!("# Flags and commands\n\n{RULES}\n");
+    for (heading, flags) in TOPICS {
+        page += &format!("\n## {heading}\n\n| flag | default | meaning |\n|---|---|---|\n");
+        for flag in *flags {
+            let usage = format!("--{} {}", flag.name, flag.value_name);
+            page += &row(usage.trim_end(), flag.default, &description(flag));
+        }
+    }
+    let mut program = crate::offline::commands();
+    program.build();
+    program
+        .get_subcommands()
+        .for_each(|command| add_command(&mut page, command));
+    page
+}
+
+fn add_command(page: &mut String, command: &Command) {
+    let name = command.get_bin_name().unwrap();
+    let about = command.get_long_about().or(command.get_about()).unwrap();
+    let arguments = command
+        .get_arguments()
+        .filter(|argument| argument.get_id() != "help");
+    let mut rows = String::new();
+    for argument in arguments {
+        let defaults = argument.get_default_values().iter();
+        let defaults = Vec::from_iter(defaults.map(|value| value.to_str().unwrap()));
+        let help = argument.get_long_help().or(argument.get_help());
+        let help = help.unwrap_or_else(|| panic!("{argument} of `{name}` has no description"));
+        let mut help = sentence(&help.to_string());
+        if argument.get_action().takes_values() {
+            let choices = argument.get_possible_values();
+            let choices = Vec::from_iter(choices.iter().map(|choice| choice.get_name()));
+            if !choices.is_empty() {
+                help += &format!(" One of: {}.", choices.join(", "));
+            }
+        }
+        rows += &row(&argument.to_string(), &defaults.join(","), &help);
+    }
+    *page += &format!("\n## `{name}`\n\n{}\n", sentence(&about.to_string()));
+    if !rows.is_empty() {
+        *page += &format!("\n| argument | default | meaning |\n|---|---|---|\n{rows}");
+    }
+    command
+        .get_subcommands()
+        .for_each(|command| add_command(page, command));
+}
+
+/// clap removes the last full stop of a short description.
+fn sentence(text: &str) -> String {
+    format!("{}.", text.trim_end_matches('.'))
+}
+
+fn row(usage: &str, default: &str, meaning: &str) -> String {
+    if default.is_empty() {
+        format!("| `{usage}` | | {meaning} |\n")
+    } else {
+        format!("| `{usage}` | `{default}` | {meaning} |\n")
+    }
+}
+
+#[test]
+fn the_reference_of_flags_is_up_to_date() -> anyhow::Result<()> {
+    let command = "cargo test --package mainstay-server reference";
+    mainstay_harness::generated::check_page("docs/reference/flags.md", &page(), command)
+}

@@ -1,0 +1,21 @@
+//! `mainstay completion` and `mainstay man-pages`: what a package installs beside the program.
+
+use std::io::{self, Write as _};
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+use clap_complete::Shell;
+
+use crate::flags::help;
+
+pub fn print_completion(shell: Shell) -> Result<()> {
+    // The generator panics if it cannot write, so it writes into memory.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut help::command(), "mainstay", &mut script);
+    Ok(io::stdout().write_all(&script)?)
+}
+
+pub fn write_man_pages(dir: &Path) -> Result<()> {
+    clap_mangen::generate_to(help::command(), dir)
+        .with_context(|| format!("cannot write to {}", dir.display()))
+}
