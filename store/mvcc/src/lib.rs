@@ -7,7 +7,8 @@
 //!
 //! Equal batches must give equal stores on every member. So this crate must not read a clock, a random
 //! number or the environment, and it touches no file outside its own directory. It must not know gRPC.
-//! The format on disk is in `store/mvcc/README.md`. Read `batch.rs` next, then `reader.rs`.
+//! The format on disk is in `docs/internals/store-format.md`. Read `batch.rs` next, then
+//! `reader.rs`.
 
 mod accounting;
 mod backend_row;

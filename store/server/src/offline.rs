@@ -1,13 +1,16 @@
-//! Commands that run instead of a member: save, show and restore backups, import a data directory of etcd, and
-//! inspect a data directory of Mainstay. Flags and defaults are those of etcdutl; for `save`, those of etcdctl.
+//! Commands that run instead of a member: save, show and restore backups, import a data directory of etcd, inspect a
+//! data directory of Mainstay, and write certificates. Flags and defaults are those of etcdutl; for `save`, those of etcdctl.
 //!
 //! After an error, a command prints one line on stderr and exits with code 1. With wrong flags, it exits with code 2.
 //! A new data directory appears only when it is complete.
 
+mod certs;
 mod connect;
+mod documents;
 mod import;
 mod inspect;
 pub mod new_dir;
+mod progress;
 mod replay;
 pub mod restore;
 mod save;
@@ -16,12 +19,10 @@ mod stopped;
 
 use std::ffi::OsStr;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 
 use crate::settings;
 
-/// If the first argument is one of these, the program runs an offline command instead of a member.
-const COMMANDS: [&str; 3] = ["snapshot", "import", "inspect"];
 /// If the first argument is one of these, etcd starts a proxy. Mainstay has no proxy.
 const PROXIES: [&str; 2] = ["gateway", "grpc-proxy"];
 const EXIT_FAILED: i32 = 1;
@@ -45,6 +46,18 @@ enum Command {
     Import(import::Arguments),
     /// Shows the content of a stopped member's data directory, even if it is damaged. Changes nothing.
     Inspect(inspect::Arguments),
+    /// Writes CAs, and certificates for members and clients.
+    Certs(certs::Arguments),
+    /// Prints a script with which a shell completes commands and flags.
+    Completion {
+        /// The shell that reads the script.
+        shell: clap_complete::Shell,
+    },
+    /// Writes the manual pages.
+    ManPages {
+        /// An existing directory for the pages.
+        dir: std::path::PathBuf,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -77,6 +90,11 @@ pub struct NewCluster {
     initial_advertise_peer_urls: String,
 }
 
+/// The program with its offline commands, without the flags of a member.
+pub fn commands() -> clap::Command {
+    CommandLine::command()
+}
+
 /// Runs an offline command if the arguments name one, and returns its exit code.
 pub fn run_if_requested() -> Option<i32> {
     let first = std::env::args_os().nth(1)?;
@@ -87,9 +105,7 @@ pub fn run_if_requested() -> Option<i32> {
         );
         return Some(EXIT_USAGE);
     }
-    if !COMMANDS.iter().any(|command| OsStr::new(command) == first) {
-        return None;
-    }
+    commands().find_subcommand(first)?;
     let line = CommandLine::parse();
     let result = match line.command {
         Command::Snapshot { action } => match action {
@@ -99,6 +115,9 @@ pub fn run_if_requested() -> Option<i32> {
         },
         Command::Import(arguments) => import::run(&arguments),
         Command::Inspect(arguments) => inspect::run(&arguments),
+        Command::Certs(arguments) => certs::run(&arguments),
+        Command::Completion { shell } => documents::print_completion(shell),
+        Command::ManPages { dir } => documents::write_man_pages(&dir),
     };
     Some(match result {
         Ok(()) => 0,
@@ -112,8 +131,6 @@ pub fn run_if_requested() -> Option<i32> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]

@@ -13,8 +13,11 @@ pub enum Error {
     /// The file is undamaged, but contains data that this version cannot import.
     #[error("the data cannot be imported: {0}")]
     Unsupported(String),
-    /// The file has no checksum at its end, but the caller requires one.
-    #[error("snapshot missing hash but --skip-hash-check=false")]
+    /// The file has no checksum at its end, but the caller requires one. The text begins as etcdutl's.
+    #[error(
+        "snapshot missing hash but --skip-hash-check=false: the file is cut off, unless it is a copy \
+         of etcd's database file"
+    )]
     NoChecksum,
     #[error("expected sha256 {expected}, got {found}")]
     Checksum { expected: String, found: String },

@@ -74,7 +74,7 @@ pub fn auth(file: File) -> Result<Auth, Error> {
 ///
 /// `raise_by` is added to the latest revision, and everything before the new revision is marked as
 /// compacted. So no client sees a revision twice. The checksum at the end of the file is not checked;
-/// [`trailer::verify`] does that.
+/// [`trailer::verify`] does that. `progress` gets the size of each imported record.
 ///
 /// After an error the directory may contain an incomplete store, which must not be used.
 pub fn import(
@@ -82,8 +82,9 @@ pub fn import(
     options: &Options,
     applied: &AppliedPosition,
     raise_by: Option<u64>,
+    progress: &dyn Fn(u64),
 ) -> Result<ImportSummary, Error> {
-    load(file, options, applied, raise_by, None)
+    load(file, options, applied, raise_by, None, progress)
 }
 
 /// Like [`import`], but also writes `members` into the store, if they are given. This is for a migrated
@@ -94,6 +95,7 @@ pub(crate) fn load(
     applied: &AppliedPosition,
     raise_by: Option<u64>,
     members: Option<Members>,
+    progress: &dyn Fn(u64),
 ) -> Result<ImportSummary, Error> {
     let database_bytes = trailer::database_bytes(file.metadata()?.len());
     let db = Db::open(file, database_bytes)?;
@@ -114,7 +116,8 @@ pub(crate) fn load(
     }
     read_auth(&mut scan, &buckets)?.into_store(&mut loader)?;
     let leases = import_leases(&mut scan, &buckets, &mut loader)?;
-    import_keys(&mut scan, find_bucket(&buckets, schema::KEY)?, &mut loader)?;
+    let keys = find_bucket(&buckets, schema::KEY)?;
+    let had_marker = import_keys(&mut scan, keys, &mut loader, progress)?;
     for (id, key) in loader.leased_keys() {
         if !leases.contains(&id) {
             let key = key.escape_ascii();
@@ -130,7 +133,8 @@ pub(crate) fn load(
     Ok(ImportSummary {
         revision: loaded.revision,
         compact_revision: loaded.compact_revision,
-        keys: loaded.keys,
+        // The row that raises the revision has the empty key, which the file did not have.
+        keys: loaded.keys - u64::from(raise_by.is_some() && !had_marker),
         leases: leases.len(),
     })
 }
@@ -286,15 +290,25 @@ fn import_leases(
     Ok(ids)
 }
 
-fn import_keys(scan: &mut Scan<'_>, bucket: &Bucket, loader: &mut Loader) -> Result<(), Error> {
+/// Returns whether an earlier restore has raised the revision.
+fn import_keys(
+    scan: &mut Scan<'_>,
+    bucket: &Bucket,
+    loader: &mut Loader,
+    progress: &dyn Fn(u64),
+) -> Result<bool, Error> {
+    let mut has_marker = false;
     scan.rows(bucket, |key, value| {
+        progress((key.len() + value.len()) as u64);
         let write = decode_write(Revision::read(key)?, value)?;
+        has_marker |= write.kv.key.is_empty();
         loader.write(write).map_err(|error| match error {
             // The file is corrupt, not the new store.
             mainstay_mvcc::Error::Corrupt { what } => Error::Damaged(what),
             error => error.into(),
         })
-    })
+    })?;
+    Ok(has_marker)
 }
 
 fn decode_write(revision: Revision, value: &[u8]) -> Result<Write, Error> {

@@ -6,8 +6,8 @@
 //! format that etcd 3.7.1 writes and accepts.
 //!
 //! Files are untrusted: for any content, reading ends with rows or with an error, and uses limited
-//! memory. This crate must not use gRPC, and its operations do not go through Raft. Read `README.md`
-//! for the file format, then `bbolt/reader.rs` and `export.rs`.
+//! memory. This crate must not use gRPC, and its operations do not go through Raft. Read
+//! `docs/internals/backup-format.md`, then `bbolt/reader.rs` and `export.rs`.
 
 mod auth;
 pub mod bbolt;

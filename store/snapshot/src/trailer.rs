@@ -48,13 +48,18 @@ pub fn database_bytes(file_bytes: u64) -> u64 {
 ///
 /// Returns [`Error::NoChecksum`] if the file has no checksum, and [`Error::Checksum`] if the checksum is wrong.
 pub fn verify(file: &File) -> Result<(), Error> {
+    verify_with_progress(file, &|_| {})
+}
+
+/// Like [`verify`]. Calls `progress` with the length of each part that it has read.
+pub fn verify_with_progress(file: &File, progress: &dyn Fn(u64)) -> Result<(), Error> {
     let bytes = file.metadata()?.len();
     if !has_checksum(bytes) {
         return Err(Error::NoChecksum);
     }
     let mut expected = [0; BYTES as usize];
     file.read_exact_at(&mut expected, database_bytes(bytes))?;
-    let found = sum(file, database_bytes(bytes))?;
+    let found = sum(file, database_bytes(bytes), progress)?;
     if found != expected {
         return Err(Error::Checksum {
             expected: hex(&expected),
@@ -67,11 +72,11 @@ pub fn verify(file: &File) -> Result<(), Error> {
 /// Adds the checksum to a database file that has none.
 pub fn append_in_place(file: &File) -> Result<(), Error> {
     let bytes = file.metadata()?.len();
-    Ok(file.write_all_at(&sum(file, bytes)?, bytes)?)
+    Ok(file.write_all_at(&sum(file, bytes, &|_| {})?, bytes)?)
 }
 
 /// SHA-256 of the first `length` bytes of a file.
-fn sum(file: &File, length: u64) -> Result<[u8; BYTES as usize], Error> {
+fn sum(file: &File, length: u64, progress: &dyn Fn(u64)) -> Result<[u8; BYTES as usize], Error> {
     let mut hasher = Hasher::default();
     let mut buffer = vec![0; READ_BYTES];
     let mut at = 0;
@@ -82,6 +87,7 @@ fn sum(file: &File, length: u64) -> Result<[u8; BYTES as usize], Error> {
         file.read_exact_at(part, at)?;
         hasher.add(part);
         at += want;
+        progress(want);
     }
     Ok(hasher.finish())
 }

@@ -1,4 +1,5 @@
-//! A batch: the records that are written with one call and synced together. Layout in `README.md`.
+//! A batch: the records that are written with one call and synced together. Layout in
+//! `docs/internals/log-format.md`.
 
 use crate::bytes_at::{u32_at, u64_at};
 use crate::record::{self, Mismatch, Record};

@@ -5,7 +5,8 @@
 //! does not use tonic. It does not lock its directory. It never returns bytes that failed their checksum.
 //! After a failed write or sync it stops permanently.
 //!
-//! Read next: `README.md` for the format, then `wal.rs`, `writer.rs`, `recovery.rs`.
+//! Read next: `docs/internals/log-format.md` for the format, then `wal.rs`, `writer.rs`,
+//! `recovery.rs`.
 
 pub mod storage;
 
@@ -38,7 +39,7 @@ mod writer;
 pub use entry::{Callback, Entry, EntryId, Recovery, State, TornTail};
 pub use error::Error;
 pub use inspect::{LogItem, LogRecord, inspect, last_entry};
-pub use mark::MarkOptions;
+pub use mark::{ID_FILE, MarkOptions};
 #[cfg(feature = "planted-faults")]
 pub use options::Faults;
 pub use options::{

@@ -13,7 +13,7 @@ use crate::Error;
 use crate::segment::{FileName, SegmentHeader};
 
 /// File in the log's directory with the random id that the mark also has.
-const ID_FILE: &str = "log-id";
+pub const ID_FILE: &str = "log-id";
 const FORMAT: &str = "mainstay-log-mark ";
 const VERSION: u8 = 1;
 

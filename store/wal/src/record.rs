@@ -1,4 +1,5 @@
-//! A record: a fixed header with a checksum, then the payload. Layout in `README.md`.
+//! A record: a fixed header with a checksum, then the payload. Layout in
+//! `docs/internals/log-format.md`.
 
 use bytes::Bytes;
 

@@ -13,10 +13,10 @@ use mainstay_mvcc::{Options, Store};
 use mainstay_snapshot::{LogEntry, LogTail, Origin, origin, read_log_tail, v2_warning};
 use rustix::fs::{FlockOperation, flock};
 
-use super::NewCluster;
 use super::new_dir::NewDir;
 use super::replay::{self, NO_QUOTA};
 use super::restore::{open, report};
+use super::{NewCluster, progress};
 
 /// Number of entries that are applied in one batch.
 const BATCH_ENTRIES: usize = 256;
@@ -42,8 +42,11 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     let origin = origin(file.try_clone()?).with_context(path_for_error)?;
     let log = arguments.from_wal_dir.clone();
     let log = log.unwrap_or_else(|| member_dir.join("wal"));
+    let step = progress::step("reading the log");
     let tail = read_log_tail(&log, origin.index).with_context(|| log.display().to_string())?;
-    if let Some(warning) = v2_warning(&member_dir.join("snap"), &log) {
+    let warning = v2_warning(&member_dir.join("snap"), &log);
+    drop(step);
+    if let Some(warning) = warning {
         eprintln!("warning: {warning}");
     }
     let entries = committed_entries(&origin, tail);
@@ -59,8 +62,8 @@ pub fn run(arguments: &Arguments) -> Result<()> {
             membership: None,
         },
     };
-    let mut imported = mainstay_snapshot::import(file, &options, &start_position, None)
-        .with_context(path_for_error)?;
+    let mut imported =
+        progress::import(file, &options, &start_position, None).with_context(path_for_error)?;
     if !entries.is_empty() {
         let store = apply(&options, &entries)?;
         println!("applied {} entries of the log", entries.len());
@@ -94,6 +97,7 @@ fn committed_entries(origin: &Origin, mut tail: LogTail) -> Vec<LogEntry> {
 /// Applies the entries to the imported store, then flushes and returns the store.
 fn apply(options: &Options, entries: &[LogEntry]) -> Result<Store> {
     let (store, mut applier) = replay::open(options)?;
+    let _step = progress::step("applying the log");
     for chunk in entries.chunks(BATCH_ENTRIES) {
         let batch: Vec<CommittedEntry> = chunk.iter().map(convert).collect::<Result<_>>()?;
         applier.apply(&batch)?;

@@ -18,6 +18,7 @@ use rustix::fs::{FlockOperation, flock};
 use tempfile::TempDir;
 
 use crate::data_dir::{MEMBER, STORE};
+use crate::foreign_data::{ETCD_DB, ETCD_SNAP};
 
 #[derive(Debug, Args)]
 #[command(
@@ -96,11 +97,18 @@ impl<W: Write> Output<W> {
 }
 
 /// Locks the member's directory and returns its path. The lock is held while the returned file is open. Fails if another
-/// process uses the directory.
+/// process uses the directory, or if it belongs to etcd.
 pub fn lock_member(data_dir: &Path) -> Result<(PathBuf, Option<File>)> {
     let member = data_dir.join(MEMBER);
     if !member.is_dir() {
         bail!("{} contains no member", data_dir.display());
+    }
+    let etcd_database = member.join(ETCD_SNAP).join(ETCD_DB);
+    if etcd_database.exists() {
+        bail!(
+            "this is a data directory of etcd: use etcdutl on {}, or run `mainstay import`",
+            etcd_database.display()
+        );
     }
     let path = member.join("lock");
     let Ok(file) = File::open(&path) else {

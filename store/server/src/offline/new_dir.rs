@@ -2,7 +2,7 @@
 
 use std::fs::{self, DirBuilder};
 use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
@@ -97,6 +97,7 @@ impl NewDir {
     /// Syncs the directory and gives it its final name.
     pub fn finish(mut self) -> Result<()> {
         identity::save(&self.member(), self.identity, false)?;
+        fs::set_permissions(self.store(), fs::Permissions::from_mode(data_dir::MODE))?;
         for dir in [self.store(), self.member(), self.temporary.clone()] {
             sync(&dir)?;
         }

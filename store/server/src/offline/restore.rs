@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use mainstay_mvcc::Options;
-use mainstay_snapshot::{ImportSummary, trailer};
+use mainstay_snapshot::ImportSummary;
 
 use super::NewCluster;
 use super::new_dir::NewDir;
+use super::progress;
 
 #[derive(Debug, Args)]
 pub struct Arguments {
@@ -36,7 +37,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     }
     let file = open(&arguments.file)?;
     if !arguments.skip_hash_check {
-        trailer::verify(&file).with_context(|| arguments.file.display().to_string())?;
+        progress::verify(&file).with_context(|| arguments.file.display().to_string())?;
     }
     let dir = NewDir::begin(&arguments.cluster)?;
     let imported = import(&dir, file, arguments.bump_revision);
@@ -49,12 +50,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
 pub fn import(dir: &NewDir, file: File, bump_revision: u64) -> Result<ImportSummary> {
     let raise_by = Some(bump_revision).filter(|by| *by > 0);
     let options = Options::new(dir.store());
-    Ok(mainstay_snapshot::import(
-        file,
-        &options,
-        &dir.applied,
-        raise_by,
-    )?)
+    progress::import(file, &options, &dir.applied, raise_by)
 }
 
 pub fn open(path: &Path) -> Result<File> {

@@ -9,9 +9,9 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use mainstay_proto::etcdserverpb::SnapshotRequest;
 use mainstay_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use mainstay_snapshot::trailer;
 
 use super::connect::Server;
+use super::progress;
 use super::stopped::Stopped;
 use crate::data_dir;
 
@@ -81,6 +81,7 @@ fn warn_about_argon2id_users(path: &Path) -> Result<()> {
 /// Downloads a backup into a new file, verifies the checksum and syncs the file. Returns the member's version.
 async fn save(server: &Server, part: &Path) -> Result<String> {
     let (channel, token) = server.connect().await?;
+    let mut bar = progress::step("the member writes the backup");
     let mut request = tonic::Request::new(SnapshotRequest {});
     if let Some(token) = token {
         request.metadata_mut().insert("token", token);
@@ -98,10 +99,17 @@ async fn save(server: &Server, part: &Path) -> Result<String> {
         let Some(message) = message.context("the member has stopped sending data")?? else {
             break;
         };
+        let bytes = message.blob.len() as u64;
+        if bar.length().is_none() {
+            bar.finish_and_clear();
+            bar = progress::bytes("downloading", message.remaining_bytes.saturating_add(bytes));
+        }
+        bar.inc(bytes);
         file.write_all(&message.blob).with_context(path_for_error)?;
         version = message.version;
     }
-    trailer::verify(&file).context("the backup is incomplete")?;
+    drop(bar);
+    progress::verify(&file).context("the backup is incomplete")?;
     file.sync_all().with_context(path_for_error)?;
     Ok(version)
 }

@@ -12,14 +12,14 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use mainstay_apply::CommittedEntry;
 use mainstay_mvcc::{Options, POINTER_FILE};
-use mainstay_raft::describe;
+use mainstay_raft::{describe, identity};
 use mainstay_snapshot::{Cancel, export, origin, trailer};
-use mainstay_wal::Wal;
+use mainstay_wal::{MarkOptions, Wal};
 
 use super::inspect::lock_member;
-use super::replay;
-use crate::data_dir::{LOG_DIR_FILE, MODE, STORE, WAL};
-use crate::foreign_data::{ETCD_DB, ETCD_SNAP, is_own_segment};
+use super::{progress, replay};
+use crate::data_dir::{LOG_DIR_FILE, LOG_MARK, MODE, STORE, WAL};
+use crate::foreign_data::is_own_segment;
 
 /// Entries are applied in batches of this size.
 const BATCH_BYTES: usize = 4 << 20;
@@ -51,10 +51,14 @@ impl Stopped {
             .tempdir_in(scratch_parent)
             .with_context(|| scratch_parent.display().to_string())?;
         let (store_copy, log_copy) = (scratch.path().join(STORE), scratch.path().join(WAL));
+        let step = progress::step("copying the store and the log");
         copy(&member.join(STORE), &store_copy, &|_| true)?;
-        copy(&log_dir, &log_copy, &is_own_segment)?;
+        let is_log_file = |name: &str| is_own_segment(name) || name == mainstay_wal::ID_FILE;
+        copy(&log_dir, &log_copy, &is_log_file)?;
+        step.set_message("applying the log");
         let mut log_options = mainstay_wal::Options::new(log_copy);
         (log_options.sync, log_options.zero_next_segment) = (false, false);
+        log_options.mark = copy_mark(&member, scratch.path())?;
         let wal = Wal::open(log_options).with_context(|| copy_of(&log_dir))?;
         let opened = replay::open(&Options::new(store_copy));
         let (store, mut applier) = opened.with_context(|| copy_of(&member.join(STORE)))?;
@@ -75,9 +79,11 @@ impl Stopped {
             }
             applier.apply(&read_entries(&wal, next, last)?)?;
         }
+        step.set_message("writing the backup");
         let file = export(&store, file, &Cancel::default())?;
         trailer::append_in_place(&file)?;
         file.sync_all()?;
+        drop(step);
         // A single voter has committed every entry that is on its disk.
         if last > committed && origin(file)?.voters > 1 {
             eprintln!(
@@ -105,6 +111,20 @@ impl Stopped {
     }
 }
 
+/// The mark shows whether the log is an older copy, or that of another member.
+fn copy_mark(member: &Path, scratch: &Path) -> Result<Option<MarkOptions>> {
+    let (mark, path) = (member.join(LOG_MARK), scratch.join(LOG_MARK));
+    let Some(saved) = identity::load(member)?.filter(|_| mark.exists()) else {
+        return Ok(None);
+    };
+    fs::write(&path, fs::read(&mark).with_context(|| copy_of(&mark))?)?;
+    Ok(Some(MarkOptions {
+        path,
+        owner: saved.identity.member,
+        accept_loss: false,
+    }))
+}
+
 /// Reads some entries of `from..=last`, starting with `from`.
 fn read_entries(wal: &Wal, from: u64, last: u64) -> Result<Vec<CommittedEntry>> {
     let entries = wal.read(from, last.saturating_add(1), BATCH_BYTES)?;
@@ -119,12 +139,6 @@ fn read_entries(wal: &Wal, from: u64, last: u64) -> Result<Vec<CommittedEntry>> 
 
 /// A missing store or log would open as an empty one, and the backup would silently lack data.
 fn check_complete(member: &Path, log_dir: &Path) -> Result<()> {
-    let etcd_database = member.join(ETCD_SNAP).join(ETCD_DB);
-    ensure!(
-        !etcd_database.exists(),
-        "this is a data directory of etcd: copy {} instead, or run `mainstay import`",
-        etcd_database.display()
-    );
     let pointer = member.join(STORE).join(POINTER_FILE);
     fs::metadata(&pointer).with_context(|| format!("no store: {}", pointer.display()))?;
     let mut files = fs::read_dir(log_dir).into_iter().flatten().flatten();

@@ -94,7 +94,13 @@ fn backup(store: &Store) -> Vec<u8> {
 }
 
 fn restore(backup: &[u8], dir: &Path, raise_by: Option<u64>) -> Result<ImportSummary, Error> {
-    import(file(backup), &Options::new(dir), &applied(), raise_by)
+    import(
+        file(backup),
+        &Options::new(dir),
+        &applied(),
+        raise_by,
+        &|_| {},
+    )
 }
 
 /// All data that a client can read, from the compact revision on.
@@ -172,6 +178,8 @@ fn a_raised_revision_compacts_all_earlier_ones() {
     let backup = backup(&store);
     let raised = restore(&backup, &dir.path().join("b"), Some(1000)).unwrap();
     assert_eq!((raised.revision, raised.compact_revision), (1005, 1005));
+    let plain = restore(&backup, &dir.path().join("plain"), None).unwrap();
+    assert_eq!(raised.keys, plain.keys);
     let (copy, mut copy_writer) = open(&dir.path().join("b"));
     copy.wait_compacted(1005).unwrap();
     let request = |revision| RangeRequest {

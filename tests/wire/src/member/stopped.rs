@@ -50,6 +50,9 @@ pub async fn with_separate_log(options: &Options) -> Result<()> {
     let dir = cluster.data_dir(0);
     fill::write_all_kinds(&cluster).await?;
     stop(&mut cluster.members[0]).await?;
+    let older = tempfile::tempdir()?;
+    let mut copy = tokio::process::Command::new("cp");
+    command::output(copy.arg("-RT").arg(&log).arg(older.path())).await?;
     cluster.start_all().await?;
     fill::write_more(&cluster).await?;
     let expected = Contents::read(&cluster).await?;
@@ -63,6 +66,17 @@ pub async fn with_separate_log(options: &Options) -> Result<()> {
         expect_refusal(tools, &dir, &file, reason).await?;
         fs::rename(&moved, missing)?;
     }
+    let mut with_older_log = tools.command("snapshot save --wal-dir");
+    with_older_log
+        .arg(older.path())
+        .arg("--data-dir")
+        .arg(&dir)
+        .arg(&file);
+    let output = command::run(&mut with_older_log, "", command::LIMIT).await?;
+    ensure!(
+        output.code() == Some(1) && !file.exists(),
+        "an older log: {output:?}"
+    );
     expect_refusal(tools, scratch.path(), &file, "contains no member").await?;
     let before = files(&log)?;
     let output = save(tools, &dir, &file).await?;

@@ -1,0 +1,126 @@
+//! `mainstay certs`: writes what a first cluster with TLS needs. Each member and each client gets a
+//! directory that has all its files.
+//!
+//! There are two CAs, so that the certificate of a client is useless on the port between members.
+
+mod authority;
+mod files;
+mod names;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use anyhow::{Result, ensure};
+use clap::Args;
+use mainstay_transport::issue::{CertificateRequest, Purpose};
+use time::Duration;
+
+use authority::Authority;
+use files::Files;
+use names::Member;
+
+/// A member also serves clients on its own machine.
+const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+
+#[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("subjects").args(["members", "clients"]).required(true).multiple(true))]
+pub struct Arguments {
+    /// The directory for all files. If it already has CAs, they sign the new certificates.
+    #[arg(long, default_value = "certs")]
+    dir: PathBuf,
+    /// A member, with the host names and IP addresses at which others reach it and from which it connects. Repeat the flag for each member.
+    #[arg(long = "member", value_name = "NAME=HOST,...", value_parser = names::member)]
+    members: Vec<Member>,
+    /// A client. With authentication, this is its user name. Repeat the flag for each client.
+    #[arg(long = "client", value_name = "NAME", value_parser = names::name)]
+    clients: Vec<String>,
+    /// How many days the certificates are valid. New CAs are valid for ten years, or for this time if it is longer.
+    #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u16).range(1..=36500))]
+    days: u16,
+    /// Replaces the certificates of members and clients that already have one. The old ones stay valid.
+    #[arg(long)]
+    renew: bool,
+}
+
+pub fn run(arguments: &Arguments) -> Result<()> {
+    let member_dir = |member: &Member| arguments.dir.join("members").join(&member.name);
+    let client_dir = |name: &String| arguments.dir.join("clients").join(name);
+    let dirs = arguments.members.iter().map(member_dir);
+    check_unused(
+        dirs.chain(arguments.clients.iter().map(client_dir)),
+        arguments.renew,
+    )?;
+
+    // No running member would trust new CAs.
+    ensure!(
+        !arguments.renew || arguments.dir.join("ca").exists(),
+        "{} has no CAs, so there is nothing to renew; check --dir",
+        arguments.dir.display()
+    );
+
+    let _lock = files::lock(&arguments.dir)?;
+    let (now, lifetime) = (SystemTime::now(), Duration::days(arguments.days.into()));
+    let [ca, peer_ca] = authority::open_or_create(&arguments.dir, lifetime, now)?;
+    let add = |files: &mut Files, file: &str, ca: &Authority, name: &str, names, purpose| {
+        let request = CertificateRequest {
+            common_name: name.to_owned(),
+            names,
+            purpose,
+            lifetime,
+        };
+        files.add_certificate(ca.name, ca.certificate());
+        ca.issue(request, now)
+            .map(|pair| files.add_pair(file, &pair))
+    };
+    let mut outputs = Vec::new();
+    for member in &arguments.members {
+        let (mut files, name) = (Files::default(), &member.name);
+        let mut hosts = BTreeSet::from_iter(member.hosts.iter().cloned());
+        hosts.extend(LOCAL_NAMES.map(str::to_owned));
+        add(
+            &mut files,
+            "server",
+            &ca,
+            name,
+            Vec::from_iter(hosts),
+            Purpose::Server,
+        )?;
+        add(
+            &mut files,
+            "peer",
+            &peer_ca,
+            name,
+            member.hosts.clone(),
+            Purpose::Member,
+        )?;
+        outputs.push((member_dir(member), files));
+    }
+    for name in &arguments.clients {
+        let mut files = Files::default();
+        add(&mut files, "client", &ca, name, Vec::new(), Purpose::Client)?;
+        outputs.push((client_dir(name), files));
+    }
+    for (dir, files) in outputs {
+        files.write(&dir)?;
+    }
+    Ok(())
+}
+
+fn check_unused(dirs: impl Iterator<Item = PathBuf>, renew: bool) -> Result<()> {
+    let mut seen = BTreeSet::new();
+    for dir in dirs {
+        let shown = dir.display();
+        ensure!(
+            renew || !Path::exists(&dir),
+            "{shown} already exists; add --renew to replace its certificates"
+        );
+        ensure!(
+            seen.insert(dir.clone()),
+            "{shown} is requested twice; use each name once"
+        );
+    }
+    Ok(())
+}
