@@ -32,6 +32,12 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of rounds between two log messages while this member waits for a majority.
 const ROUNDS_PER_LOG: u32 = 25;
 
+/// The member keeps waiting, because the other cluster may be about to stop.
+const OTHER_CLUSTER: &str = "this member has no data, and other members of --initial-cluster belong \
+    to another cluster. Stop this member and delete its data directory. To form a new cluster, give all \
+    members the same --initial-cluster and --initial-cluster-token. To join the running cluster, \
+    remove this member from it, add it again, and start it with --initial-cluster-state=existing";
+
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
     #[error(
@@ -118,6 +124,9 @@ impl Bootstrap {
                     members = members.len(),
                     "waiting for a majority of the initial cluster"
                 );
+                if self.peers.reaches_other_cluster() {
+                    tracing::warn!("{OTHER_CLUSTER}");
+                }
             }
             rounds = rounds.wrapping_add(1);
             sleep(ROUND_PAUSE).await;

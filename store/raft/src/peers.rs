@@ -72,6 +72,11 @@ impl Peers {
         client
     }
 
+    /// Whether a member of another cluster answers at the URL of one of our members.
+    pub fn reaches_other_cluster(&self) -> bool {
+        self.other_clusters.any()
+    }
+
     /// Updates the addresses of the members and drops the clients of removed ones.
     pub fn update(&self, members: &[(u64, Peer)]) {
         // `members` does not contain this member.

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mainstay_transport::{ConnectionLimiter, ListenSocket, RemoteAddress, Slot, Socket, Tls};
+use mainstay_transport::{
+    ConnectionLimiter, HandshakeError, ListenSocket, RemoteAddress, Slot, Socket, Tls,
+};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 
 use super::serve::{PeerServer, serve};
@@ -74,7 +76,11 @@ async fn handle(
         }
         Err(error) => {
             let reason = error.label();
-            tracing::warn!(%from, reason, %error, "TLS handshake with a peer failed");
+            let advice = (error == HandshakeError::WrongName).then_some(
+                "the peer's certificate must have the address in `from`. Add it to the certificate; \
+                 behind NAT or a proxy, set --peer-skip-client-san-verification",
+            );
+            tracing::warn!(%from, reason, %error, advice, "TLS handshake with a peer failed");
         }
     }
 }

@@ -34,6 +34,10 @@ impl OtherClusters {
         self.0.lock().member_count = member_count;
     }
 
+    pub fn any(&self) -> bool {
+        !self.0.lock().members.is_empty()
+    }
+
     /// Records whether another cluster answers for a member. Returns true, once, when that is so for
     /// half of the members: then this member's cluster was replaced. One wrong URL proves nothing.
     fn record(&self, member: u64, is_other_cluster: bool) -> bool {

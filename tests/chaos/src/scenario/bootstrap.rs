@@ -4,6 +4,7 @@ use std::{process::Command, time::Duration};
 
 use anyhow::{Context, bail, ensure};
 use mainstay_harness::command::{self, CommandOutput};
+use mainstay_harness::process::wait_async;
 use mainstay_proto::etcdserverpb as pb;
 use tokio::time::{Instant, sleep};
 
@@ -129,6 +130,10 @@ async fn start_with_different_tokens(options: &Options) -> anyhow::Result<()> {
         let serves = cluster.is_serving(index).await;
         ensure!(!serves, "member {index} serves requests");
     }
+    let advises =
+        |line: &str| line.contains("the same --initial-cluster and --initial-cluster-token");
+    let has_advice = async || Ok(!cluster.members[2].log_lines(advises).is_empty());
+    wait_async("the log says what to do", HEAL_TIMEOUT, sleep, has_advice).await?;
     Ok(())
 }
 
