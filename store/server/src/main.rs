@@ -1,5 +1,9 @@
 //! The `mainstay` binary. It runs a member, or one of the offline commands (`offline.rs`).
 
+// The future of a connection contains types of openraft, hyper and tokio. With some versions of
+// these crates, the proof that it is `Send` is deeper than the default limit (error E0275).
+#![recursion_limit = "256"]
+
 mod apply_observer;
 mod cluster_version;
 mod compactor;

@@ -1,4 +1,5 @@
-//! The threads that run the tasks of a member. ARCHITECTURE.md says what runs on which thread.
+//! The threads that run the tasks of a member. `docs/internals/threads.md` says what runs on which
+//! thread.
 
 use anyhow::{Context as _, Result};
 use mainstay_raft::{Node, Parts, StartError};
