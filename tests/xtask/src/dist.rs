@@ -1,9 +1,10 @@
 //! `cargo xtask dist`: builds and publishes a release.
 //!
-//! `build` compiles the programs for one architecture. `pack` makes images, archives and checksums of everything that
+//! `build` compiles the programs for one architecture. `pack` makes images, archives, Debian packages and checksums of everything that
 //! was built. `push` uploads the images and the chart to a registry. `.github/workflows/release.yml` runs all three.
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -11,6 +12,14 @@ use anyhow::{Context, Result, bail};
 use clap::Subcommand;
 use mainstay_harness::command;
 use xtask::{paths, peers, server, setup, tasks};
+
+use crate::deb;
+
+pub const LOCAL_ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") {
+    "arm64"
+} else {
+    "amd64"
+};
 
 /// OCI architecture, Rust target, and the prefix of Debian's cross compiler.
 const ARCHITECTURES: &[(&str, &str, &str)] = &[
@@ -22,7 +31,7 @@ const ARCHITECTURES: &[(&str, &str, &str)] = &[
 const PROGRAMS: [(&str, &str); 3] = [
     ("mainstay", "mainstay-server"),
     ("mainstay-operator", "mainstay-operator"),
-    ("kubectl-mainstay", "mainstay-operator"),
+    ("kubectl-mainstay", "kubectl-mainstay"),
 ];
 
 /// Programs that are released as images.
@@ -44,11 +53,13 @@ pub enum Task {
         /// Only these programs
         programs: Vec<String>,
     },
-    /// Make images, archives and checksums of everything that was built
+    /// Make images, archives, Debian packages and checksums of everything that was built
     Pack {
         /// The Git tag of the release; the command fails if it does not match the version in Cargo.toml
         tag: Option<String>,
     },
+    /// Compile the server for this machine, and make its archive and its Debian package
+    Server,
     /// Upload the images and the chart
     Push { registry: String },
 }
@@ -63,6 +74,15 @@ pub fn run(task: &Task) -> Result<()> {
             bail!("the tag {tag} does not match the version in Cargo.toml; expected v{VERSION}")
         }
         Task::Pack { .. } => pack(),
+        Task::Server => {
+            build(LOCAL_ARCHITECTURE, &["mainstay".to_owned()])?;
+            let (folder, architecture) = (folder()?, LOCAL_ARCHITECTURE);
+            let program = folder.join(architecture).join("mainstay");
+            let archive = pack_archive(&program, "mainstay", architecture, &folder)?;
+            let package = deb::pack(&program, architecture, &program, &folder)?;
+            println!("{}\n{}", archive.display(), package.display());
+            Ok(())
+        }
         Task::Push { registry } => push(registry),
     }
 }
@@ -74,6 +94,7 @@ fn folder() -> Result<PathBuf> {
 
 /// Compiles the named programs, or all, and copies them to `dist/<architecture>`.
 pub fn build(architecture: &str, names: &[String]) -> Result<()> {
+    setup::check_server_tools()?;
     let row = ARCHITECTURES.iter().find(|row| row.0 == architecture);
     let (_, target, compiler) = row.context("unknown architecture")?;
     tasks::check_names("program", names, &PROGRAMS.map(|(name, _)| name))?;
@@ -143,12 +164,16 @@ fn pack() -> Result<()> {
     }
     for name in ARCHIVES {
         for (architecture, path) in builds_of(name) {
-            let archive = format!("{name}-{VERSION}-linux-{architecture}.tar.gz");
-            let mut command = Command::new("tar");
-            command.arg("-czf").arg(release.join(archive)).arg("-C");
-            command.arg(path.parent().unwrap_or(&folder)).arg(name);
-            tasks::run_command(&mut command)?;
+            pack_archive(&path, name, architecture, &release)?;
         }
+    }
+    let servers = builds_of("mainstay");
+    let local_server = match servers.iter().find(|build| build.0 == LOCAL_ARCHITECTURE) {
+        Some((_, path)) => path.clone(),
+        None => server::dev_build()?,
+    };
+    for (architecture, path) in &servers {
+        deb::pack(path, architecture, &local_server, &release)?;
     }
     let mut helm = helm()?;
     helm.arg("package").arg(paths::checkout()?.join(CHART));
@@ -157,6 +182,24 @@ fn pack() -> Result<()> {
     write_checksums(&release)?;
     println!("{}", release.display());
     Ok(())
+}
+
+/// Writes an archive with one program into `folder`, and returns its path.
+pub fn pack_archive(
+    program: &Path,
+    name: &str,
+    architecture: &str,
+    folder: &Path,
+) -> Result<PathBuf> {
+    // A file loses its mode when a workflow passes it from one job to the next.
+    fs::set_permissions(program, Permissions::from_mode(0o755))?;
+    let archive = folder.join(format!("{name}-{VERSION}-linux-{architecture}.tar.gz"));
+    let mut tar = Command::new("tar");
+    tar.args(["--owner=0", "--group=0", "-czf"])
+        .arg(&archive)
+        .arg("-C");
+    tasks::run_command(tar.arg(program.parent().unwrap_or(folder)).arg(name))?;
+    Ok(archive)
 }
 
 /// Writes the dependencies of the server and the operator in the CycloneDX format.
