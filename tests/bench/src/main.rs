@@ -10,6 +10,7 @@
 //! `library.rs` for `cargo xtask bench client`, which measures our client library.
 
 mod certificates;
+mod chart;
 mod client;
 mod goals;
 mod library;
@@ -20,6 +21,7 @@ mod rounds;
 mod threads;
 mod workloads;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Result, ensure};
@@ -44,6 +46,12 @@ struct Options {
     /// Factor for the number of requests; less than 1 gives quick, less exact results
     #[arg(long, global = true, default_value_t = 1.0)]
     scale: f64,
+    /// Compare with this build of Mainstay instead of etcd, to see the effect of a change
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "chart")]
+    against: Option<PathBuf>,
+    /// Draw the main results into this SVG file
+    #[arg(long, value_name = "FILE")]
+    chart: Option<PathBuf>,
     /// List the workloads
     #[arg(long, global = true)]
     list: bool,
@@ -102,13 +110,23 @@ fn run(options: Options) -> Result<()> {
         workloads,
         rounds: options.rounds,
         scale: options.scale,
+        reference: options.against.clone(),
     };
     let report = match options.command {
         Some(Command::Client) => return library::run(options.rounds),
         Some(Command::Threads) => threads::table(&plan.measure()?, plan.scale),
         Some(Command::Goals) => goals::run(&plan, options.is_selected(goals::heartbeats::ROW))?,
-        None => report::table(&plan.measure()?, plan.scale),
+        None => {
+            let rounds = plan.measure()?;
+            if let Some(file) = &options.chart {
+                std::fs::write(file, chart::draw(&rounds))?;
+            }
+            report::table(&rounds, plan.scale)
+        }
     };
-    println!("\n{report}");
+    match &options.against {
+        Some(_) => println!("\n{}", report.replace("etcd 3.7.1", "reference")),
+        None => println!("\n{report}"),
+    }
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! Runs workloads against etcd and Mainstay, round after round.
 
+use std::path::PathBuf;
+
 use anyhow::Result;
 use xtask::paths;
 
@@ -14,17 +16,19 @@ pub struct Plan {
     pub rounds: u32,
     /// The factor for the number of requests.
     pub scale: f64,
+    /// A server that takes the place of etcd.
+    pub reference: Option<PathBuf>,
 }
 
 impl Plan {
     /// Returns the readings of each round. In each element, etcd comes first.
     pub fn measure(&self) -> Result<Vec<[Readings; 2]>> {
         let peers = paths::peers()?;
-        let etcd = Product {
-            name: "etcd",
-            program: peers.join("etcd"),
+        let (name, program) = match &self.reference {
+            Some(program) => ("reference", program.clone()),
+            None => ("etcd", peers.join("etcd")),
         };
-        let products = [etcd, Product::mainstay()?];
+        let products = [Product { name, program }, Product::mainstay()?];
         let mut rounds = Vec::new();
         for round in 0..self.rounds {
             let mut readings = [Readings::default(), Readings::default()];
