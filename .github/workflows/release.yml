@@ -5,7 +5,7 @@
 #   the variable REGISTRY, such as registry.example.com/team
 #   the secrets REGISTRY_USER and REGISTRY_PASSWORD
 #
-# The steps use `cargo xtask dist`. docs/releasing.md explains them, and how to run them by hand.
+# The steps use `cargo xtask dist`. docs/development/releasing.md explains them, and how to run them by hand.
 name: release
 
 on:
@@ -28,6 +28,14 @@ jobs:
             echo "::error::set the variable REGISTRY in the settings of this repository"
             exit 1
           fi
+
+  test:
+    needs: settings
+    uses: ./.github/workflows/test.yml
+    permissions:
+      contents: read
+    with:
+      command: cargo xtask test
 
   build:
     needs: settings
@@ -61,7 +69,7 @@ jobs:
           if-no-files-found: error
 
   publish:
-    needs: build
+    needs: [test, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:

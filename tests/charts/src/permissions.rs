@@ -1,4 +1,4 @@
-//! The operator's permissions: the chart's Roles must match the tables of `operator/RBAC.md`.
+//! The operator's permissions: the chart's Roles must match the tables of `docs/reference/rbac.md`.
 
 use std::collections::BTreeSet;
 
@@ -20,10 +20,10 @@ struct Row {
     verbs: Vec<String>,
 }
 
-/// Reads the rows of the three tables in `operator/RBAC.md`. See [`tables`].
+/// Reads the rows of the three tables in `docs/reference/rbac.md`. See [`tables`].
 fn read_rows() -> Result<[Vec<Row>; 3]> {
     let mut tables: Vec<Vec<Row>> = Vec::new();
-    for line in paths::read("operator/RBAC.md")?.lines() {
+    for line in paths::read("docs/reference/rbac.md")?.lines() {
         if line.starts_with("| group ") {
             tables.push(Vec::new());
         }
@@ -48,10 +48,10 @@ fn read_rows() -> Result<[Vec<Row>; 3]> {
     }
     let count = tables.len();
     let tables: Option<[Vec<Row>; 3]> = tables.try_into().ok();
-    tables.with_context(|| format!("operator/RBAC.md has {count} tables, expected 3"))
+    tables.with_context(|| format!("docs/reference/rbac.md has {count} tables, expected 3"))
 }
 
-/// The permissions in the tables of `operator/RBAC.md`:
+/// The permissions in the tables of `docs/reference/rbac.md`:
 ///
 /// 1. needed in every namespace with clusters
 /// 2. needed in addition if cert-manager issues certificates
@@ -70,7 +70,7 @@ pub fn tables() -> Result<[Permissions; 3]> {
 pub fn templates() -> Result<String> {
     let [namespaced, cert_manager, clusterwide] = read_rows()?;
     let mut text = String::from(
-        "{{- /* Written by `cargo xtask charts render` from operator/RBAC.md, which explains each rule. */ -}}\n",
+        "{{- /* Written by `cargo xtask charts render` from docs/reference/rbac.md, which explains each rule. */ -}}\n",
     );
     let rule = |row: &Row| {
         let verbs = row.verbs.join(", ");
@@ -150,7 +150,7 @@ fn expect_permissions(objects: &[Value], id: &str, wanted: &Permissions) -> Resu
     let missing: Vec<_> = wanted.difference(&granted).collect();
     if !extra.is_empty() || !missing.is_empty() {
         bail!(
-            "{id} differs from operator/RBAC.md: only in the chart {extra:?}, only in RBAC.md {missing:?}"
+            "{id} differs from docs/reference/rbac.md: only in the chart {extra:?}, only in rbac.md {missing:?}"
         );
     }
     Ok(())

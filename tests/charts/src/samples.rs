@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
-use mainstay_harness::command;
+use mainstay_harness::{command, manual};
 use serde_json::{Value, json};
 use xtask::paths;
 
@@ -75,6 +75,25 @@ pub fn check(server: &Kubernetes) -> Result<()> {
     }
     if file_count < 6 {
         bail!("found only {file_count} samples");
+    }
+    Ok(())
+}
+
+/// The API server accepts every complete example in the manual.
+pub fn check_manual(server: &Kubernetes) -> Result<()> {
+    let mut count = 0;
+    for entry in std::fs::read_dir(paths::checkout()?.join("docs/kubernetes"))? {
+        let path = entry?.path();
+        for block in manual::blocks(&std::fs::read_to_string(&path)?, "yaml") {
+            if block.contains("apiVersion: mainstay.dev/") {
+                let result = server.validate(SAMPLES, &manifest::objects(&block)?);
+                result.with_context(|| path.display().to_string())?;
+                count += 1;
+            }
+        }
+    }
+    if count < 5 {
+        bail!("found only {count} examples");
     }
     Ok(())
 }

@@ -75,7 +75,7 @@ fn check_answers(server: &Kubernetes, reviews: &[(Value, bool)]) -> Result<()> {
     Ok(())
 }
 
-/// The account has all permissions of `operator/RBAC.md` in every namespace, and none of [`DENIED`].
+/// The account has all permissions of `docs/reference/rbac.md` in every namespace, and none of [`DENIED`].
 pub fn check_all_namespaces(server: &Kubernetes) -> Result<()> {
     samples::create_namespace(server)?;
     let [namespaced, _, clusterwide] = permissions::tables()?;

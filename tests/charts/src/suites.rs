@@ -123,6 +123,7 @@ const API_SERVER: &[(&str, Step)] = &[
         install::check_all_value_sets,
     ),
     ("samples", samples::check),
+    ("examples-in-the-manual", samples::check_manual),
     ("invalid-resources-rejected", validation::check_creations),
     ("invalid-changes-rejected", validation::check_changes),
     ("kubectl-get-scale-explain", samples::check_kubectl_commands),

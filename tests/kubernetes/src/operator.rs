@@ -52,7 +52,7 @@ pub struct Programs {
 pub enum TestScope {
     /// A few operations on a special platform, such as OpenShift or a network with only IPv6.
     Platform(Platform),
-    /// The basic operations of clusters: create, scale, replace a failed leader, update, delete. Every change of
+    /// The basic operations of clusters: create, scale, replace a failed leader, update, recover, restore, delete. Every change of
     /// the project must pass these tests, and `cargo xtask test` runs them.
     Core,
     /// The sample for cert-manager, with the controllers of cert-manager.
@@ -75,7 +75,10 @@ pub fn run(options: &Options, programs: &Programs, scope: TestScope) -> Result<b
     } else {
         image::program("mainstay", NEXT_VERSION, &programs.server)?
     };
-    let mut images = vec![next_image.write_temporary()?];
+    let mut images = vec![
+        next_image.write_temporary()?,
+        scenarios::manual::write_archive()?,
+    ];
     if scope >= TestScope::Backups {
         images.push(s3::write_archive(&programs.s3_server)?);
     }
@@ -166,5 +169,9 @@ fn run_with_cluster(
     }
     if scope >= TestScope::Backups {
         backups::run(tally, cluster, node.folder.volumes());
+    } else if scope == TestScope::Core {
+        tally.case("a backup is restored", || {
+            backups::restore_once(cluster, node.folder.volumes())
+        });
     }
 }

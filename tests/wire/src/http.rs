@@ -1,4 +1,5 @@
 mod metrics;
+mod metrics_page;
 mod roles;
 
 use std::collections::BTreeSet;
@@ -100,6 +101,7 @@ pub fn cases(_flags: &Flags) -> Vec<Case> {
         case("metrics of the mixin", mixin_metrics),
         case("compression of metrics", metrics::compression),
         case("metric names", metrics::names),
+        case("reference of metrics", metrics_page::check),
         case("without quorum", no_quorum),
         case("role changes", roles::run),
     ]

@@ -31,6 +31,7 @@ pub mod installations;
 pub mod json;
 pub mod known_state;
 pub mod lock;
+pub mod manual;
 pub mod member;
 pub mod name_server;
 pub mod network;
@@ -130,6 +131,11 @@ pub const SUITES: &[Suite] = &[
         name: "snapshot",
         about: "backups of each server restored by the other, import of a stopped etcd, damaged files",
         cases: snapshot::cases,
+    },
+    Suite {
+        name: "manual",
+        about: "the commands of the manual: three members with TLS, upgrade, restore, migration",
+        cases: manual::cases,
     },
     Suite {
         name: "tls",

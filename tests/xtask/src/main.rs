@@ -1,17 +1,20 @@
 //! `cargo xtask`: the entry point for all development tasks of this repository.
 //!
 //! Each task is one module. This crate must compile fast, because every task waits for it, so it must
-//! not depend on a crate of `store/`. Read next: `src/suites.rs`, which lists what a change must
+//! not depend on a crate of `store/`. Read next: `src/suites/table.rs`, which lists what a change must
 //! pass, and `src/up.rs`, which starts a local cluster.
 
 mod bench;
 mod charts;
 mod crds;
+mod deb;
 mod demo;
 mod dist;
 mod fuzz;
 mod image;
+mod installed;
 mod kube;
+mod old_programs;
 mod status;
 mod steps;
 mod suites;
@@ -24,6 +27,8 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use xtask::{clients, peers, server, setup};
+
+use crate::suites::Tier;
 
 /// Development tasks of this repository
 #[derive(Parser)]
@@ -42,8 +47,13 @@ enum Task {
         #[arg(long, default_value_t = 3)]
         workers: usize,
     },
+    /// Check the format, and run the lints and the unit tests; needs neither Go nor root
+    Check,
     /// Run all checks that a change must pass
     Test {
+        /// Run every suite, in its long form; takes hours
+        #[arg(long)]
+        all: bool,
         /// Run only these suites
         #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
         only: Vec<String>,
@@ -69,6 +79,10 @@ enum Task {
     /// Make a release
     #[command(subcommand)]
     Dist(dist::Task),
+    /// Install the server from an archive and a Debian package, and try it
+    Installed(installed::Options),
+    /// Compile the programs of earlier releases against the client library
+    OldPrograms,
     /// Install the client programs of tests/wire/clients
     Clients(ProgramOptions),
     /// Build the server and print its path
@@ -130,7 +144,11 @@ fn run(task: Task) -> anyhow::Result<()> {
     match task {
         Task::Up(options) => up::run(&options),
         Task::Demo { workers } => demo::run(workers),
-        Task::Test { only } => test::run(&only),
+        Task::Check => test::run(Tier::Check, &[]),
+        Task::Test { all: true, only } => test::run(Tier::All, &only),
+        Task::Test { only, .. } => test::run(Tier::Test, &only),
+        Task::Installed(options) => installed::run(&options),
+        Task::OldPrograms => old_programs::run(),
         Task::Bench(arguments) => bench::run(&arguments.arguments),
         Task::Fuzz(options) => fuzz::run(&options),
         Task::Peers(options) => options.build(peers::ensure),

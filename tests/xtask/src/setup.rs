@@ -57,13 +57,17 @@ const SERVER_TOOLS: &[Tool] = &[
     Tool::new("make", "make", || runs("make --version")),
 ];
 
-/// More tools, to build and run the tests.
-const TEST_TOOLS: &[Tool] = &[
+/// More tools, for the tests of single crates.
+const UNIT_TEST_TOOLS: &[Tool] = &[
     Tool::new("git", "git", || runs("git --version")),
     Tool::new("openssl", "openssl", || runs("openssl version")),
+    Tool::new("protoc", "protobuf-compiler", has_protoc),
+];
+
+/// More tools, for the other suites.
+const TEST_TOOLS: &[Tool] = &[
     Tool::new("mkfs.ext4", "e2fsprogs", has_mkfs),
     Tool::new("ip", "iproute2", || !is_root() || runs("ip -V")),
-    Tool::new("protoc", "protobuf-compiler", has_protoc),
     Tool::new("lua5.1", "lua5.1", || runs("lua5.1 -v")),
 ];
 
@@ -72,10 +76,21 @@ pub fn check_server_tools() -> Result<()> {
     install_missing(SERVER_TOOLS.iter().collect())
 }
 
+/// Checks the tools for the tests of single crates; see [`install_missing`].
+pub fn check_unit_test_tools() -> Result<()> {
+    install_missing(SERVER_TOOLS.iter().chain(UNIT_TEST_TOOLS).collect())
+}
+
 /// Checks all tools; see [`install_missing`].
 pub fn check_tools() -> Result<()> {
     check_go()?;
-    install_missing(SERVER_TOOLS.iter().chain(TEST_TOOLS).collect())
+    install_missing(
+        SERVER_TOOLS
+            .iter()
+            .chain(UNIT_TEST_TOOLS)
+            .chain(TEST_TOOLS)
+            .collect(),
+    )
 }
 
 /// Checks that Go is installed. [`install_missing`] cannot install it, because the package of Debian 12 is too old.

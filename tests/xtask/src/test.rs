@@ -1,4 +1,4 @@
-//! `cargo xtask test`: runs the suites of `suites.rs`, each within its time limit.
+//! `cargo xtask check` and `cargo xtask test`: run the suites of `suites.rs`, each within its time limit.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
@@ -9,7 +9,7 @@ use mainstay_harness::interrupt;
 use xtask::{clients, peers, setup, tasks};
 
 use crate::steps::{self, ExternalPrograms};
-use crate::suites::{BUILDS, PROGRAMS, SUITES, Suite, WithoutRoot};
+use crate::suites::{BUILDS, PROGRAMS, SUITES, Suite, Tier, WithoutRoot};
 
 /// How many suites run in parallel. Suites mostly wait for servers, so three suites use only about half
 /// of the CPU time of a machine with two cores.
@@ -25,15 +25,20 @@ enum Outcome {
 
 /// The result of one suite, a row of the table at the end.
 struct SuiteResult {
-    suite: &'static Suite,
+    suite: Suite,
     outcome: Outcome,
     took: Duration,
 }
 
-pub fn run(only: &[String]) -> Result<()> {
-    let chosen = choose(only)?;
+pub fn run(tier: Tier, only: &[String]) -> Result<()> {
+    let chosen = choose(tier, only)?;
     interrupt::listen()?;
-    setup::check_tools()?;
+    let needs_external = chosen.iter().any(|suite| suite.needs_external);
+    if needs_external {
+        setup::check_tools()?;
+    } else {
+        setup::check_unit_test_tools()?;
+    }
     let needs_clients = chosen.iter().any(|suite| suite.needs_clients);
     if needs_clients {
         clients::check_tools()?;
@@ -42,7 +47,6 @@ pub fn run(only: &[String]) -> Result<()> {
     for suite in chosen.iter().filter(|suite| !is_skipped(suite)) {
         peers.extend(suite.more_peers);
     }
-    let needs_external = chosen.iter().any(|suite| suite.needs_external);
     let needs_cargo_deny = chosen.iter().any(|suite| suite.runs_cargo_deny());
     let mut build_thread =
         needs_external.then(|| build_external(peers, needs_clients, needs_cargo_deny));
@@ -76,14 +80,14 @@ pub fn run(only: &[String]) -> Result<()> {
 
 /// Runs suites in their order, at most [`PARALLEL_SUITES`] at the same time.
 fn run_in_parallel(
-    suites: &[&'static Suite],
+    suites: &[Suite],
     external: Option<&ExternalPrograms>,
 ) -> Result<Vec<SuiteResult>> {
     let next_index = AtomicUsize::new(0);
     let worker = || -> Result<Vec<SuiteResult>> {
         let mut results = Vec::new();
         while let Some(suite) = suites.get(next_index.fetch_add(1, Ordering::Relaxed)) {
-            results.push(run_one(suite, external)?);
+            results.push(run_one(*suite, external)?);
         }
         Ok(results)
     };
@@ -106,11 +110,11 @@ fn is_skipped(suite: &Suite) -> bool {
     suite.without_root == WithoutRoot::Skipped && !setup::is_root()
 }
 
-fn run_one(suite: &'static Suite, external: Option<&ExternalPrograms>) -> Result<SuiteResult> {
+fn run_one(suite: Suite, external: Option<&ExternalPrograms>) -> Result<SuiteResult> {
     let begin = Instant::now();
-    let outcome = if is_skipped(suite) {
+    let outcome = if is_skipped(&suite) {
         Outcome::Skipped
-    } else if steps::run(suite, external)? {
+    } else if steps::run(&suite, external)? {
         Outcome::Passed
     } else {
         Outcome::Failed
@@ -122,16 +126,27 @@ fn run_one(suite: &'static Suite, external: Option<&ExternalPrograms>) -> Result
     })
 }
 
-/// Returns the suites in `only`. If `only` is empty, returns all suites that every change must pass. If a suite in
+/// Returns the suites in `only`. If `only` is empty, returns all suites of the tier. If a suite in
 /// `only` runs programs of the workspace, the result also has the suite that builds them. So no old programs are tested.
-fn choose(only: &[String]) -> Result<Vec<&'static Suite>> {
+fn choose(tier: Tier, only: &[String]) -> Result<Vec<Suite>> {
+    let form = |suite: &Suite| {
+        if tier == Tier::All {
+            suite.long_form()
+        } else {
+            *suite
+        }
+    };
     if only.is_empty() {
-        return Ok(SUITES.iter().filter(|suite| !suite.by_name_only).collect());
+        return Ok(SUITES
+            .iter()
+            .filter(|suite| suite.tier <= tier)
+            .map(form)
+            .collect());
     }
     let names: Vec<&str> = SUITES.iter().map(|suite| suite.name).collect();
     tasks::check_names("suite", only, &names)?;
-    let find = |name: &str| SUITES.iter().find(|suite| suite.name == name);
-    let mut chosen: Vec<&'static Suite> = only.iter().filter_map(|name| find(name)).collect();
+    let find = |name: &str| SUITES.iter().find(|suite| suite.name == name).map(form);
+    let mut chosen: Vec<Suite> = only.iter().filter_map(|name| find(name)).collect();
     let first = chosen.iter().position(|suite| suite.runs_programs());
     if let (Some(first), Some(programs)) = (first, find(PROGRAMS))
         && chosen.iter().all(|suite| suite.name != PROGRAMS)
@@ -223,10 +238,27 @@ mod tests {
             ("programs,diff", "programs,diff"),
         ] {
             let only: Vec<String> = only.split(',').map(str::to_owned).collect();
-            let chosen = choose(&only).unwrap();
+            let chosen = choose(Tier::Test, &only).unwrap();
             let names: Vec<&str> = chosen.iter().map(|suite| suite.name).collect();
             assert_eq!(names.join(","), expected);
         }
+    }
+
+    #[test]
+    fn check_needs_neither_peers_nor_root() {
+        for suite in choose(Tier::Check, &[]).unwrap() {
+            assert!(!suite.needs_external && suite.without_root == WithoutRoot::Complete);
+        }
+    }
+
+    #[test]
+    fn all_runs_the_long_forms() {
+        let steps = |tier| {
+            let half = choose(tier, &["half".to_owned()]).unwrap().pop().unwrap();
+            half.steps().collect::<String>()
+        };
+        assert!(steps(Tier::Test).contains("--seeds 4 "));
+        assert!(steps(Tier::All).contains("--seeds 200 "));
     }
 
     #[test]

@@ -62,6 +62,21 @@ pub fn run(tally: &mut Tally, cluster: &Cluster, volumes: PathBuf) {
     });
 }
 
+/// The short form of [`run`]: one backup to a volume, and a cluster that restores it.
+pub fn restore_once(cluster: &Cluster, volumes: PathBuf) -> Result<()> {
+    content::fill(cluster)?;
+    cluster.kubectl.apply(&[s3::claim(CLAIM)])?;
+    restore_from_volume(&BackupTest {
+        cluster: cluster.clone(),
+        content: Content::read(cluster)?,
+        volumes,
+    })?;
+    cluster.kubectl.run("delete mbk --all --timeout=120s")?;
+    cluster
+        .kubectl
+        .run(&format!("delete pvc {CLAIM} --timeout=60s"))
+}
+
 const CASES: &[(&str, Case<BackupTest>)] = &[
     ("a cluster waits for its backup", restore_from_volume),
     ("a volume grows for a restore", restore_on_small_volume),

@@ -8,6 +8,7 @@ mod cert_manager;
 mod certificates;
 mod deletion;
 mod foreign_objects;
+pub mod manual;
 mod many_clusters;
 mod members;
 mod misconfigurations;
@@ -52,6 +53,9 @@ const SCALE_TO_ONE: &str = "scale 3 to 1";
 pub fn run_core(tally: &mut Tally, cluster: &Cluster, scope: TestScope) -> Option<()> {
     let load = create_with_load(tally, cluster)?;
     run_under_load(tally, cluster, scope, load);
+    tally.case("quorum lost because volumes are lost", || {
+        quorum::lose_volumes(cluster)
+    });
     tally.cases(&cluster.kubectl, CORE_CASES);
     Some(())
 }
@@ -156,12 +160,13 @@ pub fn run_on_separate_clusters(
 
 const CORE_CASES: &[(&str, Case<Kubectl>)] = &[
     ("foreign objects stay unchanged", foreign_objects::check),
-    ("a version is rejected", foreign_objects::reject_version),
     ("a full volume grows", volumes::fill_volume),
     ("a tenant is isolated", tenant::check_isolation),
     ("volumes are adopted", deletion::adopt_volumes),
-    ("a backup runs with a taint and a quota", backup_pods::check),
-    ("hibernation raises no alert", alerts::hibernate),
+    (
+        "an application connects as in the manual",
+        manual::connect_application,
+    ),
 ];
 
 const CASES: &[(&str, Case<Cluster>)] = &[
@@ -174,10 +179,12 @@ const CASES: &[(&str, Case<Cluster>)] = &[
     ("invalid changes are rejected", check_invalid_changes),
     ("an image is missing", members::update_to_missing_image),
     ("quorum lost because pods are down", quorum::lose_pods),
-    ("quorum lost because volumes are lost", quorum::lose_volumes),
 ];
 
 const CASES_ON_SEPARATE_CLUSTERS: &[(&str, Case<Kubectl>)] = &[
+    ("a version is rejected", foreign_objects::reject_version),
+    ("a backup runs with a taint and a quota", backup_pods::check),
+    ("hibernation raises no alert", alerts::hibernate),
     ("misconfigurations are corrected", correct_misconfigurations),
     ("certificates that the user provides", check_user_secrets),
     ("the storage quota is exceeded", exceed_quota),

@@ -1,5 +1,6 @@
 //! Tries every flag of etcd with several values. The subject must accept and refuse the same values as etcd.
-//! The intentional differences are in [`DIFFERENCES`] and in the table of `store/api/README.md`.
+//! The intentional differences are in [`DIFFERENCES`] and in
+//! `docs/reference/differences-from-etcd.md`.
 
 use anyhow::{Result, ensure};
 use futures::stream::{self, StreamExt};

@@ -192,7 +192,7 @@ async fn timeout(gateways: &Gateways) -> Result<()> {
 }
 
 /// Mainstay returns an error for invalid requests. etcd returns nothing, or ends the stream without
-/// an error; see the table of differences in `store/api/README.md`.
+/// an error; see `docs/reference/differences-from-etcd.md`.
 async fn invalid(gateways: &Gateways) -> Result<()> {
     let [etcd, subject] = &gateways.sides;
     for (path, text, status) in [

@@ -16,7 +16,8 @@ use super::{
 
 const MIB: u64 = 1 << 20;
 
-/// How much memory all unauthenticated clients together may cost a member (SECURITY.md).
+/// How much memory all unauthenticated clients together may cost a member
+/// (docs/reference/limits.md).
 const UNAUTHENTICATED_BUDGET: u64 = 256 * MIB;
 
 /// RocksDB's block cache (64 MiB) and memtables (4 of 32 MiB). They are empty when a member starts, and the data of

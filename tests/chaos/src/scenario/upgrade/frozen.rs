@@ -1,5 +1,6 @@
 //! Opens the data directories in `tests/chaos/data`, which earlier releases have written. The
-//! server must report the same content as the release did. `docs/releasing.md` says how to add one.
+//! server must report the same content as the release did. To add one, see
+//! `docs/development/releasing.md`.
 
 use std::{env, fs, path::Path, process::Command, time::Duration};
 

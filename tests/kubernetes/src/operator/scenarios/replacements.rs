@@ -4,8 +4,8 @@
 use anyhow::Result;
 use mainstay_harness::process::wait_until;
 use mainstay_operator_member::UNHEALTHY_CLUSTER;
-use mainstay_operator_member::pb::alarm_request::AlarmAction;
-use mainstay_operator_member::pb::{AlarmRequest, AlarmType};
+use mainstay_proto::etcdserverpb::alarm_request::AlarmAction;
+use mainstay_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use serde_json::json;
 
 use super::members::replace_follower;

@@ -184,7 +184,8 @@ fn read_objects(kubectl: &Kubectl) -> Result<Vec<Value>> {
 }
 
 /// A Role and a RoleBinding for the tenant. Like the chart's role for editors, the Role does not allow changes of the
-/// status: see `SECURITY.md`. Unlike the chart's role, this Role allows the tenant to create MainstayUsers.
+/// status: see `docs/security.md`. Unlike the chart's role, this Role allows the tenant to create
+/// MainstayUsers.
 fn permissions() -> [Value; 2] {
     let resources = json!([
         "mainstayclusters",

@@ -1,0 +1,54 @@
+//! The complete example of the manual's page "Connect an application", with its own files and commands.
+
+use std::process::Command;
+use std::{env, fs};
+
+use anyhow::{Context, Result, bail, ensure};
+use mainstay_harness::{command, manual};
+use tempfile::TempPath;
+use xtask::paths;
+
+use crate::image;
+use crate::kubectl::Kubectl;
+use crate::objects::restricted_namespace;
+use crate::operator::cluster::Cluster;
+
+const NAMESPACE: &str = "manual";
+
+/// Writes the archive of an image with etcdctl.
+pub fn write_archive() -> Result<TempPath> {
+    image::program("etcdctl", "1", &paths::peer("etcdctl")?)?.write_temporary()
+}
+
+pub fn connect_application(kubectl: &Kubectl) -> Result<()> {
+    let page = paths::read("docs/kubernetes/connect.md")?;
+    let (files, commands) = (manual::blocks(&page, "yaml"), manual::blocks(&page, "sh"));
+    let ([cluster, job, ..], [create, connect, ..]) = (&files[..], &commands[..]) else {
+        bail!("the page has no complete example");
+    };
+    let folder = tempfile::tempdir()?;
+    fs::write(folder.path().join("db.yaml"), cluster)?;
+    let job = job.replace("REGISTRY/etcd:v3.7.1", "docker.io/library/etcdctl:1");
+    fs::write(folder.path().join("shop.yaml"), job)?;
+    kubectl.apply(&[restricted_namespace(NAMESPACE)])?;
+
+    let programs = kubectl.program.parent().context("kubectl has no folder")?;
+    let mut bash = Command::new("bash");
+    let in_namespace = format!("kubectl() {{ command kubectl --namespace={NAMESPACE} \"$@\"; }}");
+    bash.args(["-euc", &format!("{in_namespace}\n{create}{connect}")])
+        .env("KUBECONFIG", &kubectl.kubeconfig)
+        .env(
+            "PATH",
+            format!("{}:{}", programs.display(), env::var("PATH")?),
+        );
+    let output = command::output(bash.current_dir(folder.path()))?;
+    ensure!(output.trim_end().ends_with("\nOK"), "{output}");
+
+    let cluster = Cluster::in_namespace(kubectl, NAMESPACE, "db");
+    cluster
+        .kubectl
+        .run("delete mainstayuser,mainstayrole,job --all --timeout=60s")?;
+    cluster
+        .kubectl
+        .run("delete mainstaycluster db --timeout=120s")
+}

@@ -1,0 +1,101 @@
+//! Runs the commands of the manual's pages, as they are written there, on three simulated machines.
+
+mod machines;
+
+use anyhow::{Result, ensure};
+use mainstay_harness::manual::blocks;
+use xtask::{paths, release};
+
+use crate::case::{Case, case};
+use crate::options::{Flags, Options};
+use machines::Machines;
+
+pub fn cases(_flags: &Flags) -> Vec<Case> {
+    vec![
+        case("three members with TLS, an upgrade, a restore", operate),
+        case("a migration from etcd, and back", migrate),
+    ]
+}
+
+/// The shell blocks of a page. Fails if it has another number, so that no new block goes untested.
+fn page<const COUNT: usize>(name: &str) -> Result<[String; COUNT]> {
+    let found = blocks(&paths::read(&format!("docs/{name}.md"))?, "sh");
+    let count = found.len();
+    let found = found.try_into();
+    found.map_err(|_| anyhow::anyhow!("{name}.md has {count} shell blocks; this test runs {COUNT}"))
+}
+
+async fn operate(options: &Options) -> Result<()> {
+    let machines = Machines::new(options, "https", &release::previous_server()?)?;
+    let [certs, copy, configure, start, connect, users] = page("standalone")?;
+    machines.run(0, &certs).await?;
+    machines
+        .run_on_all(&[copy, configure, start].concat())
+        .await?;
+    // The first lines of this block export the credentials.
+    let exports: Vec<&str> = connect
+        .lines()
+        .filter(|line| line.starts_with("export "))
+        .collect();
+    let as_root = |block: &str| format!("{}\n{block}", exports.join("\n"));
+    machines
+        .run(0, &[connect.as_str(), &users].concat())
+        .await?;
+    let greeting = as_root("etcdctl get greeting --print-value-only");
+    ensure!(machines.run(0, &greeting).await? == "hello\n");
+
+    let [prepare, replace, wait, go_back] = page("upgrade")?;
+    machines.run(0, &as_root(&prepare)).await?;
+    let upgrade = as_root(&[replace, wait].concat());
+    for script in [&upgrade, &as_root(&go_back), &upgrade] {
+        machines.run_on_all(script).await?;
+        ensure!(machines.run(0, &greeting).await? == "hello\n");
+    }
+
+    let [save, stop, restore, start, check, save_stopped] = page("backup-restore")?;
+    machines.run(0, &as_root(&save)).await?;
+    machines
+        .run(0, &as_root("etcdctl put greeting lost"))
+        .await?;
+    machines.run_on_all(&stop).await?;
+    machines.run_on_all(&[restore, start].concat()).await?;
+    machines.run(0, &as_root(&check)).await?;
+    ensure!(machines.run(0, &greeting).await? == "hello\n");
+    machines
+        .run(0, &format!("systemctl stop mainstay\n{save_stopped}"))
+        .await?;
+    Ok(())
+}
+
+async fn migrate(options: &Options) -> Result<()> {
+    let machines = Machines::new(options, "http", options.subject())?;
+    let [save, stop_etcd, start, check, go_back] = page("migrate-from-etcd")?;
+    let wait = "until etcdctl endpoint health --cluster; do sleep 1; done >&2\n";
+    machines
+        .run_on_all("systemctl start --no-block etcd")
+        .await?;
+    machines
+        .run(0, &format!("{wait}etcdctl put greeting hello"))
+        .await?;
+    let before = machines.run(0, &save).await?;
+    machines.run_on_all(&stop_etcd).await?;
+    // The page runs the member in the foreground.
+    let in_background = format!("{} >>\"$MACHINE/log\" 2>&1 &\n", start.trim_end());
+    machines
+        .run_on_all(&format!("{in_background}echo $! >\"$MACHINE/pid\""))
+        .await?;
+    let after = machines.run(0, &check).await?;
+    // A line of `hashkv` has the endpoint, the hash and the revision.
+    let hashes = Vec::from_iter(
+        before
+            .lines()
+            .filter(|line| line.starts_with("http") && line.contains(", ")),
+    );
+    let are_equal = hashes.len() == 3 && hashes.iter().all(|line| after.contains(line));
+    ensure!(are_equal, "the hashes differ:\n{before}\n{after}");
+    machines.run_on_all("systemctl stop mainstay").await?;
+    machines.run_on_all(&go_back).await?;
+    let greeting = format!("{wait}etcdctl get greeting --print-value-only");
+    ensure!(machines.run(0, &greeting).await? == "hello\n");
+    Ok(())
+}
