@@ -7,8 +7,8 @@ nameOverride: ""
 
 # Image of the operator.
 image:
-  # Repository without a tag. Required: Mainstay publishes no images. The chart's README explains how to build and push
-  # them.
+  # Repository without a tag. Required: Mainstay publishes no images. docs/kubernetes/install.md explains how to build
+  # and push them.
   repository: ""
   # Tag. Default: the appVersion of the chart.
   tag: ""
@@ -60,7 +60,7 @@ serviceAccount:
 
 # Permissions of the operator and of users.
 rbac:
-  # Whether the chart creates roles and bindings. Otherwise you must grant the permissions in operator/RBAC.md.
+  # Whether the chart creates roles and bindings. Otherwise you must grant the permissions in docs/reference/rbac.md.
   create: true
   # Whether the operator may read nodes, volumes and storage classes. This needs a ClusterRole, even with
   # watchNamespaces. Without it the operator cannot detect lost nodes, and gives no reason for pending volumes.

@@ -1,4 +1,4 @@
-{{- /* Written by `cargo xtask charts render` from operator/RBAC.md, which explains each rule. */ -}}
+{{- /* Written by `cargo xtask charts render` from docs/reference/rbac.md, which explains each rule. */ -}}
 
 {{- define "operator.rules" -}}
 - apiGroups: [mainstay.dev]

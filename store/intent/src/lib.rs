@@ -6,7 +6,7 @@
 //!
 //! The operator writes the file and the member reads it, both with [`Intent`]. Operator and member may have different
 //! versions, and a member refuses fields that it does not know. So the operator leaves out every field that has no value.
-//! `store/server/README.md` explains the fields.
+//! `docs/reference/intent-file.md` explains the fields.
 
 mod decision;
 pub mod reason;
