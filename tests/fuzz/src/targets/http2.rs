@@ -99,10 +99,12 @@ fn pass(bytes: &[u8], (piece, buffer): (usize, usize)) -> Option<Vec<u8>> {
 /// socket may join DATA frames of one stream, so this function joins them all.
 fn content(bytes: &[u8]) -> Vec<Vec<u8>> {
     const END_STREAM_OR_PADDED: u8 = 0x9;
-    let Some(mut rest) = bytes.strip_prefix(&START[..PREFACE_BYTES]) else {
+    // The socket knows HTTP/2 by these three bytes. hyper checks the rest of the preface.
+    let split = bytes.split_at_checked(PREFACE_BYTES);
+    let Some((preface, mut rest)) = split.filter(|_| bytes.starts_with(b"PRI")) else {
         return vec![bytes.to_vec()];
     };
-    let (mut frames, mut open) = (Vec::<Vec<u8>>::new(), None);
+    let (mut frames, mut open) = (vec![preface.to_vec()], None);
     while let Some(([a, b, c, head @ ..], after)) = rest.split_first_chunk::<9>()
         && let Some((payload, after)) =
             after.split_at_checked(u32::from_be_bytes([0, *a, *b, *c]) as usize)
