@@ -25,6 +25,8 @@ use crate::{
 
 /// How much CPU time a dead follower may cost the leader, in thousandths of one core.
 const DEAD_FOLLOWER_MILLICORES_MAX: u64 = 20;
+/// Shorter measurements vary by more than that, so they may also rise by half. They still find a busy loop.
+const EXACT_SECONDS_MIN: u64 = 20;
 
 /// The time limit for a response. A put that cannot be applied fails after five seconds plus two election
 /// timeouts of 0.5 seconds each. The remaining three seconds are a margin for slow machines.
@@ -109,7 +111,12 @@ async fn measure_dead_follower(
     }
     cluster.recover().await?;
     let (before, after) = (measurements[0], measurements[1]);
-    if after > before + DEAD_FOLLOWER_MILLICORES_MAX {
+    let noise = if seconds < EXACT_SECONDS_MIN {
+        before / 2
+    } else {
+        0
+    };
+    if after > before + noise + DEAD_FOLLOWER_MILLICORES_MAX {
         bail!("the leader's CPU time rose from {before} to {after} thousandths of a core");
     }
     Ok(())

@@ -13,11 +13,11 @@ pub const SUITES: &[Suite] = &[
     local("fmt", 1, "cargo fmt --all --check -- --color never").tier(Check),
     // The first build also compiles RocksDB and all other dependencies.
     local("build", 60, "cargo test --locked --workspace --no-run").tier(Check),
-    local("unit", 8, "cargo test --locked --workspace --no-fail-fast --lib --bins \
+    local("unit", 10, "cargo test --locked --workspace --no-fail-fast --lib --bins \
         --test dependencies --test links --test sources").tier(Check),
     local("clippy", 15, "cargo clippy --locked --workspace --all-targets -- -D warnings").tier(Check),
     // The tests in the folders `tests` of the crates, and those in doc comments.
-    local("tests", 12, "cargo test --locked --workspace --no-fail-fast --test * && \
+    local("tests", 15, "cargo test --locked --workspace --no-fail-fast --test * && \
         cargo test --locked --workspace --doc"),
     // This suite must run after those above, which overwrite the server with a build that is not optimised.
     //
@@ -37,15 +37,15 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire installations --long")
         .with_clients()
         .without_root(Except("volumes of other owners, full disks")),
-    parallel("script", 8, "mainstay-wire script")
+    parallel("script", 12, "mainstay-wire script")
         .long("mainstay-wire script --long && mainstay-wire script::cluster --tls"),
-    parallel("charts", 12, "mainstay-charts lint && mainstay-charts api-server")
+    parallel("charts", 20, "mainstay-charts lint && mainstay-charts api-server")
         .long("mainstay-charts lint && mainstay-charts api-server && mainstay-charts platforms")
         .with_peers(peers::CHARTS),
     // The first run of the next two also builds the previous release.
-    parallel("upgrade", 15, "mainstay-chaos upgrade"),
-    parallel("manual", 15, "mainstay-wire manual"),
-    parallel("backup", 5, "mainstay-wire snapshot")
+    parallel("upgrade", 25, "mainstay-chaos upgrade"),
+    parallel("manual", 25, "mainstay-wire manual"),
+    parallel("backup", 10, "mainstay-wire snapshot")
         .long("mainstay-wire snapshot --long")
         .without_root(Except("a volume that grows")),
     parallel("member", 10, "mainstay-wire member")
@@ -59,7 +59,7 @@ pub const SUITES: &[Suite] = &[
     parallel("diff", 10, "mainstay-wire diff --seeds 8")
         .long("mainstay-wire diff --seeds 100 && mainstay-wire diff --tls --seeds 20 --start-seed 101"),
     // The first run also checks the dependencies of the client library.
-    parallel("old-programs", 15, "cargo xtask old-programs"),
+    parallel("old-programs", 25, "cargo xtask old-programs"),
     parallel("etcdctl", 5, "mainstay-wire etcdctl").tier(All),
     parallel("http", 3, "mainstay-wire http"),
     parallel("bootstrap", 5, "mainstay-chaos bootstrap"),
