@@ -151,7 +151,7 @@ async fn set_alarm(clusters: &[Cluster], action: AlarmAction, alarm: AlarmType) 
 }
 
 /// Waits until the cluster version is known.
-async fn wait_for_cluster_version(ports: [u16; 2]) -> Result<()> {
+async fn wait_for_cluster_version(ports: impl IntoIterator<Item = u16>) -> Result<()> {
     for port in ports {
         let what = format!("port {port} returns the cluster version");
         wait_async(&what, METRICS_WAIT, tokio::time::sleep, async || {

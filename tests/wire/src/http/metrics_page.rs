@@ -17,7 +17,10 @@ pub async fn check(options: &Options) -> Result<()> {
     }
     let plan = Plan::new(options.subject(), "subject", 1).flag("--metrics=extensive");
     let cluster = Cluster::start(&plan).await?;
-    let metrics = call(cluster.members[0].client_port, "GET", "/metrics").await?;
+    let port = cluster.members[0].client_port;
+    // `etcd_cluster_version` exists only when the version is known.
+    super::wait_for_cluster_version([port]).await?;
+    let metrics = call(port, "GET", "/metrics").await?;
     let page = format!("{INTRODUCTION}{}", metric_rows(&metrics.body));
     let command = "cargo test --package mainstay-wire http::reference";
     check_page("docs/reference/metrics.md", &page, command)
