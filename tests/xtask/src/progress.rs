@@ -14,15 +14,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use mainstay_harness::{interrupt, process};
 
-use crate::paths;
-
 /// If the output is not a terminal: how often the state of cargo's progress bar is printed.
 const INTERVAL: Duration = Duration::from_secs(20);
 /// Name prefix of the folder in which `store/rocksdb/build.rs` compiles RocksDB.
 const ROCKSDB_WORK_FOLDER: &str = "compiling-";
 
-/// Runs the command, which must be `cargo build`.
-pub fn run(command: &mut Command) -> Result<ExitStatus> {
+/// Runs the command, which must be `cargo build`. It keeps RocksDB in `cache`.
+pub fn run(command: &mut Command, cache: &Path) -> Result<ExitStatus> {
     let is_terminal = std::io::stderr().is_terminal();
     if !is_terminal {
         command
@@ -43,7 +41,7 @@ pub fn run(command: &mut Command) -> Result<ExitStatus> {
     let mut newest_state = None;
     let mut last_print = Instant::now();
 
-    let rocksdb = paths::cache()?.join("rocksdb");
+    let rocksdb = cache.join("rocksdb");
     // An interrupted build may have left some parts, so only new ones are reported.
     let mut last_parts = rocksdb_parts(&rocksdb);
     let status = loop {

@@ -82,7 +82,7 @@ fn build(source: &Path) -> Result<PathBuf> {
     )?;
     // With `--workspace`, the dependencies have the same features as in our own builds.
     let mut cargo = paths::cargo(&["build", "--workspace", "--profile", "test", "--bin", &name])?;
-    let status = progress::run(cargo.current_dir(source))?;
+    let status = progress::run(cargo.current_dir(source), &paths::cache()?)?;
     ensure!(status.success(), "the build of {name} exited with {status}");
     paths::built("debug", &name)
 }

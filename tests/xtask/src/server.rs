@@ -2,7 +2,8 @@
 //! release, and one with planted faults.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
@@ -31,8 +32,22 @@ pub fn quick_build() -> Result<PathBuf> {
     }
     eprintln!("building mainstay (the first time, this takes about 10 minutes on two cores)");
     // The only default feature is jemalloc, which takes more than a minute to compile.
-    build(&[DEV_BUILD, &["--profile", "test", "--no-default-features"]].concat())?;
+    let mut cargo = paths::cargo(&["build", "--profile", "test", "--no-default-features"])?;
+    let mut cache = paths::cache()?;
+    if !has_rocksdb(&cache) {
+        // Optimising RocksDB takes minutes. Other builds must not get this library.
+        cache.push("unoptimised");
+        cargo.env("CXXFLAGS", "-O0").env("MAINSTAY_CACHE", &cache);
+    }
+    run(cargo.args(DEV_BUILD), &cache)?;
     paths::built("debug", "mainstay")
+}
+
+/// Whether `store/rocksdb/build.rs` has left a library in this cache.
+fn has_rocksdb(cache: &Path) -> bool {
+    let files = fs::read_dir(cache.join("rocksdb")).into_iter().flatten();
+    let mut paths = files.flatten().map(|file| file.path());
+    paths.any(|path| path.extension().is_some_and(|extension| extension == "a"))
 }
 
 /// Builds a test program of the workspace and returns its path.
@@ -73,9 +88,14 @@ pub fn release_build() -> Result<PathBuf> {
 }
 
 fn build(arguments: &[&str]) -> Result<()> {
-    let status = progress::run(paths::cargo(&["build"])?.args(arguments))?;
+    run(paths::cargo(&["build"])?.args(arguments), &paths::cache()?)
+}
+
+fn run(cargo: &mut Command, cache: &Path) -> Result<()> {
+    let status = progress::run(cargo, cache)?;
     if !status.success() {
-        bail!("cargo build {} exited with {status}", arguments.join(" "));
+        let arguments = Vec::from_iter(cargo.get_args().map(|word| word.to_string_lossy()));
+        bail!("cargo {} exited with {status}", arguments.join(" "));
     }
     Ok(())
 }
