@@ -13,12 +13,14 @@ use sha2::{Digest, Sha256};
 use tokio::fs::File;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep};
 
-use super::{SnapshotLocation, flush, read, write_outcome};
+use super::{SnapshotLocation, flush, read, unless_stopped, write_outcome};
 
-/// Timeout for the next message of the snapshot stream.
-const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
+/// The snapshot fails if the member neither sends data nor answers for this time.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// While no data arrives, the agent asks the member for its status this often.
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// A snapshot ends with the SHA-256 of its content, as in etcd.
 const CHECKSUM_BYTES: u64 = 32;
 
@@ -58,7 +60,7 @@ async fn back_up(arguments: &Arguments) -> Result<StoredSnapshot> {
     // Listen for SIGTERM from the start, so that the upload (`put`) also sees a signal that arrived before it began.
     let mut sigterm = signal(SignalKind::terminate()).context("cannot receive signals")?;
     let member = connect(arguments).await?;
-    let received = receive(&member, &arguments.file).await?;
+    let received = unless_stopped(sigterm.recv(), receive(&member, &arguments.file)).await?;
     let destination = arguments.location.open()?;
     destination
         .put(&arguments.location.name, &arguments.file, sigterm.recv())
@@ -100,17 +102,36 @@ async fn connect(arguments: &Arguments) -> Result<Member> {
 
 /// Writes the snapshot stream into the file, and verifies its checksum.
 async fn receive(member: &Member, path: &Path) -> Result<StoredSnapshot> {
-    let mut pieces = member.snapshot().await?;
+    let answers = async || member.status().await.is_ok();
+    let mut pieces = while_member_answers(member.snapshot(), answers).await??;
     let mut file = File::create(path).await?;
-    loop {
-        let piece = timeout(CHUNK_TIMEOUT, pieces.next()).await;
-        match piece.context("timeout while receiving the snapshot")?? {
-            Some(piece) => file.write_all(&piece).await?,
-            None => break,
-        }
+    while let Some(piece) = while_member_answers(pieces.next(), answers).await?? {
+        file.write_all(&piece).await?;
     }
     flush(&mut file).await?;
     verify_snapshot(path).await
+}
+
+/// Waits for `work` as long as the member answers. A member writes the whole snapshot to its disk before it sends the first
+/// piece, so no fixed time limit fits all sizes.
+async fn while_member_answers<T>(
+    work: impl Future<Output = T>,
+    answers: impl AsyncFn() -> bool,
+) -> Result<T> {
+    let silence = async {
+        let mut heard_at = Instant::now();
+        while heard_at.elapsed() < SILENCE_MAX {
+            sleep(PROBE_INTERVAL).await;
+            if answers().await {
+                heard_at = Instant::now();
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        result = work => Ok(result),
+        () = silence => bail!("the member has stopped answering while it sent the snapshot"),
+    }
 }
 
 /// Computes the size and the checksum of a snapshot file. Returns an error if the file is damaged.
@@ -147,6 +168,17 @@ pub async fn verify_snapshot(path: &Path) -> Result<StoredSnapshot> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_snapshot_is_awaited_only_while_the_member_answers() {
+        let export = || sleep(Duration::from_secs(3600));
+        while_member_answers(export(), async || true).await.unwrap();
+        let started = Instant::now();
+        while_member_answers(export(), async || false)
+            .await
+            .unwrap_err();
+        assert_eq!(started.elapsed(), SILENCE_MAX);
+    }
 
     #[tokio::test]
     async fn a_wrong_checksum_is_refused() {

@@ -1,43 +1,31 @@
 //! A destination for snapshots: a directory in a volume, or a bucket.
 
 use std::path::{Component, Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use mainstay_operator_api::backup::Destination as DestinationSpec;
-use object_store::path::Path as Key;
-use object_store::{ObjectStore, ObjectStoreExt, WriteMultipart};
+use object_store::ObjectStoreExt;
 use tokio::fs::{self, File};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::time::timeout;
+use tokio::io::{AsyncWriteExt, BufReader};
 
-use super::{bucket, flush, remove};
+use super::{Bucket, flush, remove, unless_stopped};
 
-/// Size of the parts in which files are read and uploaded. S3 accepts no parts below 5 MiB.
-const PART_BYTES: usize = 8 << 20;
-/// The number of parts that are uploaded in parallel.
-const PARALLEL_PARTS: usize = 4;
-/// Timeout for the next piece of a download. Without it, a lost connection would stop a restore forever.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Size of the pieces in which files are copied.
+const COPY_BYTES: usize = 8 << 20;
 
 pub enum Destination {
     Folder(PathBuf),
-    Bucket {
-        store: Arc<dyn ObjectStore>,
-        prefix: String,
-    },
+    Bucket(Bucket),
 }
 
 impl Destination {
     pub fn open(json: &str, volume: &Path, credentials: &Path) -> Result<Destination> {
         let destination: DestinationSpec =
             serde_json::from_str(json).context("--destination is invalid")?;
-        if let Some(store) = bucket::open(&destination, credentials)? {
-            let prefix = destination.prefix().unwrap_or_default().to_owned();
-            return Ok(Destination::Bucket { store, prefix });
+        if let Some(bucket) = Bucket::open(&destination, credentials)? {
+            return Ok(Destination::Bucket(bucket));
         }
         let folder = destination
             .volume
@@ -63,21 +51,9 @@ impl Destination {
                 }
                 stored.with_context(|| copy_error(from, &to))
             }
-            Destination::Bucket { store, prefix } => {
-                let key = key(prefix, name)?;
-                let upload = store.put_multipart(&key).await;
-                let upload = upload.with_context(|| format!("cannot start the upload of {key}"))?;
-                let mut upload = WriteMultipart::new_with_chunk_size(upload, PART_BYTES);
-                let sent = match unless_stopped(stop, send(&mut upload, from)).await {
-                    Ok(()) => upload.finish().await.map(drop).map_err(Into::into),
-                    Err(error) => {
-                        // The cloud would charge for the parts of an unfinished upload.
-                        if let Err(error) = upload.abort().await {
-                            tracing::warn!(%error, "cannot delete the uploaded parts of {key}");
-                        }
-                        Err(error)
-                    }
-                };
+            Destination::Bucket(bucket) => {
+                let key = bucket.key(name)?;
+                let sent = bucket.upload(&key, from, stop).await;
                 sent.with_context(|| format!("cannot store {key}"))
             }
         }
@@ -91,9 +67,9 @@ impl Destination {
                 let copied = copy(&from, to).await;
                 copied.with_context(|| copy_error(&from, to))
             }
-            Destination::Bucket { store, prefix } => {
-                let key = key(prefix, name)?;
-                let download = store.get(&key).await;
+            Destination::Bucket(bucket) => {
+                let key = bucket.key(name)?;
+                let download = bucket.store.get(&key).await;
                 let download = download.with_context(|| format!("cannot read {key}"))?;
                 let written = write_pieces(download.into_stream(), to).await;
                 written.with_context(|| format!("cannot read {key}"))
@@ -110,9 +86,9 @@ impl Destination {
                 remove(&incomplete_path(&path))?;
                 remove(&path)
             }
-            Destination::Bucket { store, prefix } => {
-                let key = key(prefix, name)?;
-                match store.delete(&key).await {
+            Destination::Bucket(bucket) => {
+                let key = bucket.key(name)?;
+                match bucket.store.delete(&key).await {
                     Err(object_store::Error::NotFound { .. }) => Ok(()),
                     other => other.with_context(|| format!("cannot delete {key}")),
                 }
@@ -127,35 +103,10 @@ async fn write_pieces(
     to: &Path,
 ) -> Result<()> {
     let mut file = File::create(to).await?;
-    loop {
-        let piece = timeout(PIECE_TIMEOUT, pieces.next()).await;
-        match piece.context("the download has stopped: timeout")? {
-            Some(piece) => file.write_all(&piece?).await?,
-            None => return Ok(flush(&mut file).await?),
-        }
+    while let Some(piece) = pieces.next().await {
+        file.write_all(&piece?).await?;
     }
-}
-
-/// Fails when `stop` resolves before the work has ended.
-async fn unless_stopped(stop: impl Future, work: impl Future<Output = Result<()>>) -> Result<()> {
-    tokio::select! {
-        biased;
-        _ = stop => Err(anyhow::anyhow!("the pod was stopped")),
-        outcome = work => outcome,
-    }
-}
-
-async fn send(upload: &mut WriteMultipart, from: &Path) -> Result<()> {
-    let mut file = File::open(from).await?;
-    let mut piece = vec![0; PART_BYTES];
-    loop {
-        let length = file.read(&mut piece).await?;
-        let Some(read) = piece.get(..length).filter(|read| !read.is_empty()) else {
-            return Ok(());
-        };
-        upload.wait_for_capacity(PARALLEL_PARTS).await?;
-        upload.write(read);
-    }
+    Ok(flush(&mut file).await?)
 }
 
 /// Joins the paths, and refuses a path that leads out of the volume.
@@ -166,14 +117,6 @@ fn path_within(root: &Path, path: &str) -> Result<PathBuf> {
         bail!("{path:?} leads out of the volume");
     }
     Ok(root.join(relative))
-}
-
-fn key(prefix: &str, name: &str) -> Result<Key> {
-    let text = match prefix.trim_matches('/') {
-        "" => name.to_owned(),
-        prefix => format!("{prefix}/{name}"),
-    };
-    Key::parse(&text).with_context(|| format!("{text:?} is not a valid object key"))
 }
 
 /// Copies a file. The copy has a temporary name until it is complete.
@@ -192,7 +135,7 @@ fn incomplete_path(path: &Path) -> PathBuf {
 }
 
 async fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
-    let mut source = BufReader::with_capacity(PART_BYTES, File::open(from).await?);
+    let mut source = BufReader::with_capacity(COPY_BYTES, File::open(from).await?);
     let mut target = File::create(to).await?;
     tokio::io::copy_buf(&mut source, &mut target).await?;
     flush(&mut target).await
@@ -226,23 +169,23 @@ mod tests {
             ("/prod/nightly/", "a.db", "prod/nightly/a.db"),
             ("prod", "old/a.db", "prod/old/a.db"),
         ] {
-            assert_eq!(key(prefix, name).unwrap().as_ref(), expected);
+            assert_eq!(
+                Bucket::in_memory(prefix).key(name).unwrap().as_ref(),
+                expected
+            );
         }
-        for (prefix, name) in [("a//b", "c"), ("", "../a"), ("..", "a")] {
-            assert!(key(prefix, name).is_err(), "{prefix} {name}");
+        for name in ["a//b", "../a"] {
+            assert!(Bucket::in_memory("").key(name).is_err(), "{name}");
         }
     }
 
     #[tokio::test]
     async fn a_bucket_stores_returns_and_deletes_files() {
         let dir = tempfile::tempdir().unwrap();
-        let destination = Destination::Bucket {
-            store: Arc::new(object_store::memory::InMemory::new()),
-            prefix: "nightly".to_owned(),
-        };
+        let destination = Destination::Bucket(Bucket::in_memory("nightly"));
         let (from, to) = (dir.path().join("from"), dir.path().join("to"));
         // Two full parts and a smaller one.
-        let content: Vec<u8> = (0..2 * PART_BYTES + 7).map(|at| (at % 251) as u8).collect();
+        let content: Vec<u8> = (0..(16 << 20) + 7).map(|at| (at % 251) as u8).collect();
         fs::write(&from, &content).unwrap();
         let stored = destination.put("a.db", &from, pending::<()>()).await;
         stored.unwrap();
@@ -252,16 +195,6 @@ mod tests {
         destination.delete("a.db").await.unwrap();
         let error = destination.get("a.db", &to).await.unwrap_err();
         assert!(format!("{error:#}").contains("nightly/a.db"), "{error:#}");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_download_that_stops_is_an_error() {
-        let dir = tempfile::tempdir().unwrap();
-        let first = futures::stream::iter([Ok(Bytes::from_static(b"a"))]);
-        let pieces = first.chain(futures::stream::pending());
-        let error = write_pieces(pieces, &dir.path().join("a.db")).await;
-        let error = error.unwrap_err().to_string();
-        assert!(error.contains("timeout"), "{error}");
     }
 
     #[tokio::test]

@@ -16,6 +16,7 @@ use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 
 pub use backup::StoredSnapshot;
+pub use bucket::Bucket;
 use destination::Destination;
 
 #[derive(Debug, Subcommand)]
@@ -95,6 +96,15 @@ fn report_failure(file: &Path, outcome: Result<()>) -> Result<()> {
 fn write_termination_message(file: &Path, text: &str) {
     if let Err(error) = std::fs::write(file, text) {
         tracing::warn!(%error, "cannot write the termination message");
+    }
+}
+
+/// Fails when `stop` resolves before the work has ended.
+async fn unless_stopped<T>(stop: impl Future, work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::select! {
+        biased;
+        _ = stop => Err(anyhow::anyhow!("the pod was stopped")),
+        outcome = work => outcome,
     }
 }
 

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use crate::name_schema::{NAME_MAX, NameSchema, name_length};
 
 pub use destination::{
-    AzureDestination, BucketSecret, Credentials, Destination, GcsDestination, S3Destination,
-    VolumeDestination,
+    AzureDestination, BucketSecret, Credentials, Destination, GcsDestination, S3AddressingStyle,
+    S3Checksum, S3Destination, VolumeDestination,
 };
 pub use schedule::{
     MainstayBackupSchedule, MainstayBackupScheduleSpec, MainstayBackupScheduleStatus,

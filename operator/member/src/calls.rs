@@ -15,9 +15,10 @@ const LOCAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout of calls that go through Raft. It is longer than the server's own timeout of seven seconds, so that the operator
 /// gets the server's error.
 const RAFT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout of a compaction and of each piece of a snapshot. The member responds to a compaction only when it has removed the old
-/// revisions.
+/// Timeout of a compaction. The member responds only when it has removed the old revisions.
 const LONG_TIMEOUT: Duration = Duration::from_secs(120);
+/// Timeout of each piece of a snapshot. The member writes the whole file before it sends the first piece.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 const ROOT: &str = "root";
 
@@ -123,7 +124,7 @@ impl Member {
         self.with_host(
             self.client
                 .maintenance()
-                .within(LONG_TIMEOUT)
+                .within(SNAPSHOT_TIMEOUT)
                 .snapshot()
                 .await,
         )

@@ -139,6 +139,7 @@ impl Backup {
                     endpoint,
                     region: self.region.clone(),
                     credentials_secret,
+                    ..S3Destination::default()
                 });
             }
             Provider::Gcs => {

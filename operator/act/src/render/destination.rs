@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    PersistentVolumeClaimVolumeSource, SecretVolumeSource, Volume, VolumeMount,
+    EnvVar, PersistentVolumeClaimVolumeSource, SecretVolumeSource, Volume, VolumeMount,
 };
+use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::backup::{Credentials, Destination};
 
 /// The mount paths in the agent: `BACKUP` for the claim with the backups, `CREDENTIALS` for the Secret of a bucket. The
@@ -58,6 +59,14 @@ pub fn labels(destination: &Destination) -> BTreeMap<String, String> {
     let label = (is_azure && destination.credentials() == Some(Credentials::Pod))
         .then(|| (AZURE_IDENTITY.to_owned(), "true".to_owned()));
     label.into_iter().collect()
+}
+
+/// The environment variables of the members that name a proxy. The agent reaches a bucket through the same proxy.
+pub fn proxy_variables(cluster: &MainstayClusterSpec) -> Vec<EnvVar> {
+    const NAMES: [&str; 4] = ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY", "NO_PROXY"];
+    let mut variables = cluster.pod_template.env.clone();
+    variables.retain(|variable| NAMES.contains(&variable.name.to_uppercase().as_str()));
+    variables
 }
 
 /// A volume with all keys of a Secret, readable for the pod's group.

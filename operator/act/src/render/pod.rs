@@ -105,7 +105,7 @@ fn fetch_container(info: &ClusterInfo<'_>, snapshot: &SnapshotRef) -> Option<Con
             format!("--intent={}/$(POD_NAME).json", args::MEMBERS),
             format!("--unless={}/data/member", args::DATA),
         ]),
-        env: Some(vec![pod_name()]),
+        env: Some([vec![pod_name()], destination::proxy_variables(info.spec)].concat()),
         // A ResourceQuota can require requests and limits for every container.
         resources: info.spec.resources.clone(),
         volume_mounts: Some(mounts),

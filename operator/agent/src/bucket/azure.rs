@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use mainstay_operator_api::backup::AzureDestination;
-use object_store::ObjectStore;
 use object_store::azure::{AzureConfigKey as Key, MicrosoftAzureBuilder};
 use object_store::client::HttpConnector;
+use object_store::{ClientOptions, ObjectStore};
 
 use super::{Access, read_text};
 
@@ -19,14 +19,16 @@ const IDENTITY: &[(&str, Key)] = &[
     ("AZURE_AUTHORITY_HOST", Key::AuthorityHost),
 ];
 
-pub fn open(
+pub(super) fn open(
     destination: &AzureDestination,
     access: &Access<'_>,
+    options: ClientOptions,
     connector: impl HttpConnector,
 ) -> Result<Arc<dyn ObjectStore>> {
     let mut builder = MicrosoftAzureBuilder::new()
         .with_account(&destination.account)
         .with_container_name(&destination.container)
+        .with_client_options(options)
         .with_http_connector(connector);
     match access {
         Access::Secret(folder) => {
@@ -48,9 +50,7 @@ pub fn open(
         }
     }
     if let Some(endpoint) = &destination.endpoint {
-        builder = builder
-            .with_endpoint(endpoint.trim_end_matches('/').to_owned())
-            .with_allow_http(endpoint.starts_with("http://"));
+        builder = builder.with_endpoint(endpoint.trim_end_matches('/').to_owned());
     }
     let store = builder.build();
     Ok(Arc::new(store.context("the Azure destination is invalid")?))

@@ -4,21 +4,23 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use mainstay_operator_api::backup::GcsDestination;
-use object_store::ObjectStore;
 use object_store::client::HttpConnector;
 use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::{ClientOptions, ObjectStore};
 
 use super::{Access, read_text};
 
 /// Without a Secret, Google's metadata server provides an access token. On GKE with Workload Identity, the token is for the
 /// service account of the pod. Otherwise it is for the service account of the node.
-pub fn open(
+pub(super) fn open(
     destination: &GcsDestination,
     access: &Access<'_>,
+    options: ClientOptions,
     connector: impl HttpConnector,
 ) -> Result<Arc<dyn ObjectStore>> {
     let mut builder = GoogleCloudStorageBuilder::new()
         .with_bucket_name(&destination.bucket)
+        .with_client_options(options)
         .with_http_connector(connector);
     if let Access::Secret(folder) = access {
         let key = read_text(&folder.join(GcsDestination::KEY_FILE))?;

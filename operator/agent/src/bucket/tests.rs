@@ -1,6 +1,7 @@
 //! Tests each kind of credentials against a local server instead of the cloud.
 
 mod cloud;
+mod network;
 
 use std::path::PathBuf;
 
@@ -72,8 +73,8 @@ async fn s3_requests_are_signed_with_the_keys_in_the_secret() {
         "bucket": "backups", "endpoint": endpoint, "region": "eu-central-1",
         "credentialsSecret": {"name": "bucket"},
     }}));
-    let store = open(&destination, secret.path()).unwrap().unwrap();
-    put(&*store).await;
+    let bucket = Bucket::open(&destination, secret.path()).unwrap().unwrap();
+    put(&*bucket.store).await;
     let host = format!("host: {}\r\n", cloud.address);
     let requests = cloud.requests();
     assert!(requests[0].starts_with("PUT /backups/db/a.db HTTP/1.1\r\n"));
@@ -93,7 +94,7 @@ fn the_error_names_the_missing_or_broken_key_of_a_secret() {
         (&complete[..1], "secretAccessKey"),
         (&broken[..], "ca.crt"),
     ] {
-        let error = open(&destination, secret(entries).path()).unwrap_err();
+        let error = Bucket::open(&destination, secret(entries).path()).unwrap_err();
         assert!(format!("{error:#}").contains(key), "{error:#}");
     }
 }

@@ -30,6 +30,12 @@ pub struct Destination {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<NameSchema>")]
     pub service_account_name: Option<String>,
+    /// URL of the HTTP proxy through which the pods reach the bucket, such as `http://proxy.example:3128`. Default: the
+    /// variables `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` in `podTemplate.env` of the cluster. Use these for a proxy
+    /// with a password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 8, max = 512), regex(pattern = "^https?://[^@/ ]+/?$"))]
+    pub proxy: Option<String>,
 }
 
 /// A folder of a PersistentVolumeClaim.
@@ -46,7 +52,7 @@ pub struct VolumeDestination {
 }
 
 /// A bucket of Amazon S3, or of a store with the same API.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct S3Destination {
     /// Name of the bucket.
@@ -56,7 +62,7 @@ pub struct S3Destination {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub prefix: Option<String>,
-    /// URL of the store, if it is not Amazon's. The name of the bucket is added to the path of this URL.
+    /// URL of the store, if it is not Amazon's, without the name of the bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 8, max = 512), regex(pattern = "^https?://"))]
     pub endpoint: Option<String>,
@@ -65,10 +71,37 @@ pub struct S3Destination {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub region: Option<String>,
-    /// Secret with the keys `accessKeyID` and `secretAccessKey`, and `ca.crt` if the store's CA is private. If left
-    /// out, the pod uses its own identity: IAM roles for service accounts, EKS Pod Identity or the role of the node.
+    /// Where the name of the bucket is in a URL. Default: `Path`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub addressing_style: Option<S3AddressingStyle>,
+    /// The checksum that is sent with the data. A bucket with Object Lock demands one. Default: `SHA256`, but if the
+    /// store refuses it, a snapshot is sent again without a checksum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checksum: Option<S3Checksum>,
+    /// Secret with the keys `accessKeyID` and `secretAccessKey`, `sessionToken` if these are temporary, and `ca.crt`
+    /// if the store's CA is private. If left out, the pod uses its own identity: IAM roles for service accounts, EKS
+    /// Pod Identity or the role of the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credentials_secret: Option<BucketSecret>,
+}
+
+/// Where the name of a bucket is in a URL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum S3AddressingStyle {
+    /// In the path: `https://store.example/bucket`.
+    Path,
+    /// In the host name: `https://bucket.store.example`.
+    VirtualHosted,
+}
+
+/// The checksum of an upload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum S3Checksum {
+    /// The header `x-amz-checksum-sha256`.
+    #[serde(rename = "SHA256")]
+    Sha256,
+    /// No header.
+    None,
 }
 
 /// A bucket of Google Cloud Storage.
@@ -128,6 +161,7 @@ pub struct BucketSecret {
 impl S3Destination {
     pub const ACCESS_KEY_ID: &str = "accessKeyID";
     pub const SECRET_ACCESS_KEY: &str = "secretAccessKey";
+    pub const SESSION_TOKEN: &str = "sessionToken";
 }
 
 impl GcsDestination {
@@ -159,6 +193,14 @@ impl Destination {
         let azure = self.azure.as_ref();
         s3.or(gcs)
             .or(azure.and_then(|azure| azure.prefix.as_deref()))
+    }
+
+    /// The URL of the store, if it is not the standard one of its cloud.
+    pub fn endpoint(&self) -> Option<&str> {
+        let s3 = self.s3.as_ref().map(|s3| &s3.endpoint);
+        let gcs = self.gcs.as_ref().map(|gcs| &gcs.endpoint);
+        let azure = self.azure.as_ref().map(|azure| &azure.endpoint);
+        s3.or(gcs).or(azure)?.as_deref()
     }
 
     /// The credentials for the bucket; `None` for a volume.

@@ -6,18 +6,21 @@ use std::sync::Arc;
 use http::header;
 use mainstay_operator_api::backup::Destination;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
 };
 use object_store::path::Path as Key;
 use object_store::{ClientOptions, ObjectStore, ObjectStoreExt};
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpListener;
+use tokio_rustls::TlsAcceptor;
 
-use crate::bucket::connector::Connector;
-use crate::bucket::{Access, connect};
+use crate::bucket::{Access, connect, network};
 
-/// A pattern and a response body. If the first line of a request contains the pattern, the server responds with the body.
+/// A pattern and a response body. If a request contains the pattern, the server responds with the body. A body that
+/// starts with `<Error>` has the status 400.
 type Answer = (&'static str, &'static str);
 
 pub struct Cloud {
@@ -28,13 +31,29 @@ pub struct Cloud {
 impl Cloud {
     /// Requests that match none of `answers` get an empty response with status 200.
     pub async fn start<const N: usize>(answers: [Answer; N]) -> Cloud {
+        Cloud::serve(answers, None).await
+    }
+
+    /// A server with this certificate and key.
+    pub async fn start_with_tls((certificate, key): (String, String)) -> Cloud {
+        let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()];
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+        let config = rustls::ServerConfig::builder().with_no_client_auth();
+        let config = config.with_single_cert(chain, key).unwrap();
+        Cloud::serve([], Some(Arc::new(config).into())).await
+    }
+
+    async fn serve<const N: usize>(answers: [Answer; N], tls: Option<TlsAcceptor>) -> Cloud {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let requests = Arc::new(Mutex::new(Vec::new()));
         let log = requests.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                respond(stream, &answers, &log).await;
+                match &tls {
+                    Some(tls) => respond(tls.accept(stream).await.unwrap(), &answers, &log).await,
+                    None => respond(stream, &answers, &log).await,
+                }
             }
         });
         Cloud { address, requests }
@@ -47,11 +66,8 @@ impl Cloud {
 
     /// Stores an object. All requests go to this server. Returns all requests that the server has received.
     pub async fn put(&self, destination: &Destination, access: &Access<'_>) -> Vec<String> {
-        let redirect = Redirect {
-            to: self.address,
-            connector: Connector::new(None).unwrap(),
-        };
-        put(&*connect(destination, access, redirect).unwrap()).await;
+        let options = network::options(destination, None, &|_| None).unwrap();
+        put(&*connect(destination, access, options, Redirect(self.address)).unwrap()).await;
         self.requests()
     }
 }
@@ -61,19 +77,29 @@ pub async fn put(store: &dyn ObjectStore) {
     store.put(&key, "content".into()).await.unwrap();
 }
 
-async fn respond(mut stream: TcpStream, answers: &[Answer], log: &Mutex<Vec<String>>) {
+async fn respond(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    answers: &[Answer],
+    log: &Mutex<Vec<String>>,
+) {
     let request = read(&mut stream).await;
-    let line = request.lines().next().unwrap_or_default();
-    let answer = answers.iter().find(|(pattern, _)| line.contains(pattern));
+    let answer = answers
+        .iter()
+        .find(|(pattern, _)| request.contains(pattern));
     let body = answer.map_or("", |(_, body)| body);
-    let head = "HTTP/1.1 200 OK\r\nETag: \"a\"\r\nConnection: close";
+    let status = if body.starts_with("<Error>") {
+        "400 Bad Request"
+    } else {
+        "200 OK"
+    };
+    let head = format!("HTTP/1.1 {status}\r\nETag: \"a\"\r\nConnection: close");
     let response = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     log.lock().push(request);
     stream.write_all(response.as_bytes()).await.unwrap();
 }
 
 /// Reads a complete request.
-async fn read(stream: &mut TcpStream) -> String {
+async fn read(stream: &mut (impl AsyncRead + Unpin)) -> String {
     let (mut text, mut piece) = (String::new(), [0; 4096]);
     loop {
         if let Some((head, body)) = text.split_once("\r\n\r\n") {
@@ -91,10 +117,7 @@ async fn read(stream: &mut TcpStream) -> String {
 
 /// Sends all requests to one address. The header `host` still contains the original host.
 #[derive(Clone, Debug)]
-struct Redirect {
-    to: SocketAddr,
-    connector: Connector,
-}
+struct Redirect(SocketAddr);
 
 impl HttpConnector for Redirect {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
@@ -108,8 +131,10 @@ impl HttpService for Redirect {
         let host = request.uri().authority().unwrap().as_str().parse().unwrap();
         request.headers_mut().insert(header::HOST, host);
         let path = request.uri().path_and_query().unwrap();
-        let uri = format!("http://{}{path}", self.to).parse().unwrap();
+        let uri = format!("http://{}{path}", self.0).parse().unwrap();
         *request.uri_mut() = uri;
-        self.connector.call(request).await
+        let options = ClientOptions::new().with_allow_http(true);
+        let client = ReqwestConnector::default().connect(&options).unwrap();
+        client.execute(request).await
     }
 }

@@ -1,0 +1,159 @@
+//! Tests how requests reach a bucket: its address, the proxy, TLS, checksums and time limits.
+
+use mainstay_pki::{Authority, Leaf};
+use object_store::ClientConfigKey;
+
+use super::*;
+use crate::destination::Destination as Storage;
+
+const KEYS: [(&str, &str); 2] = [("accessKeyID", "a"), ("secretAccessKey", "b")];
+const UPLOAD_STARTED: &str =
+    "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>";
+const UPLOAD_DONE: &str =
+    "<CompleteMultipartUploadResult><ETag>e</ETag></CompleteMultipartUploadResult>";
+
+/// A bucket with a Secret, at this endpoint.
+fn s3_at(endpoint: &str) -> Value {
+    json!({"s3": {"bucket": "backups", "endpoint": endpoint, "credentialsSecret": {"name": "s"}}})
+}
+
+#[tokio::test]
+async fn the_bucket_can_be_in_the_host_name() {
+    let secret = secret(&KEYS);
+    for (endpoint, host) in [
+        (None, "backups.s3.us-east-1.amazonaws.com"),
+        (Some("https://store.example/"), "backups.store.example"),
+        (
+            Some("http://store.example:9000"),
+            "backups.store.example:9000",
+        ),
+    ] {
+        let s3 =
+            json!({"bucket": "backups", "endpoint": endpoint, "addressingStyle": "VirtualHosted"});
+        let cloud = Cloud::start([]).await;
+        let access = Access::Secret(secret.path());
+        let requests = cloud.put(&destination(json!({"s3": s3})), &access).await;
+        assert_has(
+            &requests[0],
+            &["PUT /db/a.db ", &format!("host: {host}\r\n")],
+        );
+    }
+    for endpoint in ["http://127.0.0.1:9000", "http://[::1]"] {
+        let mut s3 = s3_at(endpoint);
+        s3["s3"]["addressingStyle"] = json!("VirtualHosted");
+        let error = Bucket::open(&destination(s3), secret.path()).unwrap_err();
+        assert!(error.to_string().contains("IP address"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_session_token_in_the_secret_is_sent() {
+    let secret = secret(&[KEYS[0], KEYS[1], ("sessionToken", "temporary\n")]);
+    let cloud = Cloud::start([]).await;
+    let requests = cloud.put(&s3(), &Access::Secret(secret.path())).await;
+    assert_has(&requests[0], &["x-amz-security-token: temporary\r\n"]);
+}
+
+/// Stores a small file as the agent does.
+async fn store(destination: &Value) -> Result<()> {
+    let secret = secret(&[KEYS[0], KEYS[1], ("file", "content")]);
+    let storage = Storage::open(&destination.to_string(), secret.path(), secret.path())?;
+    let file = secret.path().join("file");
+    storage
+        .put("a.db", &file, std::future::pending::<()>())
+        .await
+}
+
+#[tokio::test]
+async fn parts_have_the_checksum_that_object_lock_demands() {
+    for (checksum, is_sent) in [(None, true), (Some("SHA256"), true), (Some("None"), false)] {
+        let cloud = Cloud::start([("?uploads", UPLOAD_STARTED), ("POST ", UPLOAD_DONE)]).await;
+        let mut s3 = s3_at(&format!("http://{}", cloud.address));
+        s3["s3"]["checksum"] = json!(checksum);
+        store(&s3).await.unwrap();
+        let part = &cloud.requests()[1];
+        assert_has(part, &["partNumber=1"]);
+        assert_eq!(part.contains("x-amz-checksum-sha256: "), is_sent, "{part}");
+    }
+}
+
+#[tokio::test]
+async fn a_store_that_refuses_checksums_gets_none_unless_they_are_demanded() {
+    for (checksum, is_stored) in [(None, true), (Some("SHA256"), false)] {
+        let refusal = "<Error><Code>InvalidArgument</Code>Unsupported header x-amz-checksum-algorithm</Error>";
+        let cloud = Cloud::start([
+            ("x-amz-checksum", refusal),
+            ("?uploads", UPLOAD_STARTED),
+            ("POST ", UPLOAD_DONE),
+        ])
+        .await;
+        let mut s3 = s3_at(&format!("http://{}", cloud.address));
+        s3["s3"]["checksum"] = json!(checksum);
+        assert_eq!(store(&s3).await.is_ok(), is_stored, "{checksum:?}");
+    }
+}
+
+#[tokio::test]
+async fn requests_go_through_the_proxy() {
+    let secret = secret(&KEYS);
+    for (field, variable, no_proxy, is_used) in [
+        (true, "OTHER", "127.0.0.1", true),
+        (false, "HTTP_PROXY", "", true),
+        (false, "all_proxy", "other.example", true),
+        (false, "http_proxy", "other.example, 127.0.0.0/8", false),
+        (false, "HTTPS_PROXY", "", false),
+    ] {
+        let (cloud, proxy) = (Cloud::start([]).await, Cloud::start([]).await);
+        let url = format!("http://{}", proxy.address);
+        let mut s3 = destination(s3_at(&format!("http://{}", cloud.address)));
+        s3.proxy = field.then(|| url.clone());
+        let environment = environment([(variable, &url), ("NO_PROXY", no_proxy)]);
+        let options = crate::bucket::network::options(&s3, None, &environment).unwrap();
+        let access = Access::Secret(secret.path());
+        put(&*connect(&s3, &access, options, ReqwestConnector::default()).unwrap()).await;
+        let counts = (proxy.requests().len(), cloud.requests().len());
+        assert_eq!(counts, if is_used { (1, 0) } else { (0, 1) }, "{variable}");
+    }
+}
+
+/// This test only reads the options. It sends no request.
+#[tokio::test]
+async fn no_proxy_gets_requests_for_the_identity_of_the_pod() {
+    for (variable, excluded) in [
+        ("HTTPS_PROXY", "169.254.0.0/16"),
+        ("HTTP_PROXY", "0.0.0.0/0"),
+    ] {
+        let environment = environment([(variable, "http://proxy.example")]);
+        let options = crate::bucket::network::options(&s3(), None, &environment).unwrap();
+        let hosts = options.get_config_value(&ClientConfigKey::ProxyExcludes);
+        assert_has(&hosts.unwrap(), &[excluded]);
+    }
+}
+
+#[tokio::test]
+async fn silence_has_a_time_limit_and_a_long_download_has_none() {
+    let options = crate::bucket::network::options(&s3(), None, &|_| None).unwrap();
+    assert!(
+        options
+            .get_config_value(&ClientConfigKey::ReadTimeout)
+            .is_some()
+    );
+    assert_eq!(options.get_config_value(&ClientConfigKey::Timeout), None);
+}
+
+#[tokio::test]
+async fn a_store_with_a_private_ca_is_reached_by_its_name() {
+    let authority = Authority::new("store").unwrap();
+    let leaf = Leaf {
+        names: vec!["localhost".to_owned()],
+        ..Leaf::default()
+    };
+    let cloud = Cloud::start_with_tls(authority.issue(&leaf).unwrap()).await;
+    let s3 = destination(s3_at(&format!(
+        "https://localhost:{}",
+        cloud.address.port()
+    )));
+    let secret = secret(&[KEYS[0], KEYS[1], ("ca.crt", &authority.pem())]);
+    put(&*Bucket::open(&s3, secret.path()).unwrap().unwrap().store).await;
+    assert_has(&cloud.requests()[0], &["PUT /backups/db/a.db "]);
+}
