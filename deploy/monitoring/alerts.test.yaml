@@ -249,6 +249,22 @@ tests:
               summary: The schedule n/late has had no verified backup since one was due 3h 0m 0s ago.
               runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaybackupold
 
+  - name: a backup that stays stuck causes an alert, one that waits for a moment does not
+    interval: 1m
+    input_series:
+      - series: mainstay_operator_backup_stuck{job="mainstay-operator", namespace="n", name="stuck"}
+        values: 1x30
+      - series: mainstay_operator_backup_stuck{job="mainstay-operator", namespace="n", name="brief"}
+        values: 1x5 stale
+    alert_rule_test:
+      - alertname: MainstayBackupStuck
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: stuck}
+            exp_annotations:
+              summary: The backup n/stuck has been stuck for 15 minutes.
+              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaybackupstuck
+
   - name: a problem without a failed member causes its own alert
     interval: 1m
     input_series:

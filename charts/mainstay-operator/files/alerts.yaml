@@ -247,6 +247,14 @@ groups:
         annotations:
           summary: "The schedule {{ $labels.namespace }}/{{ $labels.name }} has had no verified backup since one was due {{ $value | humanizeDuration }} ago."
           runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaybackupold
+      - alert: MainstayBackupStuck
+        expr: mainstay_operator_backup_stuck{job="mainstay-operator"} == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backup {{ $labels.namespace }}/{{ $labels.name }} has been stuck for 15 minutes."
+          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaybackupstuck
       - alert: MainstayRestoreDrillFailed
         expr: mainstay_operator_restore_drill_last_failed{job="mainstay-operator"} == 1
         for: 0m

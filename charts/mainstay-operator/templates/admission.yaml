@@ -140,7 +140,7 @@ spec:
   "root" .
   "resources" (list "mainstaybackups" "mainstaybackupschedules")
   "secrets" (include "operator.destinationSecrets" "?destination")
-  "pods" (include "operator.destinationPods" "?destination")
+  "pods" (print (include "operator.destinationPods" "?destination") " || " (include "operator.changedFields" (list "?podTemplate.?labels" "?podTemplate.?annotations")))
 ) }}
 {{- include "operator.references" (dict
   "root" .

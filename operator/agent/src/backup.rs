@@ -15,7 +15,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
-use super::{SnapshotLocation, flush, read, unless_stopped, write_outcome};
+use super::destination::ListingDenied;
+use super::{Outcome, SnapshotLocation, find, flush, read, unless_stopped, write_outcome};
 
 /// The snapshot fails if the member neither sends data nor answers for this time.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -28,6 +29,9 @@ const CHECKSUM_BYTES: u64 = 32;
 pub struct Arguments {
     #[command(flatten)]
     location: SnapshotLocation,
+    /// If an earlier backup with the same name has left a file, read that file and take no snapshot.
+    #[arg(long)]
+    reuse: bool,
     /// Host of the client Service. The certificates of the members contain this host name.
     #[arg(long)]
     host: String,
@@ -56,12 +60,27 @@ pub async fn run(arguments: &Arguments) -> Result<()> {
     write_outcome(&arguments.outcome, back_up(arguments).await)
 }
 
-async fn back_up(arguments: &Arguments) -> Result<StoredSnapshot> {
+async fn back_up(arguments: &Arguments) -> Result<Outcome> {
     // Listen for SIGTERM from the start, so that the upload (`put`) also sees a signal that arrived before it began.
     let mut sigterm = signal(SignalKind::terminate()).context("cannot receive signals")?;
-    let member = connect(arguments).await?;
-    let received = unless_stopped(sigterm.recv(), receive(&member, &arguments.file)).await?;
     let destination = arguments.location.open()?;
+    if arguments.reuse {
+        let earlier = find::read_earlier(&destination, &arguments.location.name, &arguments.file);
+        match unless_stopped(sigterm.recv(), earlier).await {
+            Ok(Some(earlier)) => return Ok(earlier),
+            Ok(None) => {}
+            // Credentials that may only read and write are enough for a backup. Its file has a new name in any case.
+            Err(error) if error.is::<ListingDenied>() => tracing::warn!("{error:#}"),
+            Err(error) => return Err(error),
+        }
+    }
+    let member = connect(arguments).await?;
+    let cluster_id = member
+        .status()
+        .await
+        .ok()
+        .map(|status| format!("{:x}", status.cluster_id));
+    let received = unless_stopped(sigterm.recv(), receive(&member, &arguments.file)).await?;
     destination
         .put(&arguments.location.name, &arguments.file, sigterm.recv())
         .await?;
@@ -75,7 +94,10 @@ async fn back_up(arguments: &Arguments) -> Result<StoredSnapshot> {
         bytes = stored.bytes,
         "stored and read back"
     );
-    Ok(stored)
+    Ok(Outcome {
+        cluster_id,
+        ..Outcome::new(arguments.location.name.clone(), stored)
+    })
 }
 
 async fn connect(arguments: &Arguments) -> Result<Member> {

@@ -1,6 +1,8 @@
 //! A destination for snapshots: a directory in a volume, or a bucket.
 
+use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
@@ -19,6 +21,11 @@ pub enum Destination {
     Folder(PathBuf),
     Bucket(Bucket),
 }
+
+/// The credentials for a bucket do not allow to list it.
+#[derive(Debug, thiserror::Error)]
+#[error("the credentials do not allow to list the bucket: {0}")]
+pub struct ListingDenied(String);
 
 impl Destination {
     pub fn open(json: &str, volume: &Path, credentials: &Path) -> Result<Destination> {
@@ -77,6 +84,45 @@ impl Destination {
         }
     }
 
+    /// Whether a file is stored under this name.
+    pub async fn has(&self, name: &str) -> Result<bool> {
+        match self {
+            Destination::Folder(folder) => Ok(fs::try_exists(path_within(folder, name)?).await?),
+            Destination::Bucket(bucket) => match bucket.store.head(&bucket.key(name)?).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(false),
+                other => other
+                    .map(|_| true)
+                    .with_context(|| format!("cannot read {name}")),
+            },
+        }
+    }
+
+    /// The name of each stored file, and when it was stored, in seconds since the Unix epoch. Leaves out subfolders.
+    pub async fn list(&self) -> Result<Vec<(String, i64)>> {
+        match self {
+            Destination::Folder(folder) => match list_folder(folder) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+                other => other.with_context(|| format!("cannot list {}", folder.display())),
+            },
+            Destination::Bucket(bucket) => {
+                let listed = bucket.store.list_with_delimiter(Some(&bucket.prefix)).await;
+                // For a list, the library has the status of the response only in the text of its error.
+                let listed = listed.map_err(|error| match error.to_string() {
+                    text if text.contains("403 Forbidden") => ListingDenied(text).into(),
+                    _ => anyhow::Error::new(error).context("cannot list the bucket"),
+                })?;
+                let objects = listed.objects.into_iter();
+                let files = objects.filter_map(|object| {
+                    Some((
+                        object.location.filename()?.to_owned(),
+                        object.last_modified.timestamp(),
+                    ))
+                });
+                Ok(files.collect())
+            }
+        }
+    }
+
     /// Deletes a stored file. Also succeeds if the file does not exist.
     pub async fn delete(&self, name: &str) -> Result<()> {
         match self {
@@ -95,6 +141,24 @@ impl Destination {
             }
         }
     }
+}
+
+fn list_folder(folder: &Path) -> std::io::Result<Vec<(String, i64)>> {
+    // Another job can rename or delete a file at any time.
+    let describe = |entry: std::fs::DirEntry| {
+        let age = entry
+            .metadata()
+            .ok()?
+            .modified()
+            .ok()?
+            .duration_since(UNIX_EPOCH);
+        let seconds = i64::try_from(age.unwrap_or_default().as_secs()).ok()?;
+        Some((entry.file_name().into_string().ok()?, seconds))
+    };
+    let entries = std::fs::read_dir(folder)?;
+    entries
+        .filter_map(|entry| entry.map(describe).transpose())
+        .collect()
 }
 
 /// Writes a download into a file.
@@ -146,99 +210,4 @@ fn copy_error(from: &Path, to: &Path) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::fs;
-    use std::future::{pending, ready};
-
-    use super::*;
-
-    #[test]
-    fn paths_outside_of_the_volume_are_refused() {
-        let root = Path::new("/backup");
-        assert_eq!(path_within(root, "a/b").unwrap(), Path::new("/backup/a/b"));
-        for path in ["../etc", "/etc", "a/../../b"] {
-            assert!(path_within(root, path).is_err(), "{path}");
-        }
-    }
-
-    #[test]
-    fn object_keys_start_with_the_prefix() {
-        for (prefix, name, expected) in [
-            ("", "a.db", "a.db"),
-            ("nightly", "a.db", "nightly/a.db"),
-            ("/prod/nightly/", "a.db", "prod/nightly/a.db"),
-            ("prod", "old/a.db", "prod/old/a.db"),
-        ] {
-            assert_eq!(
-                Bucket::in_memory(prefix).key(name).unwrap().as_ref(),
-                expected
-            );
-        }
-        for name in ["a//b", "../a"] {
-            assert!(Bucket::in_memory("").key(name).is_err(), "{name}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_bucket_stores_returns_and_deletes_files() {
-        let dir = tempfile::tempdir().unwrap();
-        let destination = Destination::Bucket(Bucket::in_memory("nightly"));
-        let (from, to) = (dir.path().join("from"), dir.path().join("to"));
-        // Two full parts and a smaller one.
-        let content: Vec<u8> = (0..(16 << 20) + 7).map(|at| (at % 251) as u8).collect();
-        fs::write(&from, &content).unwrap();
-        let stored = destination.put("a.db", &from, pending::<()>()).await;
-        stored.unwrap();
-        destination.get("a.db", &to).await.unwrap();
-        assert!(fs::read(&to).unwrap() == content);
-        destination.delete("a.db").await.unwrap();
-        destination.delete("a.db").await.unwrap();
-        let error = destination.get("a.db", &to).await.unwrap_err();
-        assert!(format!("{error:#}").contains("nightly/a.db"), "{error:#}");
-    }
-
-    #[tokio::test]
-    async fn a_volume_stores_returns_and_deletes_files() {
-        let dir = tempfile::tempdir().unwrap();
-        let json = r#"{"volume": {"claimName": "x", "path": "nightly"}}"#;
-        let destination = Destination::open(json, dir.path(), Path::new("/none")).unwrap();
-        let (from, to) = (dir.path().join("from"), dir.path().join("to"));
-        fs::write(&from, "content").unwrap();
-        let stored = destination.put("a.db", &from, pending::<()>()).await;
-        stored.unwrap();
-        destination.get("a.db", &to).await.unwrap();
-        assert_eq!(fs::read(&to).unwrap(), b"content");
-        assert!(dir.path().join("nightly/a.db").exists());
-        destination.delete("a.db").await.unwrap();
-        destination.delete("a.db").await.unwrap();
-        assert!(destination.get("a.db", &to).await.is_err());
-    }
-
-    #[tokio::test]
-    async fn a_failed_or_stopped_backup_leaves_nothing_in_the_volume() {
-        let dir = tempfile::tempdir().unwrap();
-        let (folder, from) = (dir.path().join("backups"), dir.path().join("from"));
-        fs::write(&from, "content").unwrap();
-        let destination = Destination::Folder(folder.clone());
-        let count = || fs::read_dir(&folder).unwrap().count();
-        // The source is a folder instead of a file. It can be opened, but reading it fails.
-        let failed = destination.put("a.db", dir.path(), pending::<()>()).await;
-        assert!(failed.is_err() && count() == 0, "{failed:?}");
-        // The pod of an earlier attempt was killed.
-        fs::write(folder.join("a.part"), "con").unwrap();
-        let stopped = destination.put("a.db", &from, ready(())).await;
-        assert!(stopped.is_err() && count() == 0, "{stopped:?}");
-        fs::write(folder.join("a.part"), "con").unwrap();
-        destination.delete("a.db").await.unwrap();
-        assert_eq!(count(), 0);
-    }
-
-    /// If the error of the full disk were lost, the operator would report a damaged snapshot and would not enlarge the volume.
-    #[tokio::test]
-    async fn a_full_disk_is_reported_although_only_the_last_write_fails() {
-        let pieces = futures::stream::iter([Ok(Bytes::from_static(b"a"))]);
-        let error = write_pieces(pieces, Path::new("/dev/full")).await;
-        let error = error.unwrap_err().to_string();
-        assert!(error.contains("No space left on device"), "{error}");
-    }
-}
+mod tests;

@@ -6,18 +6,23 @@ mod bucket;
 mod destination;
 mod erase;
 mod fetch;
+mod file_name;
+mod find;
 mod read;
 
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
+use serde::{Deserialize, Serialize};
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt;
 
 pub use backup::StoredSnapshot;
 pub use bucket::Bucket;
 use destination::Destination;
+pub use file_name::FileName;
+pub use find::NOT_FOUND;
 
 #[derive(Debug, Subcommand)]
 pub enum Task {
@@ -27,8 +32,35 @@ pub enum Task {
     Fetch(fetch::Arguments),
     /// Copies a stored snapshot into a file, and reports its size and checksum.
     Read(read::Arguments),
+    /// Checks that a stored snapshot exists.
+    Check(find::Arguments),
     /// Deletes a stored snapshot.
     Erase(erase::Arguments),
+}
+
+/// The result of `backup` and `read`. Older agents report only `stored`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Outcome {
+    #[serde(flatten)]
+    pub stored: StoredSnapshot,
+    /// The name of the file.
+    pub path: Option<String>,
+    /// The ID of the cluster that has sent a new snapshot, hexadecimal.
+    pub cluster_id: Option<String>,
+    /// If the file is from an earlier backup: when it was stored, in seconds since the Unix epoch.
+    pub found_from: Option<i64>,
+}
+
+impl Outcome {
+    pub fn new(path: String, stored: StoredSnapshot) -> Outcome {
+        Outcome {
+            stored,
+            path: Some(path),
+            cluster_id: None,
+            found_from: None,
+        }
+    }
 }
 
 /// The location of a stored snapshot.
@@ -72,12 +104,13 @@ pub async fn run(task: Task) -> Result<()> {
         Task::Backup(arguments) => backup::run(&arguments).await,
         Task::Fetch(arguments) => fetch::run(&arguments).await,
         Task::Read(arguments) => read::run(&arguments).await,
+        Task::Check(arguments) => find::check(&arguments).await,
         Task::Erase(arguments) => erase::run(&arguments).await,
     }
 }
 
 /// Writes the result or the error into the termination message, which the operator reads.
-fn write_outcome(file: &Path, stored: Result<StoredSnapshot>) -> Result<()> {
+fn write_outcome(file: &Path, stored: Result<Outcome>) -> Result<()> {
     if let Ok(stored) = &stored {
         write_termination_message(file, &serde_json::to_string(stored)?);
     }

@@ -7,12 +7,15 @@ use clap::Args;
 
 use super::backup::{StoredSnapshot, verify_snapshot};
 use super::destination::Destination;
-use super::{SnapshotLocation, write_outcome};
+use super::{NOT_FOUND, Outcome, SnapshotLocation, find, write_outcome};
 
 #[derive(Debug, Args)]
 pub struct Arguments {
     #[command(flatten)]
     location: SnapshotLocation,
+    /// Read the file that an earlier backup with the same name has left, instead of the file `--name`.
+    #[arg(long)]
+    reuse: bool,
     /// File for the snapshot.
     #[arg(long)]
     file: PathBuf,
@@ -22,11 +25,17 @@ pub struct Arguments {
 }
 
 pub async fn run(arguments: &Arguments) -> Result<()> {
-    let stored = match arguments.location.open() {
-        Ok(destination) => read_back(&destination, &arguments.location.name, &arguments.file).await,
-        Err(error) => Err(error),
-    };
-    write_outcome(&arguments.outcome, stored)
+    write_outcome(&arguments.outcome, read(arguments).await)
+}
+
+async fn read(arguments: &Arguments) -> Result<Outcome> {
+    let (destination, name) = (arguments.location.open()?, &arguments.location.name);
+    if arguments.reuse {
+        let earlier = find::read_earlier(&destination, name, &arguments.file).await?;
+        return earlier.with_context(|| format!("{NOT_FOUND} of an earlier backup with this name"));
+    }
+    let stored = read_back(&destination, name, &arguments.file).await?;
+    Ok(Outcome::new(name.clone(), stored))
 }
 
 /// Copies a stored snapshot into a file. Returns an error if the snapshot is damaged.
@@ -55,6 +64,7 @@ mod tests {
         std::fs::write(path("a.db"), &snapshot).unwrap();
         let arguments = Arguments {
             location: SnapshotLocation::in_volume(dir.path()),
+            reuse: false,
             file: path("read.db"),
             outcome: path("outcome"),
         };

@@ -2,8 +2,10 @@
 //! `schedule.rs` defines regular backups.
 
 mod destination;
+mod pod;
 mod schedule;
 
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
@@ -15,6 +17,7 @@ pub use destination::{
     AzureDestination, BucketSecret, Credentials, Destination, GcsDestination, S3AddressingStyle,
     S3Checksum, S3Destination, VolumeDestination,
 };
+pub use pod::BackupPodTemplate;
 pub use schedule::{
     MainstayBackupSchedule, MainstayBackupScheduleSpec, MainstayBackupScheduleStatus,
     RestoreDrillSpec,
@@ -55,10 +58,55 @@ pub struct MainstayBackupSpec {
     /// What happens to the file when this resource is deleted. Default: `Retain`.
     #[serde(default = "retain")]
     pub when_deleted: crate::storage::Retention,
+    /// Labels, annotations and resources of the pods that write, read and delete the file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<BackupPodTemplate>,
 }
 
 fn retain() -> crate::storage::Retention {
     crate::storage::Retention::Retain
+}
+
+/// A pod often waits for a moment, for example for its volume. A longer wait is an obstacle.
+const USUAL_WAIT: SignedDuration = SignedDuration::from_secs(30);
+
+impl MainstayBackup {
+    pub fn phase(&self) -> Option<BackupPhase> {
+        self.status.as_ref()?.phase
+    }
+
+    /// Whether the backup is complete or has failed.
+    pub fn is_finished(&self) -> bool {
+        matches!(
+            self.phase(),
+            Some(BackupPhase::Complete | BackupPhase::Failed)
+        )
+    }
+
+    /// When the backup started, or else when it was created. A backup that was applied again is older than its resource.
+    pub fn time(&self) -> Option<Timestamp> {
+        let started_at = self
+            .status
+            .as_ref()
+            .and_then(|status| status.started_at.as_ref());
+        Some(started_at.or(self.metadata.creation_timestamp.as_ref())?.0)
+    }
+
+    /// Why the backup is stuck: it cannot be taken, or its file cannot be checked or deleted.
+    pub fn obstacle(&self, now: Timestamp) -> Option<&str> {
+        let is_stuck = match self.phase()? {
+            BackupPhase::Pending | BackupPhase::Complete => true,
+            BackupPhase::Running => self
+                .time()
+                .is_none_or(|time| now.duration_since(time) > USUAL_WAIT),
+            BackupPhase::Failed => false,
+        };
+        self.status
+            .as_ref()?
+            .message
+            .as_deref()
+            .filter(|_| is_stuck)
+    }
 }
 
 /// State of a backup.
@@ -86,6 +134,12 @@ pub struct MainstayBackupStatus {
     /// Number of keys that a restore of the file has found.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<i64>,
+    /// The cluster of which the snapshot was taken. Missing if the operator has found the file in the destination.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<BackupSource>,
+    /// When the operator looked in the destination for the file of an earlier backup with this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub searched_at: Option<Time>,
     /// When the backup started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
@@ -98,6 +152,28 @@ pub struct MainstayBackupStatus {
     /// `Complete`: true once the file is stored and verified.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
+}
+
+/// The cluster at the time of a backup. A restore needs these values when the cluster is gone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupSource {
+    /// ID of the cluster, hexadecimal. A cluster that is created again, or restored, has another ID.
+    #[serde(default, rename = "clusterID", skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<String>,
+    /// Version that the members ran.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// `replicas` of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<i32>")]
+    pub replicas: Option<u32>,
+    /// The quota of the cluster, in bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota_bytes: Option<i64>,
+    /// `storage.size` of the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage_size: Option<String>,
 }
 
 /// Progress of a backup.

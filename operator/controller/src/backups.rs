@@ -1,11 +1,14 @@
 //! The controllers of `MainstayBackup` and `MainstayBackupSchedule`.
 
 mod backup;
+mod file;
 mod job;
 mod outcome;
+mod pod;
 mod progress;
 mod schedule;
 mod scratch;
+mod verifier;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -28,6 +31,8 @@ const KIND: &str = "MainstayBackup";
 const SCHEDULE_KIND: &str = "MainstayBackupSchedule";
 /// The label of backups that a schedule has created. Its value is the name of the schedule.
 pub const SCHEDULE: &str = "mainstay.dev/schedule";
+/// An annotation of backups that a schedule has created: the generation of the schedule at that time.
+const SCHEDULE_GENERATION: &str = "mainstay.dev/schedule-generation";
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -40,9 +45,25 @@ pub enum Error {
     Json(#[from] serde_json::Error),
     #[error("the Job {0} exists but belongs to something else: delete it, or choose another name")]
     Foreign(String),
+    /// Says what is missing and what to do.
+    #[error("{0}")]
+    Missing(String),
 }
 
 impl Error {
+    fn no_image() -> Error {
+        Error::Missing("the operator was started without --operator-image".to_owned())
+    }
+
+    /// Whether the error belongs into the status. A conflict does not, and neither does an API server that is out of reach.
+    fn is_obstacle(&self) -> bool {
+        let Error::Api { source, .. } = self else {
+            return true;
+        };
+        !matches!(&**source, kube::Error::Api(status) if matches!(status.code, 404 | 409 | 429))
+            && matches!(&**source, kube::Error::Api(_) | kube::Error::SerdeError(_))
+    }
+
     /// Whether the API server has refused an object because its namespace is being deleted.
     fn is_namespace_terminating(&self) -> bool {
         let Error::Api { source, .. } = self else {
@@ -70,7 +91,11 @@ pub async fn run(
     let scope = namespace.as_deref();
     let settings = || Config::default().concurrency(concurrency);
     let job_filter = || watches::metadata_config().labels(&job::selector());
-    let backups = watches::controller(context.api::<DeserializeGuard<MainstayBackup>>(scope))
+    // A deleted resource also triggers a reconcile, which removes its metrics.
+    let (cache, writer) = reflector::store();
+    let api = context.api::<DeserializeGuard<MainstayBackup>>(scope);
+    let stream = reflector(writer, watches::cached(api)).touched_objects();
+    let backups = Controller::for_stream(stream, cache)
         .with_config(settings())
         .owns(context.api::<PartialObjectMeta<Job>>(scope), job_filter())
         .graceful_shutdown_on(stop.clone())
@@ -79,13 +104,21 @@ pub async fn run(
             |object, error, context| error_policy(KIND, &object, error, &context),
             context.clone(),
         )
-        .for_each(|_| async {});
+        .for_each(|result| {
+            if let Err(controller::Error::ObjectNotFound(deleted)) = result {
+                let deleted = ObjectName {
+                    namespace: deleted.namespace.unwrap_or_default(),
+                    name: deleted.name,
+                };
+                context.metrics.set_backup_stuck(&deleted, false);
+            }
+            async {}
+        });
     let api = context.api::<DeserializeGuard<MainstayBackupSchedule>>(scope);
     let schedule_of = |backup: PartialObjectMeta<MainstayBackup>| {
         let name = backup.labels().get(SCHEDULE)?;
         Some(ObjectRef::new(name).within(&backup.namespace()?))
     };
-    // A deleted schedule also triggers a reconcile, which removes its metrics.
     let (cache, writer) = reflector::store();
     let stream = reflector(writer, watches::cached(api)).touched_objects();
     let schedules = Controller::for_stream(stream, cache)

@@ -104,6 +104,10 @@ metrics! {
     backup_due: ObjectGauges, "backup_due_timestamp_seconds",
         "When the next verified backup of a schedule is due, since unix epoch.";
     backup_failed: ObjectGauges, "backup_last_failed", "1 if the last backup of a schedule failed.";
+    backup_stuck: ObjectGauges, "backup_stuck",
+        "1 while a backup cannot be taken, or its file cannot be checked or deleted. Other backups have no series.";
+    backup_former: ObjectGauges, "backup_former_cluster_backups",
+        "Backups that a schedule keeps of a former cluster with the same name.";
     drill_failed: ObjectGauges, "restore_drill_last_failed",
         "1 if the last restore drill of a schedule failed.";
 }

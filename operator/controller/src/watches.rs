@@ -49,6 +49,7 @@ impl CachedResource for MainstayBackup {
         self.metadata.finalizers = None;
         self.status = None;
         self.spec.destination = Destination::default();
+        self.spec.pod_template = None;
     }
 }
 
@@ -57,6 +58,7 @@ impl CachedResource for MainstayBackupSchedule {
         self.metadata.finalizers = None;
         self.status = None;
         self.spec.destination = Destination::default();
+        self.spec.pod_template = None;
     }
 }
 

@@ -174,6 +174,7 @@ impl Backup {
                 true => Retention::Delete,
                 false => Retention::Retain,
             },
+            pod_template: None,
         };
         MainstayBackup::new(&name, spec)
     }
@@ -181,15 +182,16 @@ impl Backup {
 
 pub async fn run(target: &Target, arguments: &Backup) -> Result<()> {
     target.cluster(&arguments.cluster).await?;
-    let destination = match (arguments.destination(), &arguments.schedule) {
-        (Some(destination), _) => destination,
+    let (destination, pod_template) = match (arguments.destination(), &arguments.schedule) {
+        (Some(destination), _) => (destination, None),
         (None, Some(schedule)) => {
             let schedule: MainstayBackupSchedule = target.get(schedule).await?;
-            schedule.spec.destination
+            (schedule.spec.destination, schedule.spec.pod_template)
         }
         (None, None) => bail!("no destination is given"),
     };
-    let backup = arguments.resource(destination, Timestamp::now());
+    let mut backup = arguments.resource(destination, Timestamp::now());
+    backup.spec.pod_template = pod_template;
     if !create(target, &backup, arguments.dry_run).await? {
         return Ok(());
     }

@@ -4,6 +4,7 @@
 //! comes from the status and the events that the operator wrote. The last line of the output says which source was used.
 
 mod advice;
+mod backups;
 mod forward;
 mod planner;
 mod rights;
@@ -28,6 +29,9 @@ pub async fn run(target: &Target, name: &str) -> Result<()> {
         Ok((observed, plan)) => diagnose_from_plan(observed, plan),
         Err(why) => diagnose_from_status(&cluster, &format!("{why:#}")),
     };
+    diagnosis
+        .problems
+        .extend(backups::problems(target, name).await);
     // If the user is not allowed to read events, show the error in their place, and still show the diagnosis.
     let events = events::warnings(target, name).await;
     diagnosis.events = events.unwrap_or_else(|error| vec![format!("{error:#}")]);

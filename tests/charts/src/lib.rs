@@ -7,6 +7,7 @@
 //! `tests/kubernetes`. Read next: `suites.rs`.
 
 mod alerts;
+mod backups;
 mod chart;
 mod flags;
 mod generated;

@@ -97,7 +97,7 @@ fn check_without_cert_manager(server: &Kubernetes) -> Result<()> {
 }
 
 /// Starts the operator with the flags and the service account of the chart. The operator listens on `port`.
-fn start(server: &Kubernetes, folder: &Path, port: u16) -> Result<Background> {
+pub fn start(server: &Kubernetes, folder: &Path, port: u16) -> Result<Background> {
     let token = server.kubectl(&["create", "token", RELEASE, "-n", NAMESPACE])?;
     let kubeconfig = folder.join("kubeconfig");
     std::fs::write(&kubeconfig, server.kubeconfig_of(token.trim(), NAMESPACE))?;

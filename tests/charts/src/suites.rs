@@ -12,8 +12,8 @@ use xtask::{peers, server};
 use crate::helm::Helm;
 use crate::kubernetes::Kubernetes;
 use crate::{
-    alerts, chart, flags, generated, images, install, operator, permissions, platforms, plugin,
-    samples, service_account, tenant, validation, value_sets, values, workflows,
+    alerts, backups, chart, flags, generated, images, install, operator, permissions, platforms,
+    plugin, samples, service_account, tenant, validation, value_sets, values, workflows,
 };
 
 /// The command-line flags that this program has in addition to the usual flags of a Rust test.
@@ -37,6 +37,11 @@ pub const SUITES: &[suite::Suite<Flags, Helm>] = &[
         name: "api-server",
         about: "valid and invalid objects, permissions, installation and upgrade on a real API server",
         cases: |_| with_server(Ipv4Addr::LOCALHOST.into(), API_SERVER),
+    },
+    suite::Suite {
+        name: "backups",
+        about: "mistakes with backups and schedules, with the operator on a real API server",
+        cases: |_| with_server(Ipv4Addr::LOCALHOST.into(), BACKUPS),
     },
     suite::Suite {
         name: "platforms",
@@ -129,6 +134,24 @@ const API_SERVER: &[(&str, Step)] = &[
     ("kubectl-get-scale-explain", samples::check_kubectl_commands),
     ("operator-with-chart-permissions", operator::run),
     ("reinstall-keeps-clusters", install::reinstall),
+];
+
+/// The cases of the suite `backups`.
+const BACKUPS: &[(&str, Step)] = &[
+    ("operator-without-cluster-status", backups::prepare),
+    ("former-cluster-keeps-its-files", backups::replace_cluster),
+    ("typo-is-reported-and-corrected", backups::correct_typo),
+    ("restored-without-status", backups::restore_resource),
+    ("applied-again-from-git", backups::apply_from_git),
+    (
+        "sidecars-policies-and-refused-versions",
+        backups::follow_cluster_settings,
+    ),
+    ("refused-job-is-reported", backups::exceed_quota),
+    (
+        "deleted-definition-erases-no-file",
+        backups::delete_definition,
+    ),
 ];
 
 /// The cases of the suite `platforms`.

@@ -142,19 +142,44 @@ spec:
                     required:
                     - bucket
                     type: object
+                  proxy:
+                    description: |-
+                      URL of the HTTP proxy through which the pods reach the bucket, such as `http://proxy.example:3128`. Default: the
+                      variables `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` in `podTemplate.env` of the cluster. Use these for a proxy
+                      with a password.
+                    maxLength: 512
+                    minLength: 8
+                    nullable: true
+                    pattern: ^https?://[^@/ ]+/?$
+                    type: string
                   s3:
                     description: A bucket of Amazon S3, or of a store with the same API.
                     nullable: true
                     properties:
+                      addressingStyle:
+                        description: Where the name of a bucket is in a URL.
+                        enum:
+                        - Path
+                        - VirtualHosted
+                        nullable: true
+                        type: string
                       bucket:
                         description: Name of the bucket.
                         maxLength: 63
                         minLength: 3
                         type: string
+                      checksum:
+                        description: The checksum of an upload.
+                        enum:
+                        - SHA256
+                        - None
+                        nullable: true
+                        type: string
                       credentialsSecret:
                         description: |-
-                          Secret with the keys `accessKeyID` and `secretAccessKey`, and `ca.crt` if the store's CA is private. If left
-                          out, the pod uses its own identity: IAM roles for service accounts, EKS Pod Identity or the role of the node.
+                          Secret with the keys `accessKeyID` and `secretAccessKey`, `sessionToken` if these are temporary, and `ca.crt`
+                          if the store's CA is private. If left out, the pod uses its own identity: IAM roles for service accounts, EKS
+                          Pod Identity or the role of the node.
                         nullable: true
                         properties:
                           name:
@@ -169,7 +194,7 @@ spec:
                         - name
                         type: object
                       endpoint:
-                        description: URL of the store, if it is not Amazon's. The name of the bucket is added to the path of this URL.
+                        description: URL of the store, if it is not Amazon's, without the name of the bucket.
                         maxLength: 512
                         minLength: 8
                         nullable: true
@@ -229,6 +254,63 @@ spec:
                 x-kubernetes-validations:
                 - message: a destination needs exactly one of volume, s3, gcs and azure
                   rule: '[has(self.volume), has(self.s3), has(self.gcs), has(self.azure)].exists_one(given, given)'
+              podTemplate:
+                description: Labels, annotations and resources of the pods that write, read and delete the file.
+                nullable: true
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Additional annotations of the pods.
+                    maxProperties: 32
+                    type: object
+                  labels:
+                    additionalProperties:
+                      maxLength: 63
+                      pattern: ^(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?$
+                      type: string
+                    description: Additional labels of the pods and their jobs. The operator's own labels have precedence.
+                    maxProperties: 32
+                    type: object
+                  resources:
+                    description: 'CPU and memory of each container. Default: requests of 100m and 128Mi, and the limits of a member.'
+                    nullable: true
+                    properties:
+                      claims:
+                        description: |-
+                          Claims lists the names of resources, defined in spec.resourceClaims, that are used by this container.
+
+                          This field depends on the DynamicResourceAllocation feature gate.
+
+                          This field is immutable. It can only be set for containers.
+                        items:
+                          description: ResourceClaim references one entry in PodSpec.ResourceClaims.
+                          properties:
+                            name:
+                              description: Name must match the name of one entry in pod.spec.resourceClaims of the Pod where this field is used. It makes that resource available inside a container.
+                              type: string
+                            request:
+                              description: Request is the name chosen for a request in the referenced claim. If empty, everything from the claim is made available, otherwise only the result of this request.
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        type: array
+                      limits:
+                        additionalProperties:
+                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          x-kubernetes-int-or-string: true
+                        description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        type: object
+                      requests:
+                        additionalProperties:
+                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
+                          x-kubernetes-int-or-string: true
+                        description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
+                        type: object
+                    type: object
+                type: object
               whenDeleted:
                 default: Retain
                 description: 'What happens to the file when this resource is deleted. Default: `Retain`.'
@@ -324,10 +406,42 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              searchedAt:
+                description: When the operator looked in the destination for the file of an earlier backup with this name.
+                format: date-time
+                nullable: true
+                type: string
               sha256:
                 description: SHA-256 of the file, hexadecimal.
                 nullable: true
                 type: string
+              source:
+                description: The cluster of which the snapshot was taken. Missing if the operator has found the file in the destination.
+                nullable: true
+                properties:
+                  clusterID:
+                    description: ID of the cluster, hexadecimal. A cluster that is created again, or restored, has another ID.
+                    nullable: true
+                    type: string
+                  quotaBytes:
+                    description: The quota of the cluster, in bytes.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  replicas:
+                    description: '`replicas` of the cluster.'
+                    format: int32
+                    nullable: true
+                    type: integer
+                  storageSize:
+                    description: '`storage.size` of the cluster.'
+                    nullable: true
+                    type: string
+                  version:
+                    description: Version that the members ran.
+                    nullable: true
+                    type: string
+                type: object
               startedAt:
                 description: When the backup started.
                 format: date-time

@@ -213,19 +213,44 @@ spec:
                                 required:
                                 - bucket
                                 type: object
+                              proxy:
+                                description: |-
+                                  URL of the HTTP proxy through which the pods reach the bucket, such as `http://proxy.example:3128`. Default: the
+                                  variables `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` in `podTemplate.env` of the cluster. Use these for a proxy
+                                  with a password.
+                                maxLength: 512
+                                minLength: 8
+                                nullable: true
+                                pattern: ^https?://[^@/ ]+/?$
+                                type: string
                               s3:
                                 description: A bucket of Amazon S3, or of a store with the same API.
                                 nullable: true
                                 properties:
+                                  addressingStyle:
+                                    description: Where the name of a bucket is in a URL.
+                                    enum:
+                                    - Path
+                                    - VirtualHosted
+                                    nullable: true
+                                    type: string
                                   bucket:
                                     description: Name of the bucket.
                                     maxLength: 63
                                     minLength: 3
                                     type: string
+                                  checksum:
+                                    description: The checksum of an upload.
+                                    enum:
+                                    - SHA256
+                                    - None
+                                    nullable: true
+                                    type: string
                                   credentialsSecret:
                                     description: |-
-                                      Secret with the keys `accessKeyID` and `secretAccessKey`, and `ca.crt` if the store's CA is private. If left
-                                      out, the pod uses its own identity: IAM roles for service accounts, EKS Pod Identity or the role of the node.
+                                      Secret with the keys `accessKeyID` and `secretAccessKey`, `sessionToken` if these are temporary, and `ca.crt`
+                                      if the store's CA is private. If left out, the pod uses its own identity: IAM roles for service accounts, EKS
+                                      Pod Identity or the role of the node.
                                     nullable: true
                                     properties:
                                       name:
@@ -240,7 +265,7 @@ spec:
                                     - name
                                     type: object
                                   endpoint:
-                                    description: URL of the store, if it is not Amazon's. The name of the bucket is added to the path of this URL.
+                                    description: URL of the store, if it is not Amazon's, without the name of the bucket.
                                     maxLength: 512
                                     minLength: 8
                                     nullable: true

@@ -5,7 +5,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Destination;
+use super::{BackupPodTemplate, Destination};
 use crate::name_schema::{LABEL_MAX, NameSchema, name_length};
 
 /// Regular backups of a cluster.
@@ -53,7 +53,11 @@ pub struct MainstayBackupScheduleSpec {
     pub schedule: String,
     /// Where the snapshots are stored.
     pub destination: Destination,
-    /// How many verified backups are kept. Older ones are deleted with their files. Default: 7.
+    /// Labels, annotations and resources of the pods that write, read and delete the files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_template: Option<BackupPodTemplate>,
+    /// How many verified backups are kept. Older ones are deleted with their files. The backups of a former cluster
+    /// with the same name are neither counted nor deleted. Default: 7.
     #[serde(default = "default_keep")]
     #[schemars(range(min = 1, max = 1000))]
     pub keep: u32,
@@ -101,6 +105,9 @@ pub struct MainstayBackupScheduleStatus {
     /// Names of the verified backups, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<String>,
+    /// Those of `backups` that are of a former cluster with the same name. They stay until you delete them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_backups: Vec<String>,
     /// What is wrong with the last backup or restore drill, and what to do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,

@@ -1,23 +1,25 @@
-//! Reconciles a backup: waits for its cluster, starts the job, and writes the result into the status.
+//! Reconciles a backup. `take.rs` runs the job that takes it, `recall.rs` handles a backup that was deleted and applied again,
+//! and `erase.rs` deletes its file.
 
 mod erase;
+mod recall;
+mod take;
 
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::Job;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::api::DeleteParams;
 use kube::{Api, ResourceExt};
 use mainstay_operator_act::finalizer;
-use mainstay_operator_act::render::ClusterInfo;
 use mainstay_operator_api::backup::{BackupPhase, MainstayBackupStatus};
 use mainstay_operator_api::storage::Retention;
 use mainstay_operator_api::{MainstayBackup, MainstayCluster};
 use mainstay_operator_observe::restore;
 
-use super::job::{self, JobContext, Source};
-use super::progress::{self, Progress};
-use super::{Error, scratch};
+use super::pod::AgentPod;
+use super::{Error, file, job, progress};
 use crate::context::Context;
 use crate::metrics::ObjectName;
 use crate::reconcile_common::condition;
@@ -27,14 +29,24 @@ use crate::status;
 const FINALIZER: &str = "mainstay.dev/backup-file";
 /// The time between two attempts while something is missing.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// A job stays this long after its backup has finished, so that log collectors can read the logs of its pods.
+const KEEP_JOB: SignedDuration = SignedDuration::from_secs(20);
 
-pub async fn reconcile(
-    context: &Context,
-    object_name: &ObjectName,
-) -> Result<Option<Duration>, Error> {
+/// The time until the next reconcile.
+type Requeue = Result<Option<Duration>, Error>;
+
+pub async fn reconcile(context: &Context, object_name: &ObjectName) -> Requeue {
     let api = context.api::<MainstayBackup>(Some(&object_name.namespace));
     let found = api.get_opt(&object_name.name).await;
-    let Some(backup) = found.map_err(Error::api("the backup cannot be read"))? else {
+    let backup = found.map_err(Error::api("the backup cannot be read"))?;
+    // Each change of the status causes another reconcile, so the metric follows it.
+    let obstacle = backup
+        .as_ref()
+        .and_then(|backup| backup.obstacle(Timestamp::now()));
+    context
+        .metrics
+        .set_backup_stuck(object_name, obstacle.is_some());
+    let Some(backup) = backup else {
         return Ok(None);
     };
     let reconciler = BackupReconciler {
@@ -42,25 +54,13 @@ pub async fn reconcile(
         namespace: &object_name.namespace,
         backup: &backup,
     };
-    if backup.metadata.deletion_timestamp.is_some() {
-        return reconciler.delete().await;
-    }
-    let phase = backup.status.as_ref().and_then(|status| status.phase);
-    if matches!(phase, Some(BackupPhase::Complete | BackupPhase::Failed)) {
-        return Ok(None);
-    }
-    if backup.spec.when_deleted == Retention::Delete {
-        reconciler.set_finalizer(true).await?;
-    }
-    let job = match reconciler.job("take").await {
-        Err(foreign @ Error::Foreign(_)) => {
-            return reconciler.report_waiting(foreign.to_string()).await;
-        }
-        other => other?,
+    let outcome = match backup.metadata.deletion_timestamp {
+        Some(_) => reconciler.delete().await,
+        None => reconciler.advance().await,
     };
-    match job {
-        None => reconciler.begin().await,
-        Some(job) => reconciler.follow(&job).await,
+    match outcome {
+        Err(error) if error.is_obstacle() => reconciler.report(error.to_string()).await,
+        outcome => outcome,
     }
 }
 
@@ -71,6 +71,41 @@ struct BackupReconciler<'a> {
 }
 
 impl BackupReconciler<'_> {
+    async fn advance(&self) -> Requeue {
+        if self.backup.is_finished() {
+            let requeue_after = self.remove_jobs().await?;
+            self.remember(&self.status()).await?;
+            return Ok(self.check_inherited_file().await?.or(requeue_after));
+        }
+        if self.backup.spec.when_deleted == Retention::Delete {
+            self.set_finalizer(true).await?;
+        }
+        match self
+            .remembered()
+            .filter(|_| self.status().started_at.is_none())
+        {
+            Some(status) => self.write_status(status).await.map(|()| None),
+            None => self.take().await,
+        }
+    }
+
+    /// Deletes the jobs of a finished backup. Their pods would keep the claim of the destination from being deleted, and
+    /// would count for resource quotas.
+    async fn remove_jobs(&self) -> Requeue {
+        let finished_at = self.status().finished_at.map(|time| time.0);
+        let left = finished_at.map(|time| KEEP_JOB - Timestamp::now().duration_since(time));
+        for task in [job::TAKE, job::FIND] {
+            let Some(job) = self.own_job(task).await? else {
+                continue;
+            };
+            match left.filter(|left| left.is_positive() && *left <= KEEP_JOB) {
+                Some(left) => return Ok(Some(left.unsigned_abs())),
+                None => self.delete_job(&job).await?,
+            }
+        }
+        Ok(None)
+    }
+
     fn api<K>(&self) -> Api<K>
     where
         K: kube::Resource<DynamicType = (), Scope = k8s_openapi::NamespaceResourceScope>,
@@ -78,75 +113,25 @@ impl BackupReconciler<'_> {
         self.context.api(Some(self.namespace))
     }
 
+    fn status(&self) -> MainstayBackupStatus {
+        self.backup.status.clone().unwrap_or_default()
+    }
+
     async fn job(&self, task: &str) -> Result<Option<Job>, Error> {
         let uid = self.backup.metadata.uid.as_deref();
         progress::find(&self.api(), &job::name(self.backup, task), uid).await
     }
 
-    async fn begin(&self) -> Result<Option<Duration>, Error> {
-        let name = &self.backup.spec.cluster;
-        let cluster = self.cluster().await?;
-        let Some(cluster) = cluster else {
-            let message = format!("there is no MainstayCluster {name}: create it");
-            return self.report_waiting(message).await;
-        };
-        let conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-        let available = conditions
-            .into_iter()
-            .any(|condition| condition.type_ == "Available" && condition.status == "True");
-        if !available {
-            let message = format!("MainstayCluster {name} is not available");
-            return self.report_waiting(message).await;
+    /// Like `job`, but ignores a job that belongs to something else.
+    async fn own_job(&self, task: &str) -> Result<Option<Job>, Error> {
+        match self.job(task).await {
+            Err(Error::Foreign(_)) => Ok(None),
+            other => other,
         }
-        let Some(image) = &self.context.settings.operator_image else {
-            let message = "the operator was started without --operator-image".to_owned();
-            return self.report_waiting(message).await;
-        };
-        let destination = &self.backup.spec.destination;
-        let client = &self.context.client;
-        if let Err(message) = restore::check_destination(client, self.namespace, destination).await
-        {
-            return self.report_waiting(message).await;
-        }
-        let job = self.render_job(&cluster, image).await?;
-        progress::create(&self.api(), &job).await?;
-        let status = MainstayBackupStatus {
-            phase: Some(BackupPhase::Running),
-            started_at: Some(Time(Timestamp::now())),
-            ..MainstayBackupStatus::default()
-        };
-        self.write_status(status).await?;
-        Ok(None)
     }
 
-    async fn follow(&self, job: &Job) -> Result<Option<Duration>, Error> {
-        let mut status = self.backup.status.clone().unwrap_or_default();
-        match progress::follow(self.context, self.namespace, job).await? {
-            Progress::Running(reason) => {
-                // The operator may have stopped after creating the job and before writing the status.
-                status.phase = Some(BackupPhase::Running);
-                status.started_at = status.started_at.or_else(|| job.creation_timestamp());
-                status.message = reason;
-                self.write_status(status).await?;
-                return Ok(Some(RETRY_INTERVAL));
-            }
-            Progress::Complete(found) => {
-                status.phase = Some(BackupPhase::Complete);
-                status.path = Some(job::file(self.backup));
-                status.bytes = Some(found.stored.bytes);
-                status.sha256 = Some(found.stored.sha256);
-                status.revision = found.restored.map(|restored| restored.revision);
-                status.keys = found.restored.map(|restored| restored.keys);
-                status.message = None;
-            }
-            Progress::Failed(reason) => {
-                status.phase = Some(BackupPhase::Failed);
-                status.message = Some(reason);
-            }
-        }
-        status.finished_at = Some(Time(Timestamp::now()));
-        self.write_status(status).await?;
-        Ok(None)
+    async fn delete_job(&self, job: &Job) -> Result<(), Error> {
+        progress::delete(&self.api(), job, DeleteParams::background()).await
     }
 
     async fn cluster(&self) -> Result<Option<MainstayCluster>, Error> {
@@ -155,41 +140,37 @@ impl BackupReconciler<'_> {
         found.map_err(Error::api("the cluster cannot be read"))
     }
 
-    /// The job that takes the backup.
-    async fn render_job(&self, cluster: &MainstayCluster, image: &str) -> Result<Job, Error> {
-        let name = cluster.name_any();
-        let info = ClusterInfo {
-            name: &name,
-            namespace: self.namespace,
-            uid: "",
-            annotations: cluster.annotations(),
-            spec: &cluster.spec,
-            settings: &self.context.settings,
-        };
-        let job_context = JobContext {
-            backup: self.backup,
-            cluster: Some(&cluster.spec),
-            settings: &self.context.settings,
-            operator_image: image,
-        };
-        let source = Source {
-            credentials: &info.secrets().operator,
-            host: &format!("{name}-client.{}.svc", self.namespace),
-        };
-        let (client, spec) = (&self.context.client, &cluster.spec);
-        let snapshot_bytes = spec.quota_bytes();
-        let scratch = scratch::volume(client, self.namespace, &name, spec, snapshot_bytes).await;
-        let image = info.image();
-        Ok(job::take(&job_context, &source, &image, scratch)?)
+    /// The pod for the jobs of this backup. Returns an error if it could not start.
+    async fn pod<'a>(
+        &'a self,
+        cluster: Option<&'a MainstayCluster>,
+    ) -> Result<AgentPod<'a>, Error> {
+        let (context, spec) = (self.context, &self.backup.spec);
+        let checked =
+            restore::check_destination(&context.client, self.namespace, &spec.destination);
+        checked.await.map_err(Error::Missing)?;
+        let image = context.settings.operator_image.as_deref();
+        Ok(AgentPod {
+            destination: &spec.destination,
+            overrides: spec.pod_template.as_ref(),
+            cluster: cluster.map(|cluster| &cluster.spec),
+            settings: &context.settings,
+            operator_image: image.ok_or_else(Error::no_image)?,
+        })
     }
 
     /// Writes into the status what the backup is waiting for.
-    async fn report_waiting(&self, message: String) -> Result<Option<Duration>, Error> {
-        let status = MainstayBackupStatus {
-            phase: Some(BackupPhase::Pending),
-            message: Some(message),
-            ..MainstayBackupStatus::default()
-        };
+    async fn report(&self, reason: String) -> Requeue {
+        let mut status = self.status();
+        let is_deleted = self.backup.metadata.deletion_timestamp.is_some();
+        status.message = Some(match status.phase {
+            _ if is_deleted => format!(
+                "the file is not deleted yet: {reason}. The operator tries again. To keep the file, remove the finalizer {FINALIZER}"
+            ),
+            Some(BackupPhase::Failed) => return Ok(Some(RETRY_INTERVAL)),
+            _ => reason,
+        });
+        status.phase = status.phase.or(Some(BackupPhase::Pending));
         self.write_status(status).await?;
         Ok(Some(RETRY_INTERVAL))
     }
@@ -217,7 +198,15 @@ fn complete_condition(backup: &MainstayBackup, status: &MainstayBackupStatus) ->
         Some(BackupPhase::Running) => ("False", "Running"),
         Some(BackupPhase::Pending) | None => ("False", "Pending"),
     };
-    let message = status.message.clone().unwrap_or_default();
+    let with_status = MainstayBackup {
+        status: Some(status.clone()),
+        ..backup.clone()
+    };
+    let inherited = file::inherited(&with_status).map(|name| {
+        let backup = backup.name_any();
+        format!("{name} is from an earlier MainstayBackup {backup}. For a new snapshot, create a backup with another name")
+    });
+    let message = status.message.clone().or(inherited).unwrap_or_default();
     let before = backup.status.iter().flat_map(|status| &status.conditions);
     condition(
         before,

@@ -1,30 +1,31 @@
-//! The jobs for backups. The agent, a container with the operator's image, accesses the destination of the backup. A second
-//! container, with the server's image, restores the snapshot to verify it.
+//! The jobs for backups. The agent accesses the destination of the backup. A second container, with the server's image,
+//! restores the snapshot to verify it.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::batch::v1::{Job, JobSpec};
-use k8s_openapi::api::core::v1::{
-    Container, LocalObjectReference, PodSpec, PodTemplateSpec, ResourceRequirements, Volume,
-    VolumeMount,
-};
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
 use mainstay_operator_act::labels::{INSTANCE, MANAGED_BY, NAME, OPERATOR};
-use mainstay_operator_act::render::{Settings, destination, security};
-use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule, MainstayClusterSpec};
+use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule};
+use sha2::{Digest, Sha256};
+
+use super::file;
+use super::pod::{AgentPod, amounts, mount};
 
 /// The label `app.kubernetes.io/name` of jobs. Members have another value, so no Service or PodDisruptionBudget selects the pods
 /// of jobs.
 const PRODUCT: &str = "mainstay-backup";
+/// An annotation with a hash of the job as the operator has rendered it.
+pub const HASH: &str = "mainstay.dev/job-hash";
 /// The time limit of jobs that restore a snapshot. A job that takes longer fails.
 const RESTORE_SECONDS: i64 = 6 * 3600;
-/// The time limit of jobs that delete a file.
-const ERASE_SECONDS: i64 = 600;
-/// How long Kubernetes keeps a finished job that has a temporary volume, so that the operator can read the result of the job. If
-/// the operator is down for this whole time, it later finds no job and creates the job again.
+/// The time limit of jobs that only check or delete a file.
+const SHORT_SECONDS: i64 = 600;
+/// The operator deletes a job when it has read the result. If the operator is down for this time, Kubernetes deletes a job
+/// that has a temporary volume. The operator then finds no job, and creates the job again.
 const KEEP_SECONDS: i32 = 3600;
 /// A job name contains at most this many bytes of the resource name. The job name must fit into a label, which has at most 63
 /// characters. The job name also contains a part of the uid (9 characters) and the task (6 characters). A pod name is the job
@@ -32,20 +33,17 @@ const KEEP_SECONDS: i32 = 3600;
 const NAME_BYTES: usize = 40;
 /// The container that restores the snapshot. Its log contains the result.
 pub const VERIFY: &str = "verify";
-/// The container that accesses the destination. Its termination message contains the result.
-pub const AGENT: &str = "agent";
+
+/// The tasks, which are the ends of the names of the jobs.
+pub const TAKE: &str = "take";
+pub const FIND: &str = "find";
+pub const CHECK: &str = "check";
+pub const ERASE: &str = "erase";
+pub const DRILL: &str = "drill";
 
 const SNAPSHOT: &str = "/scratch/snapshot.db";
 
-/// What all jobs of a backup need.
-pub struct JobContext<'a> {
-    pub backup: &'a MainstayBackup,
-    /// The job uses the pull secrets, scheduling and resource limits of the cluster. `None` if the cluster was deleted: then
-    /// the job uses the pull secrets and tolerations of the operator (see `cluster_spec`).
-    pub cluster: Option<&'a MainstayClusterSpec>,
-    pub settings: &'a Settings,
-    pub operator_image: &'a str,
-}
+type Rendered = Result<Job, serde_json::Error>;
 
 /// The cluster from which a snapshot is taken.
 pub struct Source<'a> {
@@ -55,79 +53,75 @@ pub struct Source<'a> {
     pub host: &'a str,
 }
 
+/// How a job restores a snapshot to verify it.
+pub struct Verifier {
+    pub server_image: String,
+    pub scratch: Volume,
+}
+
 pub fn selector() -> String {
     format!("{MANAGED_BY}={OPERATOR},{NAME}={PRODUCT}")
 }
 
-/// The name of the backup file. It contains a part of the uid, so that a later backup with the same name has another file.
-pub fn file(backup: &MainstayBackup) -> String {
-    format!("{}-{}.db", backup.name_any(), short_uid(backup))
+/// The job that takes, stores and verifies a snapshot. If an earlier backup with this name has left a file, the job verifies
+/// that file instead.
+pub fn take(
+    pod: &AgentPod<'_>,
+    backup: &MainstayBackup,
+    from: &Source<'_>,
+    verifier: Verifier,
+) -> Rendered {
+    let mut args = vec![
+        format!("--name={}", file::own(backup)),
+        format!("--host={}", from.host),
+    ];
+    args.extend(file::may_exist(backup).then(|| "--reuse".to_owned()));
+    let spec = restore_pod(pod.agent("backup", args)?, verifier);
+    job(backup, TAKE, pod, Some(from.credentials), spec)
 }
 
-/// The job that takes, stores and verifies a snapshot.
-pub fn take(
-    job_context: &JobContext<'_>,
-    from: &Source<'_>,
-    server_image: &str,
-    scratch: Volume,
-) -> Result<Job, serde_json::Error> {
-    let mut agent = agent(job_context, "backup")?;
-    let more_args = [
-        format!("--host={}", from.host),
-        format!("--file={SNAPSHOT}"),
+/// The job that looks for the file of an earlier backup with this name, and verifies it. It needs no cluster.
+pub fn find(pod: &AgentPod<'_>, backup: &MainstayBackup, verifier: Verifier) -> Rendered {
+    let args = vec![
+        format!("--name={}", file::own(backup)),
+        "--reuse".to_owned(),
     ];
-    agent.args.get_or_insert_default().extend(more_args);
-    let mounts = [
-        mount("tls", "/tls", true),
-        mount("scratch", "/scratch", false),
-    ];
-    agent.volume_mounts.get_or_insert_default().extend(mounts);
-    let mut pod = restore_pod(job_context, agent, server_image, scratch);
-    let secret = destination::secret("tls", from.credentials);
-    pod.volumes.get_or_insert_default().push(secret);
-    Ok(job(
-        job_context.backup,
-        "take",
-        RESTORE_SECONDS,
-        job_context,
+    job(
+        backup,
+        FIND,
         pod,
-    ))
+        None,
+        restore_pod(pod.agent("read", args)?, verifier),
+    )
 }
 
 /// The job that reads a stored snapshot and restores it into a scratch directory.
 pub fn drill(
-    job_context: &JobContext<'_>,
+    pod: &AgentPod<'_>,
+    backup: &MainstayBackup,
     schedule: &MainstayBackupSchedule,
-    server_image: &str,
-    scratch: Volume,
-) -> Result<Job, serde_json::Error> {
-    let mut agent = agent(job_context, "read")?;
-    let file = format!("--file={SNAPSHOT}");
-    agent.args.get_or_insert_default().push(file);
-    let mount = mount("scratch", "/scratch", false);
-    agent.volume_mounts.get_or_insert_default().push(mount);
-    let pod = restore_pod(job_context, agent, server_image, scratch);
-    Ok(job(schedule, "drill", RESTORE_SECONDS, job_context, pod))
+    verifier: Verifier,
+) -> Rendered {
+    let agent = pod.agent("read", vec![format!("--name={}", file::stored(backup))])?;
+    job(schedule, DRILL, pod, None, restore_pod(agent, verifier))
 }
 
-/// The job that deletes the stored snapshot.
-pub fn erase(job_context: &JobContext<'_>) -> Result<Job, serde_json::Error> {
+/// The job that checks that the stored snapshot exists ([`CHECK`]), or deletes it ([`ERASE`]).
+pub fn on_file(pod: &AgentPod<'_>, backup: &MainstayBackup, task: &str) -> Rendered {
     let agent = Container {
-        resources: Some(erase_resources()),
-        ..agent(job_context, "erase")?
+        // A resource quota may require limits, also when the cluster is gone.
+        resources: Some(ResourceRequirements {
+            requests: Some(amounts("10m", "64Mi")),
+            limits: Some(amounts("500m", "256Mi")),
+            ..ResourceRequirements::default()
+        }),
+        ..pod.agent(task, vec![format!("--name={}", file::stored(backup))])?
     };
-    let pod = PodSpec {
+    let spec = PodSpec {
         containers: vec![agent],
-        volumes: Some(destination_volumes(job_context)),
         ..PodSpec::default()
     };
-    Ok(job(
-        job_context.backup,
-        "erase",
-        ERASE_SECONDS,
-        job_context,
-        pod,
-    ))
+    job(backup, task, pod, None, spec)
 }
 
 pub fn name(owner: &impl ResourceExt, task: &str) -> String {
@@ -143,45 +137,21 @@ fn short_name(owner: &impl ResourceExt) -> String {
     // Names of resources are ASCII.
     let prefix = name.get(..NAME_BYTES).unwrap_or_default();
     let prefix = prefix.trim_end_matches(|end: char| !end.is_ascii_alphanumeric());
-    format!("{prefix}-{}", short_uid(owner))
-}
-
-/// The first part of the uid.
-fn short_uid(owner: &impl ResourceExt) -> String {
     let uid = owner.uid().unwrap_or_default();
-    uid.split('-').next().unwrap_or_default().to_owned()
-}
-
-fn agent(job_context: &JobContext<'_>, task: &str) -> Result<Container, serde_json::Error> {
-    let destination = serde_json::to_string(&job_context.backup.spec.destination)?;
-    let mount = destination::mount(&job_context.backup.spec.destination, false);
-    Ok(Container {
-        name: AGENT.to_owned(),
-        image: Some(job_context.operator_image.to_owned()),
-        args: Some(vec![
-            "agent".to_owned(),
-            task.to_owned(),
-            format!("--destination={destination}"),
-            format!("--name={}", file(job_context.backup)),
-        ]),
-        volume_mounts: Some(mount.into_iter().collect()),
-        security_context: Some(security::container()),
-        ..Container::default()
-    })
-}
-
-fn destination_volumes(job_context: &JobContext<'_>) -> Vec<Volume> {
-    let volume = destination::volume(&job_context.backup.spec.destination, false);
-    volume.into_iter().collect()
+    format!("{prefix}-{}", uid.split('-').next().unwrap_or_default())
 }
 
 /// A pod in which the agent writes a snapshot into the scratch directory, and then the server restores it there.
-fn restore_pod(
-    job_context: &JobContext<'_>,
-    agent: Container,
-    server_image: &str,
-    scratch: Volume,
-) -> PodSpec {
+fn restore_pod(mut agent: Container, verifier: Verifier) -> PodSpec {
+    let scratch = mount("scratch", "/scratch", false);
+    agent
+        .args
+        .get_or_insert_default()
+        .push(format!("--file={SNAPSHOT}"));
+    agent
+        .volume_mounts
+        .get_or_insert_default()
+        .push(scratch.clone());
     let args = [
         "snapshot",
         "restore",
@@ -190,144 +160,64 @@ fn restore_pod(
     ];
     let verify = Container {
         name: VERIFY.to_owned(),
-        image: Some(server_image.to_owned()),
+        image: Some(verifier.server_image),
         args: Some(args.map(str::to_owned).to_vec()),
-        volume_mounts: Some(vec![mount("scratch", "/scratch", false)]),
-        security_context: Some(security::container()),
+        volume_mounts: Some(vec![scratch]),
         ..Container::default()
     };
-    let mut volumes = destination_volumes(job_context);
-    volumes.push(scratch);
     PodSpec {
         init_containers: Some(vec![agent]),
         containers: vec![verify],
-        volumes: Some(volumes),
+        volumes: Some(vec![verifier.scratch]),
         ..PodSpec::default()
     }
 }
 
-/// Gives all containers the resource requests and limits of the members. If the scratch directory is on the disk of the node,
-/// the size of the directory replaces the members' values for `ephemeral-storage`.
-fn set_resources(pod: &mut PodSpec, cluster: &MainstayClusterSpec) {
-    let Some(mut resources) = cluster.resources.clone() else {
-        return;
-    };
-    let volumes = pod.volumes.iter().flatten();
-    let mut empty_dirs = volumes.filter_map(|volume| volume.empty_dir.as_ref());
-    if let Some(size) = empty_dirs.find_map(|scratch| scratch.size_limit.clone()) {
-        let lists = [&mut resources.requests, &mut resources.limits];
-        for list in lists.into_iter().flatten() {
-            if let Some(amount) = list.get_mut("ephemeral-storage") {
-                amount.clone_from(&size);
-            }
-        }
-    }
-    let init_containers = pod.init_containers.iter_mut().flatten();
-    for container in init_containers.chain(&mut pod.containers) {
-        container.resources = Some(resources.clone());
-    }
-}
-
-/// Enough CPU and memory to delete a file. A resource quota may require limits for every container. So the job uses these
-/// amounts if the `MainstayCluster` has no `spec.resources` or was deleted.
-fn erase_resources() -> ResourceRequirements {
-    let amounts = |cpu: &str, memory: &str| {
-        let amounts = [("cpu", cpu), ("memory", memory)];
-        let amounts = amounts.map(|(name, amount)| (name.to_owned(), Quantity(amount.to_owned())));
-        Some(BTreeMap::from(amounts))
-    };
-    ResourceRequirements {
-        requests: amounts("10m", "64Mi"),
-        limits: amounts("500m", "256Mi"),
-        ..ResourceRequirements::default()
-    }
-}
-
-/// The spec of the cluster. If the cluster was deleted, returns the default spec with the pull secrets and tolerations of the
-/// operator. So the job can run wherever the operator can.
-fn cluster_spec(job_context: &JobContext<'_>) -> MainstayClusterSpec {
-    if let Some(cluster) = job_context.cluster {
-        return cluster.clone();
-    }
-    let settings = job_context.settings;
-    let names = settings.pull_secrets.iter().cloned();
-    let mut spec = MainstayClusterSpec::default();
-    spec.image.pull_secrets = names.map(|name| LocalObjectReference { name }).collect();
-    spec.scheduling
-        .tolerations
-        .clone_from(&settings.tolerations);
-    spec
-}
-
-/// Renders a job. `pod` contains the containers and volumes of the job.
+/// Renders a job. `spec` contains its containers and their own volumes.
 fn job<K>(
     owner: &K,
     task: &str,
-    deadline_seconds: i64,
-    job_context: &JobContext<'_>,
-    mut pod: PodSpec,
-) -> Job
+    pod: &AgentPod<'_>,
+    client_secret: Option<&str>,
+    mut spec: PodSpec,
+) -> Rendered
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
 {
-    let destination = &job_context.backup.spec.destination;
-    let cluster = cluster_spec(job_context);
-    set_resources(&mut pod, &cluster);
-    let mut volumes = pod.volumes.iter().flatten();
+    let mut volumes = spec.volumes.iter().flatten();
     let has_temporary_volume = volumes.any(|volume| volume.ephemeral.is_some());
     let labels = BTreeMap::from([
         (NAME.to_owned(), PRODUCT.to_owned()),
         (INSTANCE.to_owned(), short_name(owner)),
         (MANAGED_BY.to_owned(), OPERATOR.to_owned()),
     ]);
-    let mut pod_labels = destination::labels(destination);
-    pod_labels.extend(labels.clone());
-    Job {
+    spec.restart_policy = Some("Never".to_owned());
+    let spec = JobSpec {
+        // A search that finds nothing fails. The operator itself repeats a search that has failed for another reason.
+        backoff_limit: Some(if matches!(task, FIND | CHECK) { 0 } else { 2 }),
+        active_deadline_seconds: Some(match task {
+            CHECK | ERASE => SHORT_SECONDS,
+            _ => RESTORE_SECONDS,
+        }),
+        // Kubernetes deletes a temporary volume with its pod, and the pod with its job.
+        ttl_seconds_after_finished: has_temporary_volume.then_some(KEEP_SECONDS),
+        template: pod.template(labels.clone(), client_secret, spec),
+        ..JobSpec::default()
+    };
+    let hash = Sha256::digest(serde_json::to_vec(&spec)?);
+    let hash = hash.iter().take(8).map(|byte| format!("{byte:02x}"));
+    Ok(Job {
         metadata: ObjectMeta {
             name: Some(name(owner, task)),
             namespace: owner.namespace(),
-            labels: Some(labels),
+            labels: Some(pod.labels(labels)),
+            annotations: Some([(HASH.to_owned(), hash.collect())].into()),
             owner_references: Some(owner.controller_owner_ref(&()).into_iter().collect()),
             ..ObjectMeta::default()
         },
-        spec: Some(JobSpec {
-            backoff_limit: Some(2),
-            active_deadline_seconds: Some(deadline_seconds),
-            // Kubernetes deletes a temporary volume with its pod, and the pod with its job.
-            ttl_seconds_after_finished: has_temporary_volume.then_some(KEEP_SECONDS),
-            template: PodTemplateSpec {
-                metadata: Some(ObjectMeta {
-                    labels: Some(pod_labels),
-                    ..ObjectMeta::default()
-                }),
-                spec: Some(PodSpec {
-                    restart_policy: Some("Never".to_owned()),
-                    service_account_name: destination.service_account_name.clone(),
-                    // The job does not access the API server. A workload identity does not need the token of the service account
-                    // either: the cloud provider mounts a token of its own.
-                    automount_service_account_token: Some(false),
-                    enable_service_links: Some(false),
-                    security_context: Some(security::pod(job_context.settings)),
-                    image_pull_secrets: Some(cluster.image.pull_secrets),
-                    tolerations: Some(cluster.scheduling.tolerations),
-                    node_selector: Some(cluster.scheduling.node_selector),
-                    priority_class_name: cluster.scheduling.priority_class_name,
-                    ..pod
-                }),
-            },
-            ..JobSpec::default()
-        }),
+        spec: Some(spec),
         status: None,
-    }
-}
-
-fn mount(name: &str, path: &str, read_only: bool) -> VolumeMount {
-    VolumeMount {
-        name: name.to_owned(),
-        mount_path: path.to_owned(),
-        read_only: read_only.then_some(true),
-        ..VolumeMount::default()
-    }
+    })
 }
 
 #[cfg(test)]

@@ -1,9 +1,17 @@
 //! Reads the progress and the result of a job from its pod.
 
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use kube::ResourceExt;
 
-use mainstay_operator_agent::StoredSnapshot;
+use mainstay_operator_agent::Outcome;
+
+use super::job::VERIFY;
+use super::pod::AGENT;
+
+/// Kubernetes does not say in the status of a pod that a volume cannot be mounted. So after this time, a pod that is still
+/// starting counts as stuck.
+const START_MAX: SignedDuration = SignedDuration::from_mins(5);
 
 /// The number of keys and the revision of a restored snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,30 +20,62 @@ pub struct RestoreResult {
     pub revision: i64,
 }
 
-/// Whether all containers of the pod have succeeded.
-pub fn has_succeeded(pod: &Pod) -> bool {
-    let phase = pod.status.as_ref().and_then(|status| status.phase.as_ref());
-    phase.is_some_and(|phase| phase == "Succeeded")
+/// The containers that the operator has put into the pod. Others were injected, and may never end.
+fn own_containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    containers(pod).filter(|container| is_own(container))
 }
 
-/// Parses the termination message of the container with the name `agent`. `None` unless this container has succeeded.
-pub fn stored_snapshot(pod: &Pod, agent: &str) -> Option<StoredSnapshot> {
-    let ended = container(pod, agent)?.state.as_ref()?.terminated.as_ref()?;
-    let message = (ended.exit_code == 0).then_some(ended.message.as_ref()?)?;
-    serde_json::from_str(message).ok()
+fn is_own(container: &ContainerStatus) -> bool {
+    [AGENT, VERIFY].contains(&container.name.as_str())
+}
+
+fn ended(container: &ContainerStatus) -> Option<&ContainerStateTerminated> {
+    container.state.as_ref()?.terminated.as_ref()
+}
+
+fn is_running(container: &ContainerStatus) -> bool {
+    container
+        .state
+        .as_ref()
+        .is_some_and(|state| state.running.is_some())
+}
+
+/// Whether the work of the pod is done.
+pub fn has_succeeded(pod: &Pod) -> bool {
+    let has_succeeded = |container| ended(container).is_some_and(|ended| ended.exit_code == 0);
+    own_containers(pod).next().is_some() && own_containers(pod).all(has_succeeded)
+}
+
+/// Whether the work of the pod has failed, but Kubernetes will never notice, because a sidecar still runs.
+pub fn has_failed_beside_sidecar(pod: &Pod) -> bool {
+    let main = || {
+        pod.status
+            .iter()
+            .flat_map(|status| status.container_statuses.iter().flatten())
+    };
+    let has_failed = |container| ended(container).is_some_and(|ended| ended.exit_code != 0);
+    pod.metadata.deletion_timestamp.is_none()
+        && main().any(|container| is_own(container) && has_failed(container))
+        && main().any(|container| !is_own(container) && is_running(container))
+}
+
+/// Whether the agent runs or has run.
+pub fn has_started(pod: &Pod) -> bool {
+    own_containers(pod).any(|container| is_running(container) || ended(container).is_some())
+}
+
+/// Parses the termination message of the agent.
+pub fn agent_outcome(pod: &Pod) -> Option<Outcome> {
+    let agent = containers(pod).find(|container| container.name == AGENT)?;
+    serde_json::from_str(ended(agent)?.message.as_ref()?).ok()
 }
 
 /// Why a pod failed: the message of the first failed container.
 pub fn failure_reason(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
-    let lists = [&status.init_container_statuses, &status.container_statuses];
-    let containers = lists.into_iter().flatten().flatten();
-    for container in containers {
-        let Some(ended) = container
-            .state
-            .as_ref()
-            .and_then(|state| state.terminated.as_ref())
-        else {
+    // A sidecar that was stopped is not the cause.
+    for container in own_containers(pod).chain(containers(pod)) {
+        let Some(ended) = ended(container) else {
             continue;
         };
         if ended.exit_code != 0 {
@@ -61,9 +101,7 @@ pub fn waiting_reason(pod: &Pod) -> Option<String> {
         let reason = condition.message.as_deref().unwrap_or_default();
         return Some(format!("pod {name} cannot be scheduled: {reason}"));
     }
-    let lists = [&status.init_container_statuses, &status.container_statuses];
-    let mut containers = lists.into_iter().flatten().flatten();
-    containers.find_map(|container| {
+    let reason = containers(pod).find_map(|container| {
         let waiting = container.state.as_ref()?.waiting.as_ref()?;
         let reason = waiting.reason.as_deref()?;
         let is_starting = ["ContainerCreating", "PodInitializing"].contains(&reason);
@@ -74,14 +112,23 @@ pub fn waiting_reason(pod: &Pod) -> Option<String> {
                 container.name
             )
         })
+    });
+    let age = pod
+        .creation_timestamp()
+        .map(|time| Timestamp::now().duration_since(time.0));
+    let is_late =
+        status.phase.as_deref() == Some("Pending") && !has_started(pod) && age > Some(START_MAX);
+    reason.or_else(|| {
+        is_late.then(|| format!("pod {name} does not start: see kubectl describe pod {name}"))
     })
 }
 
-fn container<'a>(pod: &'a Pod, name: &str) -> Option<&'a ContainerStatus> {
-    let status = pod.status.as_ref()?;
-    let lists = [&status.init_container_statuses, &status.container_statuses];
-    let mut containers = lists.into_iter().flatten().flatten();
-    containers.find(|container| container.name == name)
+fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
+    let lists = pod
+        .status
+        .iter()
+        .flat_map(|status| [&status.init_container_statuses, &status.container_statuses]);
+    lists.flatten().flatten()
 }
 
 /// Parses the output of `mainstay snapshot restore`.

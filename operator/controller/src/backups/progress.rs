@@ -10,15 +10,15 @@ use mainstay_operator_observe::pod_creation_error;
 use super::outcome::{self, RestoreResult};
 use super::{Error, job};
 use crate::context::Context;
-use mainstay_operator_agent::StoredSnapshot;
+use mainstay_operator_agent::Outcome;
 
 /// The label that contains the uid of a pod's Job.
 const JOB_UID: &str = "batch.kubernetes.io/controller-uid";
 
-pub enum Progress {
+pub enum Progress<T> {
     /// Contains the reason if the pod cannot start.
     Running(Option<String>),
-    Complete(RestoredSnapshot),
+    Complete(T),
     /// Contains the reason.
     Failed(String),
 }
@@ -26,7 +26,7 @@ pub enum Progress {
 /// The result of a successful job: the size and checksum of the stored file, and the result of restoring the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoredSnapshot {
-    pub stored: StoredSnapshot,
+    pub outcome: Outcome,
     /// `None` if the log of the restore cannot be read, for example because of a firewall in front of the kubelet.
     pub restored: Option<RestoreResult>,
 }
@@ -69,8 +69,29 @@ pub async fn delete(api: &Api<Job>, job: &Job, params: DeleteParams) -> Result<(
     }
 }
 
-pub fn has_condition(job: &Job, kind: &str) -> bool {
-    condition(job, kind).is_some()
+/// Deletes a job that is stuck, if it would be rendered differently now: somebody may have corrected the cause. The next
+/// reconcile creates the job again.
+pub async fn delete_if_outdated(api: &Api<Job>, job: &Job, wanted: &Job) -> Result<(), Error> {
+    match job.annotations().get(job::HASH) == wanted.annotations().get(job::HASH) {
+        true => Ok(()),
+        false => delete(api, job, DeleteParams::background()).await,
+    }
+}
+
+pub fn has_ended(job: &Job) -> bool {
+    condition(job, "Complete")
+        .or(condition(job, "Failed"))
+        .is_some()
+}
+
+/// Whether an agent of the job runs, or may have run.
+pub async fn has_run(context: &Context, namespace: &str, job: &Job) -> Result<bool, Error> {
+    let has_failed = job.status.as_ref().and_then(|status| status.failed) > Some(0);
+    Ok(has_failed
+        || pods(context, namespace, job)
+            .await?
+            .iter()
+            .any(outcome::has_started))
 }
 
 /// The condition of type `kind`, if its status is `True`.
@@ -79,37 +100,73 @@ fn condition<'a>(job: &'a Job, kind: &str) -> Option<&'a JobCondition> {
     conditions.find(|known| known.type_ == kind && known.status == "True")
 }
 
-/// The progress of a job. For a complete job, this function reads the result of the restore. So do not call it for a complete
-/// job that only deletes a file.
-pub async fn follow(context: &Context, namespace: &str, job: &Job) -> Result<Progress, Error> {
+/// The pods of a job, the newest last.
+async fn pods(context: &Context, namespace: &str, job: &Job) -> Result<Vec<Pod>, Error> {
     let api = context.api::<Pod>(Some(namespace));
-    let uid = job.uid().unwrap_or_default();
-    let selector = format!("{JOB_UID}={uid}");
+    let selector = format!("{JOB_UID}={}", job.uid().unwrap_or_default());
     let pods = api.list(&ListParams::default().labels(&selector)).await;
     let mut pods = pods
         .map_err(Error::api("the job's pods cannot be read"))?
         .items;
-    // The API server orders the pods by name. The code below needs the newest pod last.
     pods.sort_by_key(|pod| pod.creation_timestamp().map(|time| time.0));
-    if let Some(failed) = condition(job, "Failed") {
+    Ok(pods)
+}
+
+/// The progress of a job, with the pod that has succeeded, if it still exists. The containers decide, because a job with a
+/// sidecar never ends.
+async fn follow_pods(
+    context: &Context,
+    namespace: &str,
+    job: &Job,
+) -> Result<Progress<Option<Pod>>, Error> {
+    let pods = pods(context, namespace, job).await?;
+    // If the job was retried, each of its pods may have stored a different snapshot under the same name. Only the last pod has
+    // succeeded, and the file contains the snapshot of that pod.
+    let successful_pod = pods.last().filter(|pod| outcome::has_succeeded(pod));
+    if successful_pod.is_some() || condition(job, "Complete").is_some() {
+        return Ok(Progress::Complete(successful_pod.cloned()));
+    }
+    let failed = condition(job, "Failed");
+    if failed.is_some() || pods.last().is_some_and(outcome::has_failed_beside_sidecar) {
         let last_pod_error = pods.iter().filter_map(outcome::failure_reason).next_back();
         // If the job took too long, Kubernetes has deleted its pods.
-        let reason = last_pod_error.or_else(|| failed.message.clone());
+        let reason = last_pod_error.or_else(|| failed?.message.clone());
         let reason = reason.unwrap_or_else(|| "no reason is given".to_owned());
         return Ok(Progress::Failed(reason));
     }
-    if !has_condition(job, "Complete") {
-        let reason = match pods.is_empty() {
-            true => pod_creation_error(&context.client, namespace, &uid).await,
-            false => pods.iter().find_map(outcome::waiting_reason),
-        };
-        return Ok(Progress::Running(reason));
-    }
-    // If the job was retried, each of its pods may have stored a different snapshot under the same name. Only the last pod has
-    // succeeded, and the file contains the snapshot of that pod.
-    let successful_pod = pods.iter().find(|pod| outcome::has_succeeded(pod));
-    let with_snapshot = |pod| Some((pod, outcome::stored_snapshot(pod, job::AGENT)?));
-    let Some((pod, stored)) = successful_pod.and_then(with_snapshot) else {
+    Ok(Progress::Running(match pods.last() {
+        None => {
+            pod_creation_error(&context.client, namespace, &job.uid().unwrap_or_default()).await
+        }
+        Some(pod) => outcome::waiting_reason(pod),
+    }))
+}
+
+/// The progress of a job that only checks or deletes a file.
+pub async fn follow_agent(
+    context: &Context,
+    namespace: &str,
+    job: &Job,
+) -> Result<Progress<()>, Error> {
+    Ok(match follow_pods(context, namespace, job).await? {
+        Progress::Running(reason) => Progress::Running(reason),
+        Progress::Complete(_) => Progress::Complete(()),
+        Progress::Failed(reason) => Progress::Failed(reason),
+    })
+}
+
+/// The progress of a job that restores a snapshot.
+pub async fn follow(
+    context: &Context,
+    namespace: &str,
+    job: &Job,
+) -> Result<Progress<RestoredSnapshot>, Error> {
+    let pod = match follow_pods(context, namespace, job).await? {
+        Progress::Running(reason) => return Ok(Progress::Running(reason)),
+        Progress::Failed(reason) => return Ok(Progress::Failed(reason)),
+        Progress::Complete(pod) => pod,
+    };
+    let Some((outcome, pod)) = pod.as_ref().and_then(outcome::agent_outcome).zip(pod) else {
         return Ok(Progress::Failed(
             "the pod with the result of the job no longer exists".to_owned(),
         ));
@@ -118,9 +175,12 @@ pub async fn follow(context: &Context, namespace: &str, job: &Job) -> Result<Pro
         container: Some(job::VERIFY.to_owned()),
         ..LogParams::default()
     };
-    let log = api.logs(&pod.name_any(), &params).await;
+    let log = context
+        .api::<Pod>(Some(namespace))
+        .logs(&pod.name_any(), &params)
+        .await;
     Ok(Progress::Complete(RestoredSnapshot {
-        stored,
+        outcome,
         restored: outcome::restore_result(&log.unwrap_or_default()),
     }))
 }
@@ -146,14 +206,14 @@ mod tests {
             "metadata": {"name": name, "creationTimestamp": created},
             "status": {
                 "phase": if has_failed { "Failed" } else { "Succeeded" },
-                "initContainerStatuses": [container(job::AGENT, 0, &stored)],
+                "initContainerStatuses": [container(crate::backups::pod::AGENT, 0, &stored)],
                 "containerStatuses": [container(job::VERIFY, i32::from(has_failed), error)],
             },
         })
     }
 
     /// The progress of a job with this condition.
-    async fn progress(condition: &str, pods: Vec<Value>) -> Progress {
+    async fn progress(condition: &str, pods: Vec<Value>) -> Progress<RestoredSnapshot> {
         let (client, _) = fake_api::client(move |_, uri| match uri.path().ends_with("/pods") {
             true => fake_api::list(pods.clone()),
             false => (200, json!("")),
@@ -177,7 +237,7 @@ mod tests {
         let Progress::Complete(found) = progress("Complete", pods).await else {
             panic!("expected Progress::Complete");
         };
-        assert_eq!(found.stored.sha256, "new");
+        assert_eq!(found.outcome.stored.sha256, "new");
     }
 
     #[tokio::test]

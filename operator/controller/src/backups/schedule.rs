@@ -1,32 +1,31 @@
 //! Reconciles a schedule: starts the next backup when it is due, and deletes old backups.
 
+mod backups;
 mod drill;
 mod health;
 mod next_action;
 mod retention;
+mod unfinished;
 
 use std::time::Duration;
 
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, ObjectMeta, Time};
-use kube::api::{DeleteParams, ListParams, PostParams};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{Api, ResourceExt};
-use mainstay_operator_api::backup::{
-    BackupPhase, MainstayBackupScheduleStatus, MainstayBackupSpec,
-};
-use mainstay_operator_api::storage::Retention;
+use mainstay_operator_api::backup::{BackupPhase, MainstayBackupScheduleStatus};
 use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule, MainstayCluster};
 
-use super::{Error, SCHEDULE};
+use super::Error;
 use crate::context::Context;
 use crate::metrics::ObjectName;
 use crate::reconcile_common::condition;
 use crate::status;
-use drill::Drills;
+use drill::{DrillOutcome, Drills};
 use health::health;
 use mainstay_operator_plan::Calendar;
 use next_action::{ScheduleAction, next_action};
-use retention::{is_finished, phase, surplus};
+use retention::{Lineage, in_phase, surplus};
+use unfinished::Unfinished;
 
 /// The time between two checks of a running backup or drill. Usually a watch reports the end before the next check.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -56,25 +55,34 @@ pub async fn reconcile(
     if schedule.metadata.deletion_timestamp.is_some() {
         return Ok(None);
     }
-    let backup_api = context.api::<MainstayBackup>(Some(&object_name.namespace));
-    let existing = list_backups(&backup_api, &object_name.name).await?;
+    let existing = backups::list(context, &schedule).await?;
     let now = Timestamp::now();
-    let mut status = new_status(&schedule, &existing);
+    let unfinished = Unfinished {
+        schedule: &schedule,
+        existing: &existing,
+        now,
+    };
+    // From here on, an error goes into the status. It must stop neither the other tasks nor the metrics.
+    let clusters = context.api::<MainstayCluster>(Some(&object_name.namespace));
+    let cluster = clusters.get_opt(&schedule.spec.cluster).await;
+    let cluster_error = cluster
+        .as_ref()
+        .err()
+        .map(|error| format!("the cluster cannot be read: {error}"));
+    let cluster = cluster.ok().flatten();
+    let lineage = Lineage::of(&existing, cluster.as_ref());
+    let mut status = new_status(&schedule, &existing, &lineage);
+    status.message = cluster_error.or_else(|| unfinished.problem());
     let calendar = Calendar::parse(&schedule.spec.schedule);
-    let suspension = suspension(context, &schedule).await?;
+    let suspension = suspension(&schedule, cluster.as_ref());
     let requeue_after = match &calendar {
         Ok(_) if suspension == Some(Suspension::Suspended) => None,
         Ok(_) if suspension == Some(Suspension::Hibernated) => Some(HIBERNATED_INTERVAL),
         Ok(calendar) => {
-            back_up(
-                &backup_api,
-                &schedule,
-                &existing,
-                calendar,
-                &mut status,
-                now,
-            )
-            .await?
+            if let Err(error) = back_up(context, &unfinished, calendar, &mut status).await {
+                status.message = Some(error.to_string());
+            }
+            status.next_at.as_ref().map(|next| time_until(next.0))
         }
         Err(reason) => {
             status.message = Some(format!("spec.schedule cannot be parsed: {reason}"));
@@ -86,18 +94,24 @@ pub async fn reconcile(
         namespace: &object_name.namespace,
         schedule: &schedule,
         existing: &existing,
+        cluster: cluster.as_ref(),
     };
-    let drill = drills.reconcile(&mut status, now).await?;
-    for name in surplus(&existing, schedule.spec.keep) {
-        if drill.backup_in_use.as_ref() != Some(&name) {
-            delete_backup(&backup_api, &name).await?;
-        }
+    let drill = drills.reconcile(&mut status, now).await;
+    let drill = drill.unwrap_or_else(|error| DrillOutcome::waiting(Some(error.to_string())));
+    let mut surplus = surplus(&existing, &lineage, schedule.spec.keep);
+    surplus.retain(|name| drill.backup_in_use.as_ref() != Some(name));
+    let old = existing
+        .iter()
+        .filter(|backup| surplus.contains(&backup.name_any()));
+    let old = old.chain(unfinished.replaced()).collect();
+    if let Err(error) = backups::delete(context, old).await {
+        status.message.get_or_insert(error.to_string());
     }
-    let last = existing.iter().find(|backup| is_finished(backup));
-    let last_failed = last.is_some_and(|last| phase(last) == Some(BackupPhase::Failed));
+    let needs_check = status.message.is_some() || unfinished.blocking().is_some();
     status.conditions = vec![ready_condition(
         &schedule,
         suspension,
+        &lineage,
         status.message.as_ref(),
     )];
     status
@@ -107,71 +121,62 @@ pub async fn reconcile(
     let problem = drill.result.and_then(Result::err).or(drill.waiting_reason);
     status.message = status.message.or(problem);
     let is_hibernated = suspension == Some(Suspension::Hibernated);
-    let calendar = calendar.as_ref().ok();
+    let (calendar, last_failed) = (calendar.as_ref().ok(), unfinished.last_failed().is_some());
     let health = health(&schedule, &status, calendar, last_failed, is_hibernated);
     context.metrics.set_backups(object_name, health);
     write_status(&api, &schedule, status).await?;
     if let Some(job) = &drill.finished_job {
         drills.delete_job(job).await?;
     }
-    Ok([requeue_after, drill.requeue_after]
-        .into_iter()
-        .flatten()
-        .min())
+    let delays = [
+        requeue_after,
+        drill.requeue_after,
+        needs_check.then_some(RETRY_INTERVAL),
+    ];
+    Ok(delays.into_iter().flatten().min())
 }
 
-async fn suspension(
-    context: &Context,
+fn suspension(
     schedule: &MainstayBackupSchedule,
-) -> Result<Option<Suspension>, Error> {
+    cluster: Option<&MainstayCluster>,
+) -> Option<Suspension> {
     if schedule.spec.suspend {
-        return Ok(Some(Suspension::Suspended));
+        return Some(Suspension::Suspended);
     }
-    let api = context.api::<MainstayCluster>(schedule.namespace().as_deref());
-    let cluster = api.get_opt(&schedule.spec.cluster).await;
-    let cluster = cluster.map_err(Error::api("the cluster cannot be read"))?;
     let is_hibernated = cluster.is_some_and(|cluster| cluster.spec.hibernated);
-    Ok(is_hibernated.then_some(Suspension::Hibernated))
+    is_hibernated.then_some(Suspension::Hibernated)
 }
 
-/// Starts a backup if it is due. Returns the time until the next reconcile.
+/// Starts a backup if it is due.
 async fn back_up(
-    api: &Api<MainstayBackup>,
-    schedule: &MainstayBackupSchedule,
-    existing: &[MainstayBackup],
+    context: &Context,
+    unfinished: &Unfinished<'_>,
     calendar: &Calendar,
     status: &mut MainstayBackupScheduleStatus,
-    now: Timestamp,
-) -> Result<Option<Duration>, Error> {
-    let since = status.last_at.as_ref().map(|time| time.0);
-    let since = since.or_else(|| schedule.creation_timestamp().map(|time| time.0));
-    let running = existing.iter().find(|backup| !is_finished(backup));
-    match next_action(calendar, since.unwrap_or(now), now, running.is_some()) {
-        ScheduleAction::Wait(next) => status.next_at = next.map(Time),
-        ScheduleAction::Start(due) => {
-            create_backup(api, schedule, due).await?;
-            status.last_at = Some(Time(now));
-            status.next_at = calendar.after(now).map(Time);
+) -> Result<(), Error> {
+    let (schedule, now) = (unfinished.schedule, unfinished.now);
+    // No backup is due before the schedule was created. Its name could be that of a backup that Velero is about to restore.
+    let since = status.last_at.clone().max(schedule.creation_timestamp());
+    let since = since.map_or(now, |time| time.0);
+    let blocking = unfinished.blocking();
+    let name = match next_action(calendar, since, now, blocking.is_some()) {
+        ScheduleAction::Start(due) => backups::due_name(schedule, due),
+        ScheduleAction::Wait(_) if blocking.is_none() && unfinished.is_corrected() => {
+            backups::extra_name(schedule, now)
+        }
+        ScheduleAction::Wait(next) => {
+            status.next_at = next.map(Time);
+            return Ok(());
         }
         ScheduleAction::Blocked(due) => {
-            status.message = running.map(|backup| blocked_message(backup, due));
-            return Ok(Some(RETRY_INTERVAL));
+            status.message = blocking.map(|backup| blocked_message(backup, due));
+            return Ok(());
         }
-    }
-    Ok(status.next_at.as_ref().map(|next| time_until(next.0)))
-}
-
-/// The backups of the schedule that are not being deleted, newest first.
-async fn list_backups(api: &Api<MainstayBackup>, name: &str) -> Result<Vec<MainstayBackup>, Error> {
-    let selector = format!("{SCHEDULE}={name}");
-    let existing = api.list(&ListParams::default().labels(&selector)).await;
-    let mut existing = existing
-        .map_err(Error::api("the backups cannot be read"))?
-        .items;
-    existing.retain(|backup| backup.metadata.deletion_timestamp.is_none());
-    existing
-        .sort_by_key(|backup| std::cmp::Reverse(backup.creation_timestamp().map(|time| time.0)));
-    Ok(existing)
+    };
+    backups::create(context, schedule, name).await?;
+    status.last_at = Some(Time(now));
+    status.next_at = calendar.after(now).map(Time);
+    Ok(())
 }
 
 fn time_until(next: Timestamp) -> Duration {
@@ -191,89 +196,57 @@ fn blocked_message(backup: &MainstayBackup, due: Timestamp) -> String {
     format!("a backup has been due since {due}, but waits for {name}: {reason}")
 }
 
-/// Creates a backup. Its name contains the time when it was due, so a repeated call creates no second backup.
-async fn create_backup(
-    api: &Api<MainstayBackup>,
-    schedule: &MainstayBackupSchedule,
-    due: Timestamp,
-) -> Result<(), Error> {
-    let name = format!("{}-{}", schedule.name_any(), due.strftime("%Y%m%d%H%M"));
-    let backup = MainstayBackup {
-        metadata: ObjectMeta {
-            name: Some(name),
-            namespace: schedule.namespace(),
-            labels: Some([(SCHEDULE.to_owned(), schedule.name_any())].into()),
-            ..ObjectMeta::default()
-        },
-        spec: MainstayBackupSpec {
-            cluster: schedule.spec.cluster.clone(),
-            destination: schedule.spec.destination.clone(),
-            when_deleted: Retention::Delete,
-        },
-        status: None,
-    };
-    match api.create(&PostParams::default(), &backup).await {
-        Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
-        other => other
-            .map(drop)
-            .map_err(Error::api("the backup cannot be created")),
-    }
-}
-
-async fn delete_backup(api: &Api<MainstayBackup>, name: &str) -> Result<(), Error> {
-    match api.delete(name, &DeleteParams::default()).await {
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-        other => other
-            .map(drop)
-            .map_err(Error::api("an old backup cannot be deleted")),
-    }
-}
-
-/// Computes the new status of the schedule from its backups.
+/// Computes the new status of the schedule from its backups. So a schedule that was applied again gets it back.
 fn new_status(
     schedule: &MainstayBackupSchedule,
     existing: &[MainstayBackup],
+    lineage: &Lineage<'_>,
 ) -> MainstayBackupScheduleStatus {
-    let complete = existing
-        .iter()
-        .filter(|backup| phase(backup) == Some(BackupPhase::Complete));
-    let last = existing.iter().find(|backup| is_finished(backup));
-    let failed = last.filter(|backup| phase(backup) == Some(BackupPhase::Failed));
+    let complete = in_phase(existing, BackupPhase::Complete);
     let old_status = schedule.status.clone().unwrap_or_default();
     let finished_at = |backup: &MainstayBackup| backup.status.as_ref()?.finished_at.clone();
+    let started_at = |backup: &MainstayBackup| backup.status.as_ref()?.started_at.clone();
     MainstayBackupScheduleStatus {
         observed_generation: schedule.metadata.generation,
-        last_at: old_status.last_at,
+        last_at: old_status
+            .last_at
+            .or_else(|| existing.iter().find_map(started_at)),
         last_success_at: complete
             .clone()
-            .next()
-            .and_then(finished_at)
+            .find_map(finished_at)
             .or(old_status.last_success_at),
-        next_at: None,
         backups: complete.map(ResourceExt::name_any).collect(),
-        message: failed.map(|backup| {
-            let status = backup.status.clone().unwrap_or_default();
-            let reason = status.message.unwrap_or_default();
-            format!("{} failed: {reason}", backup.name_any())
-        }),
+        former_backups: lineage
+            .former
+            .iter()
+            .map(|backup| backup.name_any())
+            .collect(),
         last_drill_at: old_status.last_drill_at,
-        next_drill_at: None,
-        conditions: Vec::new(),
+        ..MainstayBackupScheduleStatus::default()
     }
 }
 
 fn ready_condition(
     schedule: &MainstayBackupSchedule,
     suspension: Option<Suspension>,
-    message: Option<&String>,
+    lineage: &Lineage<'_>,
+    problem: Option<&String>,
 ) -> Condition {
-    let (condition_status, reason) = match (message, suspension) {
+    let warning = lineage.not_continued().map(|backup| {
+        let (backup, cluster) = (backup.name_any(), &schedule.spec.cluster);
+        format!(
+            "{backup} is of a former cluster {cluster}, and the cluster of today was not restored from it. The schedule keeps \
+             the backups in status.formerBackups. Restore one of them, or delete them if you do not need their data"
+        )
+    });
+    let (condition_status, reason) = match (problem, suspension) {
         (Some(_), _) => ("False", "NotOnTime"),
         (None, Some(Suspension::Suspended)) => ("True", "Suspended"),
         (None, Some(Suspension::Hibernated)) => ("True", "ClusterHibernated"),
+        (None, None) if warning.is_some() => ("True", "ClusterReplaced"),
         (None, None) => ("True", "OnTime"),
     };
-    let message = message.cloned().unwrap_or_default();
+    let message = problem.cloned().or(warning).unwrap_or_default();
     let before = schedule.status.iter().flat_map(|status| &status.conditions);
     let before = before.filter(|known| known.type_ == "Ready");
     condition(

@@ -1,4 +1,4 @@
-//! Metrics about the backups of each `MainstayBackupSchedule`.
+//! Metrics about each `MainstayBackup` and `MainstayBackupSchedule`.
 
 use jiff::Timestamp;
 
@@ -15,6 +15,8 @@ pub struct BackupHealth {
     pub failed: Option<bool>,
     /// Whether the last restore drill failed.
     pub drill_failed: Option<bool>,
+    /// The number of backups of a former cluster.
+    pub former: Option<u32>,
 }
 
 impl Metrics {
@@ -24,6 +26,11 @@ impl Metrics {
         set(&self.backup_due, schedule, seconds(health.due));
         set(&self.backup_failed, schedule, health.failed);
         set(&self.drill_failed, schedule, health.drill_failed);
+        set(&self.backup_former, schedule, health.former);
+    }
+
+    pub fn set_backup_stuck(&self, backup: &ObjectName, is_stuck: bool) {
+        set(&self.backup_stuck, backup, is_stuck.then_some(1));
     }
 
     /// Removes the metrics of a deleted schedule.
@@ -46,6 +53,7 @@ mod tests {
             due: Some("2026-01-02T00:00:00Z".parse().unwrap()),
             failed: Some(true),
             drill_failed: Some(false),
+            former: None,
         };
         metrics.set_backups(&schedule, health);
         let row = |name: &str, value: i64| format!("{name}{{namespace=\"n\",name=\"a\"}} {value}");

@@ -1,6 +1,8 @@
 //! Tests of backups to a volume and to an S3 bucket, of backup schedules and their retention, and of
 //! new clusters that restore a backup.
 
+mod lost_cluster;
+
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -85,6 +87,14 @@ const CASES: &[(&str, Case<BackupTest>)] = &[
     ("deletion removes or retains files", delete_backups),
     ("a schedule deletes old backups", check_retention),
     ("a metric shows the last backup", check_metric),
+    (
+        "a cluster that is created again empty leaves its predecessor's backups alone",
+        lost_cluster::create_again_empty,
+    ),
+    (
+        "a backup that is applied again keeps its file",
+        lost_cluster::apply_backup_again,
+    ),
 ];
 
 /// The `destination` of a backup to a folder of the volume.

@@ -28,7 +28,7 @@ pub fn check_full_volume(cluster: &Cluster) -> Result<()> {
 }
 
 /// Returns an error if the output of the command does not contain all of `expected`, or contains a Secret.
-fn expect(cluster: &Cluster, subcommand: &str, expected: &[&str]) -> Result<()> {
+pub fn expect(cluster: &Cluster, subcommand: &str, expected: &[&str]) -> Result<()> {
     let mut plugin = Command::new(paths::debug_program("kubectl-mainstay")?);
     plugin.args([subcommand, cluster.name, "--namespace", &cluster.namespace]);
     let kubeconfig = &cluster.kubectl.kubeconfig;

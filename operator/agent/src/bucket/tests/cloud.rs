@@ -20,7 +20,7 @@ use tokio_rustls::TlsAcceptor;
 use crate::bucket::{Access, connect, network};
 
 /// A pattern and a response body. If a request contains the pattern, the server responds with the body. A body that
-/// starts with `<Error>` has the status 400.
+/// starts with `<Error>` has the status 400, or 403 if it contains `AccessDenied`.
 type Answer = (&'static str, &'static str);
 
 pub struct Cloud {
@@ -87,10 +87,10 @@ async fn respond(
         .iter()
         .find(|(pattern, _)| request.contains(pattern));
     let body = answer.map_or("", |(_, body)| body);
-    let status = if body.starts_with("<Error>") {
-        "400 Bad Request"
-    } else {
-        "200 OK"
+    let status = match body.starts_with("<Error>") {
+        true if body.contains("AccessDenied") => "403 Forbidden",
+        true => "400 Bad Request",
+        false => "200 OK",
     };
     let head = format!("HTTP/1.1 {status}\r\nETag: \"a\"\r\nConnection: close");
     let response = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());

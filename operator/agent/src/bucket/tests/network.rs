@@ -157,3 +157,21 @@ async fn a_store_with_a_private_ca_is_reached_by_its_name() {
     put(&*Bucket::open(&s3, secret.path()).unwrap().unwrap().store).await;
     assert_has(&cloud.requests()[0], &["PUT /backups/db/a.db "]);
 }
+
+#[tokio::test]
+async fn a_missing_right_to_list_is_told_apart_from_other_errors() {
+    for (answer, is_denied) in [
+        ("<Error>AccessDenied</Error>", true),
+        ("<Error>Other</Error>", false),
+    ] {
+        let (cloud, secret) = (Cloud::start([("list-type=2", answer)]).await, secret(&KEYS));
+        let s3 = s3_at(&format!("http://{}", cloud.address)).to_string();
+        let storage = Storage::open(&s3, secret.path(), secret.path()).unwrap();
+        let error = storage.list().await.unwrap_err();
+        assert_eq!(
+            error.is::<crate::destination::ListingDenied>(),
+            is_denied,
+            "{error:#}"
+        );
+    }
+}

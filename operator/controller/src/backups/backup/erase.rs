@@ -1,121 +1,123 @@
 //! Deletes the file of a backup that is being deleted, if the backup has `whenDeleted: Delete`.
 
-use std::time::Duration;
-
-use k8s_openapi::api::batch::v1::Job;
 use kube::ResourceExt;
-use kube::api::DeleteParams;
+use kube::api::{DeleteParams, PostParams};
+use mainstay_operator_api::MainstayBackup;
+use mainstay_operator_api::backup::BackupPhase;
 
-use super::{BackupReconciler, FINALIZER, RETRY_INTERVAL};
-use crate::backups::Error;
-use crate::backups::job::{self, JobContext};
+use super::{BackupReconciler, FINALIZER, RETRY_INTERVAL, Requeue};
 use crate::backups::progress::{self, Progress};
+use crate::backups::{Error, file, job};
 
 impl BackupReconciler<'_> {
     /// Reconciles a backup that is being deleted: a job deletes its file, and then this function removes the finalizer.
-    pub async fn delete(&self) -> Result<Option<Duration>, Error> {
+    pub async fn delete(&self) -> Requeue {
         let mut finalizers = self.backup.finalizers().iter();
         if !finalizers.any(|finalizer| finalizer == FINALIZER) {
             return Ok(None);
         }
         // Every backup that has started can have a file, even a failed one.
-        let status = self.backup.status.as_ref();
-        let has_started = status.is_some_and(|status| status.started_at.is_some());
-        let image = self.context.settings.operator_image.as_ref();
-        let Some(image) = image.filter(|_| has_started) else {
-            self.set_finalizer(false).await?;
-            return Ok(None);
-        };
-        if self.stop_take_job().await? {
-            return Ok(Some(RETRY_INTERVAL));
+        if self.status().started_at.is_none() || self.context.settings.operator_image.is_none() {
+            return self.release().await;
         }
-        match self.job("erase").await {
-            Ok(None) => return self.begin_erase(image).await,
-            Ok(Some(job)) if progress::has_condition(&job, "Complete") => {
-                self.set_finalizer(false).await?;
-                return Ok(None);
-            }
-            Ok(Some(job)) => self.follow_erase(&job).await?,
-            Err(foreign @ Error::Foreign(_)) => {
-                self.report_remaining_file(&foreign.to_string()).await?
-            }
-            Err(error) => return Err(error),
+        if !file::may_erase(self.backup) {
+            return self
+                .keep_file("it may belong to a backup in another namespace")
+                .await;
         }
-        Ok(Some(RETRY_INTERVAL))
-    }
-
-    /// Stops the job that takes the backup. Otherwise the job could store the file again after the file was deleted. Returns
-    /// whether the job still runs.
-    async fn stop_take_job(&self) -> Result<bool, Error> {
-        let job = match self.job("take").await {
-            Err(Error::Foreign(_)) => None,
-            other => other?,
-        };
-        let has_ended = |job: &Job| {
-            ["Complete", "Failed"]
-                .iter()
-                .any(|kind| progress::has_condition(job, kind))
-        };
-        let Some(job) = job.filter(|job| !has_ended(job)) else {
-            return Ok(false);
-        };
-        // With foreground deletion, the job exists until its pods have ended.
-        progress::delete(&self.api(), &job, DeleteParams::foreground()).await?;
-        let reason = "the job that takes the backup is being stopped";
-        self.report_remaining_file(reason).await?;
-        Ok(true)
-    }
-
-    async fn begin_erase(&self, image: &str) -> Result<Option<Duration>, Error> {
-        let cluster = self.cluster().await?;
-        let job_context = JobContext {
-            backup: self.backup,
-            cluster: cluster.as_ref().map(|cluster| &cluster.spec),
-            settings: &self.context.settings,
-            operator_image: image,
-        };
-        let job = job::erase(&job_context)?;
-        match progress::create(&self.api(), &job).await {
-            // No job can be created in this namespace any more, so keep the file.
+        let take = self.own_job(job::TAKE).await?;
+        if let Some(job) = take.filter(|job| !progress::has_ended(job)) {
+            if !self.backup.is_finished()
+                && !progress::has_run(self.context, self.namespace, &job).await?
+            {
+                self.delete_job(&job).await?;
+                return self.release().await;
+            }
+            // The job could store the file again. With foreground deletion, it exists until its pods have ended.
+            progress::delete(&self.api(), &job, DeleteParams::foreground()).await?;
+            return self
+                .report("the job that takes the backup is being stopped".to_owned())
+                .await;
+        }
+        match self.erase().await {
+            // No job can be created in this namespace any more.
             Err(error) if error.is_namespace_terminating() => {
-                tracing::warn!(
-                    backup = self.backup.name_any(),
-                    namespace = self.namespace,
-                    "the namespace is being deleted: the backup file is not deleted"
-                );
-                self.set_finalizer(false).await?;
-                Ok(None)
+                self.keep_file("the namespace is being deleted").await
             }
-            other => other.map(|()| Some(RETRY_INTERVAL)),
+            Err(Error::Missing(reason)) if !self.has_file() => self.keep_file(&reason).await,
+            other => other,
         }
     }
 
-    /// Reports why the job that deletes the file cannot run or has failed. Deletes a failed job, so that the next reconcile
-    /// creates another one.
-    async fn follow_erase(&self, job: &Job) -> Result<(), Error> {
-        match progress::follow(self.context, self.namespace, job).await? {
+    /// Whether the backup is known to have a file. If not, its destination may be a mistake that no job can ever reach.
+    fn has_file(&self) -> bool {
+        self.status().phase == Some(BackupPhase::Complete)
+    }
+
+    async fn erase(&self) -> Requeue {
+        let job = self.job(job::ERASE).await?;
+        if job.is_none() && self.is_kind_being_deleted().await? {
+            return self
+                .keep_file("the CustomResourceDefinition is being deleted")
+                .await;
+        }
+        let wanted = async || {
+            let cluster = self.cluster().await?;
+            let pod = self.pod(cluster.as_ref()).await?;
+            Ok::<_, Error>(job::on_file(&pod, self.backup, job::ERASE)?)
+        };
+        let Some(job) = job else {
+            progress::create(&self.api(), &wanted().await?).await?;
+            return Ok(Some(RETRY_INTERVAL));
+        };
+        match progress::follow_agent(self.context, self.namespace, &job).await? {
+            Progress::Complete(()) => self.release().await,
+            Progress::Running(None) => Ok(Some(RETRY_INTERVAL)),
+            Progress::Running(Some(reason)) => {
+                progress::delete_if_outdated(&self.api(), &job, &wanted().await?).await?;
+                self.report(reason).await
+            }
+            Progress::Failed(reason) if !self.has_file() => self.keep_file(&reason).await,
             Progress::Failed(reason) => {
-                tracing::warn!(
-                    backup = self.backup.name_any(),
-                    namespace = self.namespace,
-                    reason,
-                    "cannot delete the backup file; trying again"
-                );
-                self.report_remaining_file(&reason).await?;
-                progress::delete(&self.api(), job, DeleteParams::background()).await
+                let requeue_after = self.report(reason).await?;
+                // The next reconcile creates another job.
+                self.delete_job(&job).await.map(|()| requeue_after)
             }
-            Progress::Running(Some(reason)) => self.report_remaining_file(&reason).await,
-            Progress::Running(None) | Progress::Complete(_) => Ok(()),
         }
     }
 
-    /// Writes into the status why the file still exists.
-    async fn report_remaining_file(&self, reason: &str) -> Result<(), Error> {
-        let mut status = self.backup.status.clone().unwrap_or_default();
-        status.message = Some(format!(
-            "the file is not deleted yet: {reason}. The operator tries again. To keep the file, remove the finalizer {FINALIZER}"
-        ));
-        self.write_status(status).await
+    /// Kubernetes deletes all backups with their definition, but nobody has asked to delete their files. The operator may not
+    /// read the definition, so it asks whether a backup could be created.
+    async fn is_kind_being_deleted(&self) -> Result<bool, Error> {
+        let params = PostParams {
+            dry_run: true,
+            ..PostParams::default()
+        };
+        let probe = MainstayBackup::new(&self.backup.name_any(), self.backup.spec.clone());
+        match self.api::<MainstayBackup>().create(&params, &probe).await {
+            Err(kube::Error::Api(status)) => {
+                Ok(status.message.contains("definition is terminating"))
+            }
+            other => other
+                .map(|_| false)
+                .map_err(Error::api("the API server does not answer")),
+        }
+    }
+
+    async fn keep_file(&self, reason: &str) -> Requeue {
+        let (backup, file) = (self.backup.name_any(), file::stored(self.backup));
+        tracing::warn!(
+            backup,
+            namespace = self.namespace,
+            file,
+            reason,
+            "the backup file is not deleted"
+        );
+        self.release().await
+    }
+
+    async fn release(&self) -> Requeue {
+        self.set_finalizer(false).await.map(|()| None)
     }
 }
 

@@ -1,5 +1,8 @@
 //! Tests the jobs of a backup: what their pods get from the spec of the cluster and from the destination.
 
+use k8s_openapi::api::core::v1::PodTemplateSpec;
+use mainstay_operator_act::render::Settings;
+use mainstay_operator_api::MainstayClusterSpec;
 use serde_json::{Value, json};
 
 use super::*;
@@ -29,27 +32,57 @@ fn scratch_on_node() -> Volume {
     serde_json::from_value(json!({"name": "scratch", "emptyDir": {"sizeLimit": "6Gi"}})).unwrap()
 }
 
+fn verifier(scratch: Volume) -> Verifier {
+    Verifier {
+        server_image: "server:1".to_owned(),
+        scratch,
+    }
+}
+
+fn agent_pod<'a>(
+    backup: &'a MainstayBackup,
+    cluster: Option<&'a MainstayClusterSpec>,
+    settings: &'a Settings,
+) -> AgentPod<'a> {
+    AgentPod {
+        destination: &backup.spec.destination,
+        overrides: backup.spec.pod_template.as_ref(),
+        cluster,
+        settings,
+        operator_image: "operator:1",
+    }
+}
+
 /// The pod templates of all jobs for a backup.
 fn templates(backup: &MainstayBackup) -> [PodTemplateSpec; 3] {
+    let on_members =
+        json!({"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "host"}]});
     let cluster = serde_json::from_value(json!({
-        "image": {"pullSecrets": [{"name": "registry"}]},
-        "resources": {"limits": {"memory": "1Gi", "ephemeral-storage": "1Gi"}},
-        "scheduling": {"tolerations": [{"operator": "Exists"}], "nodeSelector": {"disk": "ssd"}},
+        "image": {"pullSecrets": [{"name": "registry"}], "pullPolicy": "Always"},
+        "resources": {
+            "requests": {"cpu": "50m", "memory": "1Gi"},
+            "limits": {"cpu": "50m", "memory": "1Gi", "ephemeral-storage": "1Gi"},
+        },
+        "scheduling": {
+            "tolerations": [{"operator": "Exists"}], "nodeSelector": {"disk": "ssd"},
+            "affinity": {"nodeAffinity": {}, "podAntiAffinity": on_members},
+        },
+        "podTemplate": {
+            "labels": {"team": "a"}, "annotations": {"inject": "true"}, "runtimeClassName": "sandbox",
+            "securityContext": {"runAsUser": 7}, "containerSecurityContext": {"runAsGroup": 8},
+            "env": [{"name": "https_proxy", "value": "http://proxy"}, {"name": "OTHER", "value": "x"}],
+        },
     }));
-    let job_context = JobContext {
-        backup,
-        cluster: Some(&cluster.unwrap()),
-        settings: &Settings::default(),
-        operator_image: "operator:1",
-    };
+    let (cluster, settings) = (cluster.unwrap(), Settings::default());
+    let pod = agent_pod(backup, Some(&cluster), &settings);
     let source = Source {
         credentials: "db-operator-tls",
         host: "db-client.ns.svc",
     };
     let jobs = [
-        take(&job_context, &source, "server:1", scratch_on_node()),
-        drill(&job_context, &schedule(), "server:1", scratch_on_node()),
-        erase(&job_context),
+        take(&pod, backup, &source, verifier(scratch_on_node())),
+        drill(&pod, backup, &schedule(), verifier(scratch_on_node())),
+        on_file(&pod, backup, ERASE),
     ];
     jobs.map(|job| job.unwrap().spec.unwrap().template)
 }
@@ -81,16 +114,64 @@ fn a_job_has_the_pull_secrets_scheduling_and_limits_of_its_cluster() {
         let init_containers = pod.init_containers.unwrap_or_default();
         for container in pod.containers.iter().chain(&init_containers) {
             let limits = container.resources.clone().unwrap().limits.unwrap();
-            assert_eq!(limits["memory"].0, "1Gi", "{}", container.name);
             // For the limit `ephemeral-storage`, Kubernetes also counts the data in the scratch directory.
             let has_scratch = pod
                 .volumes
                 .iter()
                 .flatten()
                 .any(|volume| *volume == scratch_on_node());
-            let storage = if has_scratch { "6Gi" } else { "1Gi" };
+            let (memory, storage) = if has_scratch {
+                ("1Gi", "6Gi")
+            } else {
+                ("256Mi", "1Gi")
+            };
+            assert_eq!(limits["memory"].0, memory, "{}", container.name);
             assert_eq!(limits["ephemeral-storage"].0, storage, "{}", container.name);
         }
+    }
+}
+
+#[test]
+fn a_job_meets_the_same_policies_as_the_members() {
+    for template in templates(&backup("nightly", json!({"volume": {"claimName": "c"}}))) {
+        let (metadata, pod) = (template.metadata.unwrap(), template.spec.unwrap());
+        assert_eq!(metadata.labels.unwrap()["team"], "a");
+        assert_eq!(metadata.annotations.unwrap()["inject"], "true");
+        assert_eq!(pod.security_context.unwrap().run_as_user, Some(7));
+        assert_eq!(pod.runtime_class_name.as_deref(), Some("sandbox"));
+        assert_eq!(json!(pod.affinity), json!({"nodeAffinity": {}}));
+        let containers = [pod.init_containers.unwrap_or_default(), pod.containers].concat();
+        assert_eq!(
+            json!(containers[0].env),
+            json!([{"name": "https_proxy", "value": "http://proxy"}])
+        );
+        for container in containers {
+            assert_eq!(container.image_pull_policy.as_deref(), Some("Always"));
+            assert_eq!(container.security_context.unwrap().run_as_group, Some(8));
+        }
+    }
+}
+
+#[test]
+fn a_job_requests_less_than_a_member_unless_the_backup_says_otherwise() {
+    let mut backup = backup("nightly", json!({"volume": {"claimName": "c"}}));
+    let [take, ..] = pods(&backup);
+    let requests = take.containers[0].resources.clone().unwrap().requests;
+    assert_eq!(json!(requests), json!({"cpu": "50m", "memory": "128Mi"}));
+    let resources = json!({"requests": {"memory": "2Gi"}});
+    let labels = json!({"team": "b", NAME: "mainstay"});
+    let overrides =
+        json!({"labels": labels, "annotations": {"inject": "false"}, "resources": resources});
+    backup.spec.pod_template = serde_json::from_value(overrides).unwrap();
+    for template in templates(&backup) {
+        let metadata = template.metadata.unwrap();
+        let labels = metadata.labels.unwrap();
+        assert_eq!((&*labels["team"], &*labels[NAME]), ("b", PRODUCT));
+        assert_eq!(metadata.annotations.unwrap()["inject"], "false");
+        assert_eq!(
+            json!(template.spec.unwrap().containers[0].resources),
+            resources
+        );
     }
 }
 
@@ -102,21 +183,16 @@ fn jobs_of_a_deleted_cluster_have_the_pull_secrets_and_tolerations_of_the_operat
         tolerations: serde_json::from_value(json!([{"key": "dedicated"}])).unwrap(),
         ..Settings::default()
     };
-    let job_context = JobContext {
-        backup: &backup,
-        cluster: None,
-        settings: &settings,
-        operator_image: "operator:1",
-    };
+    let agent = agent_pod(&backup, None, &settings);
     let pod =
         |job: Result<Job, serde_json::Error>| job.unwrap().spec.unwrap().template.spec.unwrap();
     let drill = pod(drill(
-        &job_context,
+        &agent,
+        &backup,
         &schedule(),
-        "server:1",
-        scratch_on_node(),
+        verifier(scratch_on_node()),
     ));
-    let erase = pod(erase(&job_context));
+    let erase = pod(on_file(&agent, &backup, ERASE));
     // A resource quota may require limits.
     let limits = erase.containers[0]
         .resources
@@ -131,21 +207,17 @@ fn jobs_of_a_deleted_cluster_have_the_pull_secrets_and_tolerations_of_the_operat
     }
 }
 
-/// Finished pods stay as long as their job. Without `ttlSecondsAfterFinished`, each backup would keep a volume.
+/// Finished pods stay as long as their job. While the operator is down, a job must not keep a volume for long.
 #[test]
 fn only_jobs_with_a_temporary_volume_are_deleted_soon() {
     let backup = backup("nightly", json!({"volume": {"claimName": "c"}}));
-    let job_context = JobContext {
-        backup: &backup,
-        cluster: None,
-        settings: &Settings::default(),
-        operator_image: "operator:1",
-    };
+    let settings = Settings::default();
+    let pod = agent_pod(&backup, None, &settings);
     let claim = json!({"spec": {"accessModes": ["ReadWriteOnce"]}});
     let temporary = json!({"name": "scratch", "ephemeral": {"volumeClaimTemplate": claim}});
     let temporary: Volume = serde_json::from_value(temporary).unwrap();
     for (scratch, is_deleted) in [(scratch_on_node(), false), (temporary, true)] {
-        let job = drill(&job_context, &schedule(), "server:1", scratch).unwrap();
+        let job = drill(&pod, &backup, &schedule(), verifier(scratch)).unwrap();
         let ttl = job.spec.unwrap().ttl_seconds_after_finished;
         assert_eq!(ttl.is_some(), is_deleted);
     }
@@ -217,13 +289,9 @@ fn every_job_runs_as_the_service_account_of_the_destination() {
 #[test]
 fn a_drill_belongs_to_its_schedule_and_reads_the_file_of_the_backup() {
     let backup = backup("nightly-1", json!({"volume": {"claimName": "c"}}));
-    let job_context = JobContext {
-        backup: &backup,
-        cluster: None,
-        settings: &Settings::default(),
-        operator_image: "operator:1",
-    };
-    let job = drill(&job_context, &schedule(), "server:1", scratch_on_node()).unwrap();
+    let settings = Settings::default();
+    let pod = agent_pod(&backup, None, &settings);
+    let job = drill(&pod, &backup, &schedule(), verifier(scratch_on_node())).unwrap();
     assert_eq!(job.name_any(), "nightly-drill");
     assert_eq!(job.owner_references()[0].kind, "MainstayBackupSchedule");
     let pod = job.spec.unwrap().template.spec.unwrap();

@@ -1,6 +1,5 @@
 //! Restore drills: they regularly check that the newest backup can still be restored from its destination.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
@@ -8,18 +7,17 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::ResourceExt;
 use kube::api::DeleteParams;
-use mainstay_operator_act::render::ClusterInfo;
 use mainstay_operator_api::backup::{
     BackupPhase, MainstayBackupScheduleStatus, MainstayBackupStatus,
 };
 use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule, MainstayCluster};
 use mainstay_operator_observe::restore;
 
-use super::retention::phase;
+use super::retention::in_phase;
 use super::{RETRY_INTERVAL, time_until};
-use crate::backups::job::{self, JobContext};
+use crate::backups::pod::AgentPod;
 use crate::backups::progress::{self, Progress, RestoredSnapshot};
-use crate::backups::{Error, scratch};
+use crate::backups::{Error, job, verifier};
 use crate::context::Context;
 use crate::reconcile_common::condition;
 use mainstay_operator_plan::Calendar;
@@ -38,6 +36,7 @@ pub struct Drills<'a> {
     pub schedule: &'a MainstayBackupSchedule,
     /// The backups of the schedule, newest first.
     pub existing: &'a [MainstayBackup],
+    pub cluster: Option<&'a MainstayCluster>,
 }
 
 /// The result of reconciling the drills.
@@ -56,6 +55,15 @@ pub struct DrillOutcome {
 }
 
 impl DrillOutcome {
+    /// A drill that runs, or that cannot start for this reason.
+    pub fn waiting(reason: Option<String>) -> DrillOutcome {
+        DrillOutcome {
+            requeue_after: Some(RETRY_INTERVAL),
+            waiting_reason: reason.map(|reason| format!("the restore drill waits: {reason}")),
+            ..DrillOutcome::default()
+        }
+    }
+
     fn failed(reason: String) -> DrillOutcome {
         DrillOutcome {
             result: Some(Err(reason)),
@@ -72,15 +80,10 @@ impl Drills<'_> {
         now: Timestamp,
     ) -> Result<DrillOutcome, Error> {
         let api = self.context.api::<Job>(Some(self.namespace));
-        let name = job::name(self.schedule, "drill");
+        let name = job::name(self.schedule, job::DRILL);
         let uid = self.schedule.metadata.uid.as_deref();
-        match progress::find(&api, &name, uid).await {
-            Ok(Some(job)) => return self.follow(&job, status, now).await,
-            Ok(None) => {}
-            Err(foreign @ Error::Foreign(_)) => {
-                return Ok(DrillOutcome::failed(foreign.to_string()));
-            }
-            Err(error) => return Err(error),
+        if let Some(job) = progress::find(&api, &name, uid).await? {
+            return self.follow(&job, status, now).await;
         }
         let Some(drill_spec) = &self.schedule.spec.restore_drill else {
             return Ok(DrillOutcome::default());
@@ -109,8 +112,7 @@ impl Drills<'_> {
     }
 
     fn newest_complete_backup(&self) -> Option<&MainstayBackup> {
-        let mut existing = self.existing.iter();
-        existing.find(|backup| phase(backup) == Some(BackupPhase::Complete))
+        in_phase(self.existing, BackupPhase::Complete).next()
     }
 
     async fn begin(
@@ -119,9 +121,6 @@ impl Drills<'_> {
         status: &mut MainstayBackupScheduleStatus,
         now: Timestamp,
     ) -> Result<DrillOutcome, Error> {
-        let Some(image) = &self.context.settings.operator_image else {
-            return Ok(DrillOutcome::default());
-        };
         let client = &self.context.client;
         let destination = &backup.spec.destination;
         if let Err(missing) = restore::check_destination(client, self.namespace, destination).await
@@ -132,39 +131,31 @@ impl Drills<'_> {
                 ..DrillOutcome::failed(missing)
             });
         }
-        let clusters = self.context.api::<MainstayCluster>(Some(self.namespace));
-        let cluster = clusters.get_opt(&backup.spec.cluster).await;
-        let cluster = cluster.map_err(Error::api("the cluster cannot be read"))?;
-        let cluster = cluster.map(|cluster| cluster.spec);
-        // Backups of a deleted cluster are still checked, with default settings.
-        let spec = cluster.clone().unwrap_or_default();
-        let info = ClusterInfo {
-            name: &backup.spec.cluster,
-            namespace: self.namespace,
-            uid: "",
-            annotations: &BTreeMap::new(),
-            spec: &spec,
-            settings: &self.context.settings,
-        };
-        let job_context = JobContext {
-            backup,
-            cluster: cluster.as_ref(),
-            settings: &self.context.settings,
-            operator_image: image,
-        };
-        let snapshot_bytes = size(backup).unwrap_or_else(|| spec.quota_bytes());
-        let scratch =
-            scratch::volume(client, self.namespace, info.name, &spec, snapshot_bytes).await;
-        let mut job = job::drill(&job_context, self.schedule, &info.image(), scratch)?;
-        let name = backup.name_any();
-        job.annotations_mut()
-            .insert(BACKUP_ANNOTATION.to_owned(), name.clone());
+        let job = self.render(backup).await?;
         progress::create(&self.context.api(Some(self.namespace)), &job).await?;
         Ok(DrillOutcome {
-            requeue_after: Some(RETRY_INTERVAL),
-            backup_in_use: Some(name),
-            ..DrillOutcome::default()
+            backup_in_use: Some(backup.name_any()),
+            ..DrillOutcome::waiting(None)
         })
+    }
+
+    async fn render(&self, backup: &MainstayBackup) -> Result<Job, Error> {
+        let settings = &self.context.settings;
+        let pod = AgentPod {
+            destination: &backup.spec.destination,
+            overrides: self.schedule.spec.pod_template.as_ref(),
+            cluster: self.cluster.map(|cluster| &cluster.spec),
+            settings,
+            operator_image: settings
+                .operator_image
+                .as_deref()
+                .ok_or_else(Error::no_image)?,
+        };
+        let verifier = verifier::choose(self.context, backup, self.cluster).await;
+        let mut job = job::drill(&pod, backup, self.schedule, verifier)?;
+        job.annotations_mut()
+            .insert(BACKUP_ANNOTATION.to_owned(), backup.name_any());
+        Ok(job)
     }
 
     async fn follow(
@@ -181,12 +172,13 @@ impl Drills<'_> {
         let progress = progress::follow(self.context, self.namespace, job).await?;
         let found = match progress {
             Progress::Running(reason) => {
+                if let Some(newest) = self.newest_complete_backup().filter(|_| reason.is_some()) {
+                    let api = self.context.api(Some(self.namespace));
+                    progress::delete_if_outdated(&api, job, &self.render(newest).await?).await?;
+                }
                 return Ok(DrillOutcome {
-                    requeue_after: Some(RETRY_INTERVAL),
-                    waiting_reason: reason
-                        .map(|reason| format!("the restore drill waits: {reason}")),
                     backup_in_use: Some(name),
-                    ..DrillOutcome::default()
+                    ..DrillOutcome::waiting(reason)
                 });
             }
             Progress::Complete(found) => Ok(found),
@@ -244,11 +236,6 @@ impl Drills<'_> {
     }
 }
 
-/// The size of the stored file.
-fn size(backup: &MainstayBackup) -> Option<u64> {
-    u64::try_from(backup.status.as_ref()?.bytes?).ok()
-}
-
 /// The condition `Restorable` in the status of the schedule.
 fn restorable(schedule: &MainstayBackupSchedule) -> Option<&Condition> {
     let mut conditions = schedule.status.iter().flat_map(|status| &status.conditions);
@@ -276,7 +263,7 @@ fn compare(expected: &MainstayBackupStatus, found: &RestoredSnapshot) -> Result<
         (
             "SHA-256",
             expected.sha256.clone(),
-            Some(found.stored.sha256.clone()),
+            Some(found.outcome.stored.sha256.clone()),
         ),
         (
             "revision",

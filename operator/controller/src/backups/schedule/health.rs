@@ -36,6 +36,7 @@ pub fn health(
                 None => Some(since),
             }),
         failed: Some(last_backup_failed),
+        former: u32::try_from(status.former_backups.len()).ok(),
         drill_failed: status
             .conditions
             .iter()

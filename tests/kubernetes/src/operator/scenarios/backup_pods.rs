@@ -39,6 +39,7 @@ fn create_and_back_up(cluster: &Cluster) -> Result<()> {
         "resources": {"limits": {"memory": "512Mi"}},
         "scheduling": {"tolerations": [{"key": "dedicated", "operator": "Exists"}]},
         "image": {"pullSecrets": pull_secrets},
+        "podTemplate": {"labels": {"team": "a"}, "securityContext": {"runAsUser": 1234, "fsGroup": 1234}},
     });
     cluster.apply_and_wait(1, &spec)?;
     back_up(cluster)?;
@@ -48,6 +49,12 @@ fn create_and_back_up(cluster: &Cluster) -> Result<()> {
         .kubectl
         .json("pods -l app.kubernetes.io/name=mainstay-backup")?;
     let pod = &pods["items"][0]["spec"];
+    let has_settings = pods["items"][0]["metadata"]["labels"]["team"] == "a"
+        && pod["securityContext"]["runAsUser"] == 1234;
+    ensure!(
+        has_settings,
+        "the settings of podTemplate are missing: {pods}"
+    );
     let has_pull_secrets = pod["imagePullSecrets"] == pull_secrets;
     ensure!(has_pull_secrets, "the pull secrets are missing: {pod}");
     let mut volumes = pod["volumes"].as_array().into_iter().flatten();

@@ -16,7 +16,7 @@ fn backup() -> Value {
             "finalizers": ["mainstay.dev/backup-file"], "deletionTimestamp": "2026-01-02T03:04:05Z",
         },
         "spec": {
-            "cluster": "db", "destination": {"volume": {"claimName": "c"}}, "whenDeleted": "Delete",
+            "cluster": "db", "destination": {"volume": {"claimName": "files"}}, "whenDeleted": "Delete",
         },
         "status": {"phase": "Complete", "startedAt": "2026-01-01T03:04:05Z"},
     })
@@ -45,6 +45,7 @@ async fn reconcile_once(jobs: Jobs, pod_status: Value) -> Vec<String> {
     let (client, requests) = fake_api::client(move |method, uri| {
         let path = uri.path();
         match path.rsplit('/').next() {
+            Some("files") => (200, json!({"metadata": {}})),
             Some("jobs") if *method == Method::POST => (201, json!({"metadata": {}})),
             Some(name @ "nightly-take") => job(name, jobs.take),
             Some(name @ "nightly-erase") => job(name, jobs.erase),
@@ -63,7 +64,10 @@ async fn reconcile_once(jobs: Jobs, pod_status: Value) -> Vec<String> {
     };
     let requeue_after = reconcile(&context, &object_name).await.unwrap();
     assert!(requeue_after.is_some());
-    requests.changes()
+    // The dry run that tests whether the definition of backups is being deleted changes nothing.
+    let mut changes = requests.changes();
+    changes.retain(|change| !change.contains("/mainstaybackups "));
+    changes
 }
 
 #[tokio::test]
@@ -75,9 +79,11 @@ async fn the_status_says_why_the_file_still_exists() {
         erase: Some("Suspended"),
     };
     let changes = reconcile_once(jobs, pod_status).await;
-    let [status] = &changes[..] else {
+    // The job of this test differs from the one that the operator would create now, so the operator replaces it.
+    let [deletion, status] = &changes[..] else {
         panic!("{changes:?}");
     };
+    assert!(deletion.contains("/jobs/nightly-erase"), "{deletion}");
     assert!(
         status.contains("pod p cannot be scheduled: taint"),
         "{status}"

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::backups::outcome::RestoreResult;
 use crate::fake_api;
-use mainstay_operator_agent::StoredSnapshot;
+use mainstay_operator_agent::{Outcome, StoredSnapshot};
 
 fn schedule(status: Value) -> MainstayBackupSchedule {
     serde_json::from_value(json!({
@@ -67,6 +67,7 @@ async fn the_outcome_says_why_a_drill_does_not_start() {
         namespace: "n",
         schedule: &schedule(json!({})),
         existing: &[],
+        cluster: None,
     };
     let mut status = MainstayBackupScheduleStatus::default();
     let outcome = drills.reconcile(&mut status, Timestamp::now()).await;
@@ -86,10 +87,13 @@ fn a_difference_from_the_backup_is_a_failed_drill() {
         ..MainstayBackupStatus::default()
     };
     let mut snapshot = RestoredSnapshot {
-        stored: StoredSnapshot {
-            bytes: 100,
-            sha256: "ab".to_owned(),
-        },
+        outcome: Outcome::new(
+            "a.db".to_owned(),
+            StoredSnapshot {
+                bytes: 100,
+                sha256: "ab".to_owned(),
+            },
+        ),
         restored: Some(RestoreResult {
             keys: 3,
             revision: 7,

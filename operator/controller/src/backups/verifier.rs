@@ -1,0 +1,58 @@
+//! Chooses the image and the volume with which a job restores a snapshot.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::ResourceExt;
+use mainstay_operator_act::labels::PRODUCT;
+use mainstay_operator_act::render::ClusterInfo;
+use mainstay_operator_api::{MainstayBackup, MainstayCluster};
+
+use super::job::Verifier;
+use super::scratch;
+use crate::context::Context;
+
+/// Backups of a deleted cluster are verified with default settings.
+pub async fn choose(
+    context: &Context,
+    backup: &MainstayBackup,
+    cluster: Option<&MainstayCluster>,
+) -> Verifier {
+    let (namespace, name) = (backup.namespace().unwrap_or_default(), &backup.spec.cluster);
+    let mut spec = cluster
+        .map(|cluster| cluster.spec.clone())
+        .unwrap_or_default();
+    let status = cluster
+        .and_then(|cluster| cluster.status.clone())
+        .unwrap_or_default();
+    // The spec can name a version that was refused, or an image that does not exist. So use what the members run.
+    if let Some(running) = status.version.filter(|running| *running != spec.version) {
+        (spec.version, spec.image.digest) = (running, None);
+    }
+    let info = ClusterInfo {
+        name,
+        namespace: &namespace,
+        uid: "",
+        annotations: &BTreeMap::new(),
+        spec: &spec,
+        settings: &context.settings,
+    };
+    let leader_image = image_of(context, &namespace, status.leader).await;
+    let file_bytes = backup
+        .status
+        .as_ref()
+        .and_then(|status| u64::try_from(status.bytes?).ok());
+    let bytes = file_bytes.unwrap_or_else(|| spec.quota_bytes());
+    Verifier {
+        server_image: leader_image.unwrap_or_else(|| info.image()),
+        scratch: scratch::volume(&context.client, &namespace, name, &spec, bytes).await,
+    }
+}
+
+async fn image_of(context: &Context, namespace: &str, member: Option<String>) -> Option<String> {
+    let pod = context.api::<Pod>(Some(namespace)).get(&member?).await;
+    let mut containers = pod.ok()?.spec?.containers.into_iter();
+    containers
+        .find(|container| container.name == PRODUCT)?
+        .image
+}
