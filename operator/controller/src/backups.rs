@@ -36,7 +36,7 @@ const SCHEDULE_GENERATION: &str = "mainstay.dev/schedule-generation";
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("{what}: {source}")]
+    #[error("{what}: {}", describe(source))]
     Api {
         what: &'static str,
         source: Box<kube::Error>,
@@ -48,6 +48,14 @@ pub enum Error {
     /// Says what is missing and what to do.
     #[error("{0}")]
     Missing(String),
+}
+
+/// The message of the API server, without the dump of its response.
+fn describe(error: &kube::Error) -> String {
+    match error {
+        kube::Error::Api(status) => status.message.clone(),
+        other => other.to_string(),
+    }
 }
 
 impl Error {

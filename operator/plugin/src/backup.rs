@@ -209,6 +209,10 @@ pub async fn run(target: &Target, arguments: &Backup) -> Result<()> {
         format!("timeout after {limit:?}: the backup {name} is still running")
     })??;
     println!("{}", outcome(&name, &status)?);
+    // The condition says so if the file is from an earlier backup with this name.
+    for note in status.conditions.iter().filter(|it| !it.message.is_empty()) {
+        println!("{}", note.message);
+    }
     Ok(())
 }
 

@@ -39,7 +39,7 @@ pub const SUITES: &[Suite] = &[
         .without_root(Except("volumes of other owners, full disks")),
     parallel("script", 12, "mainstay-wire script")
         .long("mainstay-wire script --long && mainstay-wire script::cluster --tls"),
-    parallel("backup-resources", 50, "mainstay-charts backups").with_peers(peers::CHARTS),
+    parallel("backup-resources", 90, "mainstay-charts backups").with_peers(peers::CHARTS),
     parallel("charts", 20, "mainstay-charts lint && mainstay-charts api-server")
         .long("mainstay-charts lint && mainstay-charts api-server && mainstay-charts platforms")
         .with_peers(peers::CHARTS),
