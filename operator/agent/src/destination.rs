@@ -1,43 +1,38 @@
 //! A destination for snapshots: a directory in a volume, or a bucket.
 
+use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use mainstay_operator_api::backup::Destination as DestinationSpec;
-use object_store::path::Path as Key;
-use object_store::{ObjectStore, ObjectStoreExt, WriteMultipart};
+use object_store::ObjectStoreExt;
 use tokio::fs::{self, File};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::time::timeout;
+use tokio::io::{AsyncWriteExt, BufReader};
 
-use super::{bucket, flush, remove};
+use super::{Bucket, flush, remove, unless_stopped};
 
-/// Size of the parts in which files are read and uploaded. S3 accepts no parts below 5 MiB.
-const PART_BYTES: usize = 8 << 20;
-/// The number of parts that are uploaded in parallel.
-const PARALLEL_PARTS: usize = 4;
-/// Timeout for the next piece of a download. Without it, a lost connection would stop a restore forever.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Size of the pieces in which files are copied.
+const COPY_BYTES: usize = 8 << 20;
 
 pub enum Destination {
     Folder(PathBuf),
-    Bucket {
-        store: Arc<dyn ObjectStore>,
-        prefix: String,
-    },
+    Bucket(Bucket),
 }
+
+/// The credentials for a bucket do not allow to list it.
+#[derive(Debug, thiserror::Error)]
+#[error("the credentials do not allow to list the bucket: {0}")]
+pub struct ListingDenied(String);
 
 impl Destination {
     pub fn open(json: &str, volume: &Path, credentials: &Path) -> Result<Destination> {
         let destination: DestinationSpec =
             serde_json::from_str(json).context("--destination is invalid")?;
-        if let Some(store) = bucket::open(&destination, credentials)? {
-            let prefix = destination.prefix().unwrap_or_default().to_owned();
-            return Ok(Destination::Bucket { store, prefix });
+        if let Some(bucket) = Bucket::open(&destination, credentials)? {
+            return Ok(Destination::Bucket(bucket));
         }
         let folder = destination
             .volume
@@ -63,21 +58,9 @@ impl Destination {
                 }
                 stored.with_context(|| copy_error(from, &to))
             }
-            Destination::Bucket { store, prefix } => {
-                let key = key(prefix, name)?;
-                let upload = store.put_multipart(&key).await;
-                let upload = upload.with_context(|| format!("cannot start the upload of {key}"))?;
-                let mut upload = WriteMultipart::new_with_chunk_size(upload, PART_BYTES);
-                let sent = match unless_stopped(stop, send(&mut upload, from)).await {
-                    Ok(()) => upload.finish().await.map(drop).map_err(Into::into),
-                    Err(error) => {
-                        // The cloud would charge for the parts of an unfinished upload.
-                        if let Err(error) = upload.abort().await {
-                            tracing::warn!(%error, "cannot delete the uploaded parts of {key}");
-                        }
-                        Err(error)
-                    }
-                };
+            Destination::Bucket(bucket) => {
+                let key = bucket.key(name)?;
+                let sent = bucket.upload(&key, from, stop).await;
                 sent.with_context(|| format!("cannot store {key}"))
             }
         }
@@ -91,12 +74,51 @@ impl Destination {
                 let copied = copy(&from, to).await;
                 copied.with_context(|| copy_error(&from, to))
             }
-            Destination::Bucket { store, prefix } => {
-                let key = key(prefix, name)?;
-                let download = store.get(&key).await;
+            Destination::Bucket(bucket) => {
+                let key = bucket.key(name)?;
+                let download = bucket.store.get(&key).await;
                 let download = download.with_context(|| format!("cannot read {key}"))?;
                 let written = write_pieces(download.into_stream(), to).await;
                 written.with_context(|| format!("cannot read {key}"))
+            }
+        }
+    }
+
+    /// Whether a file is stored under this name.
+    pub async fn has(&self, name: &str) -> Result<bool> {
+        match self {
+            Destination::Folder(folder) => Ok(fs::try_exists(path_within(folder, name)?).await?),
+            Destination::Bucket(bucket) => match bucket.store.head(&bucket.key(name)?).await {
+                Err(object_store::Error::NotFound { .. }) => Ok(false),
+                other => other
+                    .map(|_| true)
+                    .with_context(|| format!("cannot read {name}")),
+            },
+        }
+    }
+
+    /// The name of each stored file, and when it was stored, in seconds since the Unix epoch. Leaves out subfolders.
+    pub async fn list(&self) -> Result<Vec<(String, i64)>> {
+        match self {
+            Destination::Folder(folder) => match list_folder(folder) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+                other => other.with_context(|| format!("cannot list {}", folder.display())),
+            },
+            Destination::Bucket(bucket) => {
+                let listed = bucket.store.list_with_delimiter(Some(&bucket.prefix)).await;
+                // For a list, the library has the status of the response only in the text of its error.
+                let listed = listed.map_err(|error| match error.to_string() {
+                    text if text.contains("403 Forbidden") => ListingDenied(text).into(),
+                    _ => anyhow::Error::new(error).context("cannot list the bucket"),
+                })?;
+                let objects = listed.objects.into_iter();
+                let files = objects.filter_map(|object| {
+                    Some((
+                        object.location.filename()?.to_owned(),
+                        object.last_modified.timestamp(),
+                    ))
+                });
+                Ok(files.collect())
             }
         }
     }
@@ -110,9 +132,9 @@ impl Destination {
                 remove(&incomplete_path(&path))?;
                 remove(&path)
             }
-            Destination::Bucket { store, prefix } => {
-                let key = key(prefix, name)?;
-                match store.delete(&key).await {
+            Destination::Bucket(bucket) => {
+                let key = bucket.key(name)?;
+                match bucket.store.delete(&key).await {
                     Err(object_store::Error::NotFound { .. }) => Ok(()),
                     other => other.with_context(|| format!("cannot delete {key}")),
                 }
@@ -121,41 +143,34 @@ impl Destination {
     }
 }
 
+fn list_folder(folder: &Path) -> std::io::Result<Vec<(String, i64)>> {
+    // Another job can rename or delete a file at any time.
+    let describe = |entry: std::fs::DirEntry| {
+        let age = entry
+            .metadata()
+            .ok()?
+            .modified()
+            .ok()?
+            .duration_since(UNIX_EPOCH);
+        let seconds = i64::try_from(age.unwrap_or_default().as_secs()).ok()?;
+        Some((entry.file_name().into_string().ok()?, seconds))
+    };
+    let entries = std::fs::read_dir(folder)?;
+    entries
+        .filter_map(|entry| entry.map(describe).transpose())
+        .collect()
+}
+
 /// Writes a download into a file.
 async fn write_pieces(
     mut pieces: impl Stream<Item = object_store::Result<Bytes>> + Unpin,
     to: &Path,
 ) -> Result<()> {
     let mut file = File::create(to).await?;
-    loop {
-        let piece = timeout(PIECE_TIMEOUT, pieces.next()).await;
-        match piece.context("the download has stopped: timeout")? {
-            Some(piece) => file.write_all(&piece?).await?,
-            None => return Ok(flush(&mut file).await?),
-        }
+    while let Some(piece) = pieces.next().await {
+        file.write_all(&piece?).await?;
     }
-}
-
-/// Fails when `stop` resolves before the work has ended.
-async fn unless_stopped(stop: impl Future, work: impl Future<Output = Result<()>>) -> Result<()> {
-    tokio::select! {
-        biased;
-        _ = stop => Err(anyhow::anyhow!("the pod was stopped")),
-        outcome = work => outcome,
-    }
-}
-
-async fn send(upload: &mut WriteMultipart, from: &Path) -> Result<()> {
-    let mut file = File::open(from).await?;
-    let mut piece = vec![0; PART_BYTES];
-    loop {
-        let length = file.read(&mut piece).await?;
-        let Some(read) = piece.get(..length).filter(|read| !read.is_empty()) else {
-            return Ok(());
-        };
-        upload.wait_for_capacity(PARALLEL_PARTS).await?;
-        upload.write(read);
-    }
+    Ok(flush(&mut file).await?)
 }
 
 /// Joins the paths, and refuses a path that leads out of the volume.
@@ -166,14 +181,6 @@ fn path_within(root: &Path, path: &str) -> Result<PathBuf> {
         bail!("{path:?} leads out of the volume");
     }
     Ok(root.join(relative))
-}
-
-fn key(prefix: &str, name: &str) -> Result<Key> {
-    let text = match prefix.trim_matches('/') {
-        "" => name.to_owned(),
-        prefix => format!("{prefix}/{name}"),
-    };
-    Key::parse(&text).with_context(|| format!("{text:?} is not a valid object key"))
 }
 
 /// Copies a file. The copy has a temporary name until it is complete.
@@ -192,7 +199,7 @@ fn incomplete_path(path: &Path) -> PathBuf {
 }
 
 async fn copy(from: &Path, to: &Path) -> std::io::Result<()> {
-    let mut source = BufReader::with_capacity(PART_BYTES, File::open(from).await?);
+    let mut source = BufReader::with_capacity(COPY_BYTES, File::open(from).await?);
     let mut target = File::create(to).await?;
     tokio::io::copy_buf(&mut source, &mut target).await?;
     flush(&mut target).await
@@ -203,109 +210,4 @@ fn copy_error(from: &Path, to: &Path) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::fs;
-    use std::future::{pending, ready};
-
-    use super::*;
-
-    #[test]
-    fn paths_outside_of_the_volume_are_refused() {
-        let root = Path::new("/backup");
-        assert_eq!(path_within(root, "a/b").unwrap(), Path::new("/backup/a/b"));
-        for path in ["../etc", "/etc", "a/../../b"] {
-            assert!(path_within(root, path).is_err(), "{path}");
-        }
-    }
-
-    #[test]
-    fn object_keys_start_with_the_prefix() {
-        for (prefix, name, expected) in [
-            ("", "a.db", "a.db"),
-            ("nightly", "a.db", "nightly/a.db"),
-            ("/prod/nightly/", "a.db", "prod/nightly/a.db"),
-            ("prod", "old/a.db", "prod/old/a.db"),
-        ] {
-            assert_eq!(key(prefix, name).unwrap().as_ref(), expected);
-        }
-        for (prefix, name) in [("a//b", "c"), ("", "../a"), ("..", "a")] {
-            assert!(key(prefix, name).is_err(), "{prefix} {name}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_bucket_stores_returns_and_deletes_files() {
-        let dir = tempfile::tempdir().unwrap();
-        let destination = Destination::Bucket {
-            store: Arc::new(object_store::memory::InMemory::new()),
-            prefix: "nightly".to_owned(),
-        };
-        let (from, to) = (dir.path().join("from"), dir.path().join("to"));
-        // Two full parts and a smaller one.
-        let content: Vec<u8> = (0..2 * PART_BYTES + 7).map(|at| (at % 251) as u8).collect();
-        fs::write(&from, &content).unwrap();
-        let stored = destination.put("a.db", &from, pending::<()>()).await;
-        stored.unwrap();
-        destination.get("a.db", &to).await.unwrap();
-        assert!(fs::read(&to).unwrap() == content);
-        destination.delete("a.db").await.unwrap();
-        destination.delete("a.db").await.unwrap();
-        let error = destination.get("a.db", &to).await.unwrap_err();
-        assert!(format!("{error:#}").contains("nightly/a.db"), "{error:#}");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_download_that_stops_is_an_error() {
-        let dir = tempfile::tempdir().unwrap();
-        let first = futures::stream::iter([Ok(Bytes::from_static(b"a"))]);
-        let pieces = first.chain(futures::stream::pending());
-        let error = write_pieces(pieces, &dir.path().join("a.db")).await;
-        let error = error.unwrap_err().to_string();
-        assert!(error.contains("timeout"), "{error}");
-    }
-
-    #[tokio::test]
-    async fn a_volume_stores_returns_and_deletes_files() {
-        let dir = tempfile::tempdir().unwrap();
-        let json = r#"{"volume": {"claimName": "x", "path": "nightly"}}"#;
-        let destination = Destination::open(json, dir.path(), Path::new("/none")).unwrap();
-        let (from, to) = (dir.path().join("from"), dir.path().join("to"));
-        fs::write(&from, "content").unwrap();
-        let stored = destination.put("a.db", &from, pending::<()>()).await;
-        stored.unwrap();
-        destination.get("a.db", &to).await.unwrap();
-        assert_eq!(fs::read(&to).unwrap(), b"content");
-        assert!(dir.path().join("nightly/a.db").exists());
-        destination.delete("a.db").await.unwrap();
-        destination.delete("a.db").await.unwrap();
-        assert!(destination.get("a.db", &to).await.is_err());
-    }
-
-    #[tokio::test]
-    async fn a_failed_or_stopped_backup_leaves_nothing_in_the_volume() {
-        let dir = tempfile::tempdir().unwrap();
-        let (folder, from) = (dir.path().join("backups"), dir.path().join("from"));
-        fs::write(&from, "content").unwrap();
-        let destination = Destination::Folder(folder.clone());
-        let count = || fs::read_dir(&folder).unwrap().count();
-        // The source is a folder instead of a file. It can be opened, but reading it fails.
-        let failed = destination.put("a.db", dir.path(), pending::<()>()).await;
-        assert!(failed.is_err() && count() == 0, "{failed:?}");
-        // The pod of an earlier attempt was killed.
-        fs::write(folder.join("a.part"), "con").unwrap();
-        let stopped = destination.put("a.db", &from, ready(())).await;
-        assert!(stopped.is_err() && count() == 0, "{stopped:?}");
-        fs::write(folder.join("a.part"), "con").unwrap();
-        destination.delete("a.db").await.unwrap();
-        assert_eq!(count(), 0);
-    }
-
-    /// If the error of the full disk were lost, the operator would report a damaged snapshot and would not enlarge the volume.
-    #[tokio::test]
-    async fn a_full_disk_is_reported_although_only_the_last_write_fails() {
-        let pieces = futures::stream::iter([Ok(Bytes::from_static(b"a"))]);
-        let error = write_pieces(pieces, Path::new("/dev/full")).await;
-        let error = error.unwrap_err().to_string();
-        assert!(error.contains("No space left on device"), "{error}");
-    }
-}
+mod tests;

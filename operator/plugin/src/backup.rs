@@ -139,6 +139,7 @@ impl Backup {
                     endpoint,
                     region: self.region.clone(),
                     credentials_secret,
+                    ..S3Destination::default()
                 });
             }
             Provider::Gcs => {
@@ -173,6 +174,7 @@ impl Backup {
                 true => Retention::Delete,
                 false => Retention::Retain,
             },
+            pod_template: None,
         };
         MainstayBackup::new(&name, spec)
     }
@@ -180,15 +182,16 @@ impl Backup {
 
 pub async fn run(target: &Target, arguments: &Backup) -> Result<()> {
     target.cluster(&arguments.cluster).await?;
-    let destination = match (arguments.destination(), &arguments.schedule) {
-        (Some(destination), _) => destination,
+    let (destination, pod_template) = match (arguments.destination(), &arguments.schedule) {
+        (Some(destination), _) => (destination, None),
         (None, Some(schedule)) => {
             let schedule: MainstayBackupSchedule = target.get(schedule).await?;
-            schedule.spec.destination
+            (schedule.spec.destination, schedule.spec.pod_template)
         }
         (None, None) => bail!("no destination is given"),
     };
-    let backup = arguments.resource(destination, Timestamp::now());
+    let mut backup = arguments.resource(destination, Timestamp::now());
+    backup.spec.pod_template = pod_template;
     if !create(target, &backup, arguments.dry_run).await? {
         return Ok(());
     }
@@ -206,6 +209,10 @@ pub async fn run(target: &Target, arguments: &Backup) -> Result<()> {
         format!("timeout after {limit:?}: the backup {name} is still running")
     })??;
     println!("{}", outcome(&name, &status)?);
+    // The condition says so if the file is from an earlier backup with this name.
+    for note in status.conditions.iter().filter(|it| !it.message.is_empty()) {
+        println!("{}", note.message);
+    }
     Ok(())
 }
 
