@@ -10,12 +10,14 @@
 
 mod decision;
 pub mod reason;
+mod revision;
 
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
 pub use decision::{Decision, SavedData};
+pub use revision::revision_after_restore;
 
 /// What a member must do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
