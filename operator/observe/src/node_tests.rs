@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use serde_json::{Value, json};
 
 use crate::fake_api::api_server;
-use crate::{pods, volumes};
+use crate::{nodes, pods, volumes};
 
 /// This node exists but does not report to Kubernetes.
 const SILENT: &str = "silent";
@@ -55,4 +55,13 @@ async fn the_node_of_a_pod_that_is_not_ready_is_observed() {
     assert!(pods[&0].node_gone && pods[&0].silent_node.is_none());
     assert!(!pods[&1].node_gone);
     assert_eq!(pods[&1].silent_node.as_deref(), Some(SILENT));
+}
+
+#[tokio::test]
+async fn an_empty_page_of_nodes_does_not_prove_that_a_node_is_gone() {
+    let client = api_server(|path, query| match path {
+        "/api/v1/nodes" => Some(json!({"metadata": {"continue": "more"}, "items": []})),
+        _ => find(path, query),
+    });
+    assert!(!nodes::are_volume_nodes_gone(&client, SILENT).await);
 }

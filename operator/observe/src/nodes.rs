@@ -3,6 +3,7 @@
 //! A node counts as gone only if this is certain. If the operator is not allowed to read nodes, all nodes count as present.
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ListMeta;
 use kube::api::ListParams;
 use kube::{Api, Client};
 
@@ -67,12 +68,13 @@ pub async fn are_volume_nodes_gone(client: &Client, volume: &str) -> bool {
         return false;
     };
     for selector in selectors {
-        let params = ListParams::default().labels(&selector).limit(1);
+        // No limit: the API server may filter a page after it has read it, so an empty page proves nothing.
+        let params = ListParams::default().labels(&selector);
         match Api::<Node>::all(client.clone())
             .list_metadata(&params)
             .await
         {
-            Ok(nodes) if nodes.items.is_empty() => {}
+            Ok(nodes) if nodes.items.is_empty() && is_last_page(&nodes.metadata) => {}
             Ok(_) => return false,
             Err(error) => {
                 tracing::debug!(selector, %error, "cannot list nodes");
@@ -81,6 +83,10 @@ pub async fn are_volume_nodes_gone(client: &Client, volume: &str) -> bool {
         }
     }
     true
+}
+
+fn is_last_page(list: &ListMeta) -> bool {
+    list.continue_.as_deref().is_none_or(str::is_empty)
 }
 
 /// Label selectors for the nodes that can mount a volume. `None` if the volume is not bound to individual nodes.
