@@ -102,7 +102,9 @@ spec:
                       such volumes, the cluster uses them instead of `restoreFrom`. Default: `false`.
                     type: boolean
                   restoreFrom:
-                    description: Start with the content of a backup. This field cannot be changed later.
+                    description: |-
+                      Start with the content of a backup. This field never replaces existing data by itself, so you can leave it set or remove
+                      it when the cluster has formed. To replace existing data, use `kubectl mainstay restore --replace-data`.
                     nullable: true
                     properties:
                       backup:
@@ -1770,13 +1772,10 @@ spec:
                     default: 8Gi
                     description: |-
                       Size of each volume: an integer with Ki, Mi, Gi, Ti, k, M, G or T. Default: 8Gi. You can increase the size if the
-                      storage class allows that. You cannot reduce the size.
+                      storage class allows that. Volumes cannot shrink, but you can take back a size that they have not reached.
                     maxLength: 20
                     pattern: ^[1-9][0-9]*(Ki|Mi|Gi|Ti|k|M|G|T)?$
                     type: string
-                    x-kubernetes-validations:
-                    - message: storage.size cannot shrink
-                      rule: quantity(self).compareTo(quantity(oldSelf)) >= 0
                   storageClassName:
                     description: |-
                       Storage class of the volumes. Default: the default class of the Kubernetes cluster. This field cannot be changed after
@@ -1979,8 +1978,6 @@ spec:
                 type: string
             type: object
             x-kubernetes-validations:
-            - message: bootstrap.restoreFrom applies only to a new cluster and cannot be changed later
-              rule: (has(self.bootstrap) && has(self.bootstrap.restoreFrom)) == (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.restoreFrom)) && (!has(self.bootstrap) || !has(self.bootstrap.restoreFrom) || self.bootstrap.restoreFrom == oldSelf.bootstrap.restoreFrom)
             - message: without spec.auth every client with a certificate may read and write all keys. To disable authentication, set auth.enabled to false; then auth can be removed
               rule: has(self.auth) || !has(oldSelf.auth) || !oldSelf.auth.enabled
             - message: 'quota must be below the size of the volumes: a full volume stops its member, but an exceeded quota only blocks writes'
@@ -2175,6 +2172,11 @@ spec:
                 description: Label selector of the pods, for the scale subresource.
                 nullable: true
                 type: string
+              storageSize:
+                description: The last `storage.size` that all volumes have reached. `storage.size` cannot be set below this size.
+                maxLength: 20
+                nullable: true
+                type: string
               version:
                 description: Version that all pods run. During an update this is the previous version.
                 nullable: true
@@ -2189,6 +2191,8 @@ spec:
           rule: self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: 'storage.storageClassName cannot be changed once the cluster has formed: the volumes exist. Restore a backup into a new cluster instead'
           rule: '!has(self.status) || !has(self.status.clusterID) || (has(self.spec.storage.storageClassName) ? self.spec.storage.storageClassName : '''') == (has(oldSelf.spec.storage.storageClassName) ? oldSelf.spec.storage.storageClassName : '''')'
+        - message: 'storage.size cannot shrink below status.storageSize: the volumes have that size already'
+          rule: '!has(self.status) || !has(self.status.storageSize) || [oldSelf.spec.storage.size, self.status.storageSize].exists(size, quantity(self.spec.storage.size).compareTo(quantity(size)) >= 0)'
         - message: 'tls.secrets must not name a Secret that the operator writes for this cluster, such as <cluster>-server-tls: give your Secrets other names'
           rule: '!has(self.spec.tls.secrets) || [''ca'', ''peer-ca'', ''server-tls'', ''peer-tls'', ''client-tls'', ''operator-tls''].all(suffix, !((self.metadata.name + ''-'' + suffix) in [self.spec.tls.secrets.server, self.spec.tls.secrets.peer, self.spec.tls.secrets.operator]))'
     served: true

@@ -1,5 +1,5 @@
-# A new cluster with the content of the backup "db-first". `restoreFrom` cannot be changed later, and a restore never
-# overwrites an existing cluster. For a file without a MainstayBackup resource, set its location instead:
+# A new cluster with the content of the backup "db-first". `restoreFrom` never replaces existing data, and you can
+# remove it when the cluster has formed. For a file without a MainstayBackup resource, set its location instead:
 #   restoreFrom:
 #     from:
 #       at: {volume: {claimName: db-backups, path: db}}

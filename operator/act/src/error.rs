@@ -17,6 +17,10 @@ pub enum Error {
         what: String,
         source: Box<kube::Error>,
     },
+    #[error(
+        "a PodDisruptionBudget does not allow the eviction of pod {0}: see kubectl get poddisruptionbudgets"
+    )]
+    Eviction(String),
     #[error(transparent)]
     Member(#[from] mainstay_operator_member::Error),
     #[error(transparent)]
@@ -78,6 +82,7 @@ impl Error {
         match self {
             Error::SecretMissing(_) | Error::SecretIncomplete { .. } => Reason::SecretMissing,
             Error::Foreign(_) => Reason::ObjectForeign,
+            Error::Eviction(_) => Reason::EvictionRefused,
             Error::Growth { .. } => Reason::GrowthRefused,
             _ => Reason::ApplyFailed,
         }

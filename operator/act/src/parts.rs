@@ -87,6 +87,9 @@ pub fn workload_state(
             Some(live) => claim_template(live).and_then(|claim| claim.metadata.annotations.clone()),
             None => Some(claim_annotations()),
         },
+        replacement: record
+            .filter(|record| record.old_data.is_some() && record.restoring().is_some())
+            .and_then(|record| Some(record.members.get(&0)?.incarnation)),
         restore,
         strict_cas: strict_cas::is_wanted(info, live),
     }
@@ -166,10 +169,10 @@ pub async fn drift(
     }
     let meta = live.budget.map(|budget| &budget.metadata);
     let foreign = meta.filter(|meta| !info.may_change(meta));
-    let is_budget_current = match min_available(observed) {
+    let is_budget_current = match budget::desired(info, observed) {
         None => meta.is_none(),
-        Some(minimum) => {
-            let desired = DesiredObject::of(&budget::render(info, minimum))?;
+        Some(budget) => {
+            let desired = DesiredObject::of(&budget)?;
             is_current(applied, info, &desired, &desired.object, meta)
         }
     };

@@ -50,6 +50,7 @@ impl Executor<'_> {
             Step::Promote { id } => self.promote(*id).await,
             Step::RemoveMember { id } => self.remove_member(*id).await,
             Step::MoveLeader { from, to } => self.move_leader(*from, *to).await,
+            Step::EvictPod { ordinal, uid } => self.evict_pod(*ordinal, uid).await,
             Step::DeletePod {
                 ordinal,
                 uid,
@@ -97,6 +98,7 @@ pub fn name(step: &Step) -> &'static str {
         Step::Promote { .. } => "Promote",
         Step::RemoveMember { .. } => "RemoveMember",
         Step::MoveLeader { .. } => "MoveLeader",
+        Step::EvictPod { .. } => "EvictPod",
         Step::DeletePod { .. } => "DeletePod",
         Step::DeleteVolume { .. } => "DeleteVolume",
         Step::GrowVolume { .. } => "GrowVolume",

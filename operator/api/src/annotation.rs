@@ -23,6 +23,9 @@ pub const REPLACE_MEMBER: &str = "mainstay.dev/replace-member";
 /// A write is lost if only the lost members had it. If the cluster has a quorum, the operator discards the request. It still
 /// increases `recoveries`, so that the annotation has no effect later either.
 pub const RECOVER_QUORUM: &str = "mainstay.dev/recover-quorum";
+/// Replaces all data of the cluster, or of the volumes of a former cluster, by the backup in `spec.bootstrap.restoreFrom`. The
+/// value is [`replace_data_of`].
+pub const REPLACE_DATA: &str = "mainstay.dev/replace-data";
 
 /// Annotation on pods. A new value makes the kubelet update the mounted files immediately. The operator changes it when it must
 /// wait until members have loaded new certificates or intents.
@@ -40,4 +43,10 @@ pub const CHECKED_LABEL: &str = "mainstay.dev/checked";
 /// requested before.
 pub fn move_leader_to(member: &str, now: Timestamp) -> String {
     format!("{member}/{now}")
+}
+
+/// The value of [`REPLACE_DATA`]. It names one resource, one version of its spec, and the data that is replaced. So it has no
+/// effect in a manifest that is applied again, after a change of the spec, or after the restore.
+pub fn replace_data_of(uid: &str, generation: i64, cluster_id: Option<&str>) -> String {
+    format!("{uid}/{generation}/{}", cluster_id.unwrap_or_default())
 }

@@ -15,7 +15,8 @@ pub struct BootstrapSpec {
     /// such volumes, the cluster uses them instead of `restoreFrom`. Default: `false`.
     #[serde(default)]
     pub adopt_volumes: bool,
-    /// Start with the content of a backup. This field cannot be changed later.
+    /// Start with the content of a backup. This field never replaces existing data by itself, so you can leave it set or remove
+    /// it when the cluster has formed. To replace existing data, use `kubectl mainstay restore --replace-data`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_from: Option<RestoreSource>,
 }

@@ -48,11 +48,11 @@ use crate::tls::TlsSpec;
         .message("the name of a MainstayCluster becomes part of DNS names: at most 40 characters, lower case letters, digits and dashes, beginning with a letter"),
     validation = Rule::new("!has(self.status) || !has(self.status.clusterID) || (has(self.spec.storage.storageClassName) ? self.spec.storage.storageClassName : '') == (has(oldSelf.spec.storage.storageClassName) ? oldSelf.spec.storage.storageClassName : '')")
         .message("storage.storageClassName cannot be changed once the cluster has formed: the volumes exist. Restore a backup into a new cluster instead"),
+    validation = Rule::new("!has(self.status) || !has(self.status.storageSize) || [oldSelf.spec.storage.size, self.status.storageSize].exists(size, quantity(self.spec.storage.size).compareTo(quantity(size)) >= 0)")
+        .message("storage.size cannot shrink below status.storageSize: the volumes have that size already"),
     validation = Rule::new(OWN_SECRETS)
         .message("tls.secrets must not name a Secret that the operator writes for this cluster, such as <cluster>-server-tls: give your Secrets other names")
 )]
-#[x_kube(validation = Rule::new("(has(self.bootstrap) && has(self.bootstrap.restoreFrom)) == (has(oldSelf.bootstrap) && has(oldSelf.bootstrap.restoreFrom)) && (!has(self.bootstrap) || !has(self.bootstrap.restoreFrom) || self.bootstrap.restoreFrom == oldSelf.bootstrap.restoreFrom)")
-    .message("bootstrap.restoreFrom applies only to a new cluster and cannot be changed later"))]
 #[x_kube(validation = Rule::new("has(self.auth) || !has(oldSelf.auth) || !oldSelf.auth.enabled")
     .message("without spec.auth every client with a certificate may read and write all keys. To disable authentication, set auth.enabled to false; then auth can be removed"))]
 #[x_kube(validation = Rule::new("!has(self.quota) || quantity(self.quota).compareTo(quantity(has(self.storage.maxSize) ? self.storage.maxSize : self.storage.size)) < 0")

@@ -126,6 +126,8 @@ reasons! {
     MemberStalled,
     /// A replaced pod has not become healthy in time.
     RolloutStalled,
+    /// A PodDisruptionBudget does not let the operator replace a pod.
+    EvictionRefused,
     /// The cluster cannot be updated from the running version to the version in the spec.
     VersionRefused,
     /// The cluster has a member that the operator did not add.
@@ -156,6 +158,8 @@ reasons! {
     VolumeFull,
     /// The storage class does not allow volumes to grow.
     GrowthRefused,
+    /// Volumes have not grown in time.
+    GrowthStalled,
     /// The image cannot be pulled.
     ImageUnavailable,
     /// A pod cannot be scheduled on any node.
@@ -166,6 +170,8 @@ reasons! {
     BackupMissing,
     /// The first member could not get or restore the backup.
     RestoreFailed,
+    /// The operator does not carry out the request in the annotation `mainstay.dev/replace-data`.
+    RestoreRefused,
     /// An object could not be written.
     ApplyFailed,
     /// Certificates are valid and loaded.

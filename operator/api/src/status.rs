@@ -40,6 +40,10 @@ pub struct MainstayClusterStatus {
     /// Size of the largest database of all members.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub db_size: Option<String>,
+    /// The last `storage.size` that all volumes have reached. `storage.size` cannot be set below this size.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 20))]
+    pub storage_size: Option<String>,
     /// The earliest date on which a certificate of the cluster expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates_until: Option<String>,

@@ -28,14 +28,12 @@ pub enum Retention {
 #[serde(rename_all = "camelCase")]
 pub struct StorageSpec {
     /// Size of each volume: an integer with Ki, Mi, Gi, Ti, k, M, G or T. Default: 8Gi. You can increase the size if the
-    /// storage class allows that. You cannot reduce the size.
+    /// storage class allows that. Volumes cannot shrink, but you can take back a size that they have not reached.
     #[serde(default = "default_size")]
     #[schemars(
         length(max = 20),
         regex(pattern = "^[1-9][0-9]*(Ki|Mi|Gi|Ti|k|M|G|T)?$")
     )]
-    #[x_kube(validation = Rule::new("quantity(self).compareTo(quantity(oldSelf)) >= 0")
-        .message("storage.size cannot shrink"))]
     pub size: String,
     /// Let the volumes grow automatically up to this size. When one of them has less than 20% of its space left, or a
     /// member has run out of space, all of them double their size. By default they do not grow automatically.

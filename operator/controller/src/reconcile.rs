@@ -7,7 +7,7 @@ use kube::{Resource, ResourceExt};
 use mainstay_operator_act::render::ClusterInfo;
 use mainstay_operator_act::{Executor, step};
 use mainstay_operator_api::MainstayCluster;
-use mainstay_operator_api::condition::ConditionType;
+use mainstay_operator_api::condition::{ConditionType, Reason};
 use mainstay_operator_observe::{Observation, Reader, Route, observe_cluster};
 use mainstay_operator_plan::observed::{MemberView, Observed, Problem};
 use mainstay_operator_plan::step::{ObjectGroup, Part, Plan, Step};
@@ -21,8 +21,8 @@ use crate::{events, labels, status, unobserved};
 
 /// The delay after a step that was carried out for the second time in a row.
 const REPETITION_DELAY: Duration = Duration::from_millis(40);
-/// The delay until the next reconcile if an object has changed since the step was planned, if another cluster holds the
-/// upgrade lock, or if this process has lost the Lease.
+/// The delay until the next reconcile if an object has changed since the step was planned, if an eviction was refused, if
+/// another cluster holds the upgrade lock, or if this process has lost the Lease.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The longest delay until the next reconcile while the cluster has problems and no step is planned.
@@ -88,6 +88,12 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
     context.with_step_results(object_name, |results| {
         results.add_to(&mut observation.observed)
     });
+    let status = cluster.status.as_ref();
+    let held_lock = status.is_some_and(|status| status.operator_upgrade);
+    // If the new template is not written yet, the cluster takes the lock in the normal way.
+    if held_lock && !is_operator_upgrade(&observation.observed) {
+        context.upgrade_lock.resume(object_name);
+    }
     let lock_holder = context.upgrade_lock.blocked_by(object_name);
     observation.observed.other_rollout =
         lock_holder.map(|holder| format!("{}/{}", holder.namespace, holder.name));
@@ -202,7 +208,11 @@ async fn act(
                 message: format!("{kind}: {source}"),
             };
             context.with_step_results(object_name, |results| results.record(step, Err(problem)));
-            Err(Error::Step { step: kind, source })
+            match source.reason() {
+                // This is normal during a drain.
+                Reason::EvictionRefused => Ok(RETRY_DELAY),
+                _ => Err(Error::Step { step: kind, source }),
+            }
         }
     }
 }

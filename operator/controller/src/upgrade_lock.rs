@@ -1,5 +1,7 @@
 //! After an upgrade of the operator, pods are replaced in one cluster at a time.
 
+use std::time::{Duration, Instant};
+
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt};
@@ -9,10 +11,40 @@ use parking_lot::Mutex;
 use crate::metrics::ObjectName;
 use crate::watches;
 
-/// Names the cluster whose pods are being replaced. That cluster holds the lock until it is ready again, so a broken pod
-/// template affects only one cluster. Its status has `operatorUpgrade: true`, so the operator finds the holder after a restart.
+/// A cluster that needs longer than this for its rollout is stuck, and the next cluster may begin.
+const TURN: Duration = Duration::from_secs(900);
+/// If this many clusters are stuck, the new template is probably the cause, and no further cluster begins.
+const STUCK_MAX: usize = 2;
+
+/// Names the clusters whose pods are being replaced, and since when. A cluster holds the lock until it is ready again. Its
+/// status has `operatorUpgrade: true`, so the operator finds the holders after a restart.
 #[derive(Debug, Default)]
-pub struct UpgradeLock(Mutex<Option<ObjectName>>);
+pub struct UpgradeLock(Mutex<Vec<(ObjectName, Instant)>>);
+
+/// The holder for which `cluster` must wait. The stuck clusters of another namespace count as one, so that no tenant can
+/// block the others.
+fn blocker(
+    holders: &[(ObjectName, Instant)],
+    cluster: &ObjectName,
+    now: Instant,
+) -> Option<ObjectName> {
+    if holders.iter().any(|(holder, _)| holder == cluster) {
+        return None;
+    }
+    let mut stuck: Vec<&ObjectName> = Vec::new();
+    for (holder, since) in holders {
+        let is_counted = stuck
+            .iter()
+            .any(|other| other.namespace == holder.namespace);
+        if !is_counted || holder.namespace == cluster.namespace {
+            stuck.push(holder);
+        }
+        if now.duration_since(*since) < TURN || stuck.len() >= STUCK_MAX {
+            return Some(holder.clone());
+        }
+    }
+    None
+}
 
 impl UpgradeLock {
     /// Gives the lock to the cluster that held it in the previous process of the operator.
@@ -43,23 +75,35 @@ impl UpgradeLock {
     }
 
     pub fn is_held_by(&self, cluster: &ObjectName) -> bool {
-        self.0.lock().as_ref() == Some(cluster)
+        self.0.lock().iter().any(|(holder, _)| holder == cluster)
     }
 
-    /// The holder of the lock. `None` if the lock is free or `cluster` holds it.
+    /// The holder for which `cluster` must wait. `None` if `cluster` holds the lock or can take it.
     pub fn blocked_by(&self, cluster: &ObjectName) -> Option<ObjectName> {
-        self.0.lock().clone().filter(|holder| holder != cluster)
+        blocker(&self.0.lock(), cluster, Instant::now())
     }
 
-    /// Takes the lock. Returns false if another cluster holds it.
+    /// Takes the lock. Returns false if the cluster must wait.
     pub fn acquire(&self, cluster: &ObjectName) -> bool {
-        let mut holder = self.0.lock();
-        holder.get_or_insert_with(|| cluster.clone()) == cluster
+        let mut holders = self.0.lock();
+        let is_free = blocker(&holders, cluster, Instant::now()).is_none();
+        if is_free && holders.iter().all(|(holder, _)| holder != cluster) {
+            holders.push((cluster.clone(), Instant::now()));
+        }
+        is_free
+    }
+
+    /// Adds a cluster that began its rollout in an earlier process of the operator.
+    pub fn resume(&self, cluster: &ObjectName) {
+        let mut holders = self.0.lock();
+        if holders.iter().all(|(holder, _)| holder != cluster) {
+            holders.push((cluster.clone(), Instant::now()));
+        }
     }
 
     /// Releases the lock, if this cluster holds it.
     pub fn release(&self, cluster: &ObjectName) {
-        self.0.lock().take_if(|holder| holder == cluster);
+        self.0.lock().retain(|(holder, _)| holder != cluster);
     }
 }
 
@@ -99,6 +143,25 @@ mod tests {
         lock.restore(api()).await.unwrap();
         assert!(lock.is_held_by(&holder));
         assert!(!lock.acquire(&other));
+    }
+
+    #[test]
+    fn stuck_clusters_of_one_tenant_do_not_block_other_tenants() {
+        let name = |text: &str| ObjectName {
+            namespace: text[..1].to_owned(),
+            name: text.to_owned(),
+        };
+        let start = Instant::now();
+        let is_blocked = |holders: &[&str], cluster: &str, age: Duration| {
+            let holders = Vec::from_iter(holders.iter().map(|holder| (name(holder), start)));
+            blocker(&holders, &name(cluster), start + age).is_some()
+        };
+        assert!(is_blocked(&["a1"], "b1", TURN / 2));
+        assert!(!is_blocked(&["a1"], "b1", TURN) && !is_blocked(&["a1"], "a2", TURN));
+        assert!(!is_blocked(&["a1", "a2"], "b1", TURN));
+        // Now the template is the probable cause.
+        assert!(is_blocked(&["a1", "a2"], "a3", TURN));
+        assert!(is_blocked(&["a1", "b1"], "c1", TURN));
     }
 
     #[test]

@@ -73,7 +73,8 @@ pub async fn observe_cluster<'a>(
         .record
         .as_ref()
         .map(|stored| &stored.record);
-    let spec = mainstay_operator_plan::effective_spec(&cluster.spec, record);
+    let mut spec = mainstay_operator_plan::effective_spec(&cluster.spec, record);
+    mainstay_operator_plan::limit_quota(&observation.observed, &mut spec);
     let info = ClusterInfo {
         spec: &spec,
         ..*info

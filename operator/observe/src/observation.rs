@@ -5,12 +5,12 @@ use std::net::{IpAddr, SocketAddr};
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::Pod as ApiPod;
+use k8s_openapi::api::core::v1::{Pod as ApiPod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Client, ResourceExt};
 use mainstay_operator_api::condition::ConditionType;
 use mainstay_operator_api::owner::{owns, takes_over};
-use mainstay_operator_api::{FINALIZER, MainstayCluster, quantity};
+use mainstay_operator_api::{FINALIZER, MainstayCluster, annotation, quantity};
 use mainstay_operator_member::maintenance::Status;
 use mainstay_operator_member::{Credentials, Member as Connection};
 use mainstay_operator_plan::observed::{
@@ -141,10 +141,10 @@ pub async fn observe(source: &Source<'_>) -> Result<Observation, Error> {
     let problems = problems::find(source, &objects, &pods).await;
     let problems = record_problem.into_iter().chain(problems).collect();
     let leader = leader(&responses);
-    // The backup to restore matters only until the first record is written.
-    let restore = match &record {
-        Some(_) => RestoreView::None,
-        None => restore::read(source.client, cluster).await,
+    let stored = record.as_ref().map(|stored| &stored.record);
+    let restore = match mainstay_operator_plan::needs_backup(stored, cluster.annotations()) {
+        true => restore::read(source.client, cluster).await,
+        false => RestoreView::None,
     };
     let unlabelled = volumes::find_unlabelled(source, &selector, record.as_ref(), &objects).await?;
     let observed = Observed {
@@ -237,10 +237,23 @@ fn workload(set: &StatefulSet, source: &Source<'_>) -> Workload {
         },
         storage_request: request.unwrap_or(0),
         storage_class: claim.and_then(|claim| claim.storage_class_name),
+        restart: spec
+            .template
+            .metadata
+            .and_then(|meta| meta.annotations?.remove(annotation::RESTART)),
+        quota: spec.template.spec.as_ref().and_then(quota),
         deleting: meta.deletion_timestamp.is_some(),
         foreign: !owns(uid, meta) && !is_restored,
         restored: is_restored,
     }
+}
+
+fn quota(pod: &PodSpec) -> Option<u64> {
+    let mut args = pod
+        .containers
+        .iter()
+        .flat_map(|container| container.args.iter().flatten());
+    args.find_map(|arg| arg.strip_prefix("--quota-backend-bytes=")?.parse().ok())
 }
 
 fn credentials(source: &Source<'_>, objects: &Objects) -> Result<Credentials, String> {

@@ -62,6 +62,9 @@ fn read_pod(pod: &ApiPod) -> Pod {
             .iter()
             .find_map(waiting_reason)
             .or(unschedulable_reason),
+        has_failed: containers
+            .iter()
+            .any(|container| exit_code(container).is_some_and(|code| code != 0)),
         out_of_memory: containers.iter().any(ran_out_of_memory),
         out_of_disk: containers.iter().filter_map(disk_full_at).max(),
         node_gone: false,
@@ -71,6 +74,7 @@ fn read_pod(pod: &ApiPod) -> Pod {
             .filter(|_| !ready)
             .filter(|time: &Timestamp| !time.is_zero()),
         restores: has_restore_container(pod),
+        has_fetched: restore_container(pod).and_then(exit_code) == Some(0),
         lacks_space_to_fetch: fetch_error(pod).is_some_and(|error| error.contains(NO_SPACE)),
         annotations: pod.annotations().clone(),
     }
@@ -79,10 +83,7 @@ fn read_pod(pod: &ApiPod) -> Pod {
 /// Why the init container could not fetch the snapshot that the member must restore. `None` if the fetch has succeeded or has
 /// not failed yet.
 pub fn fetch_error(pod: &ApiPod) -> Option<String> {
-    let status = pod.status.as_ref()?;
-    let mut containers = status.init_container_statuses.iter().flatten();
-    let container =
-        containers.find(|known| known.name == record::RESTORE_CONTAINER && !known.ready)?;
+    let container = restore_container(pod).filter(|container| !container.ready)?;
     let termination = terminations(container).next()?;
     let message = termination
         .message
@@ -90,6 +91,16 @@ pub fn fetch_error(pod: &ApiPod) -> Option<String> {
         .or(termination.reason.as_deref());
     let message = message.unwrap_or("no reason given").trim();
     (termination.exit_code != 0).then(|| message.to_owned())
+}
+
+fn restore_container(pod: &ApiPod) -> Option<&ContainerStatus> {
+    let mut containers = pod
+        .status
+        .as_ref()?
+        .init_container_statuses
+        .iter()
+        .flatten();
+    containers.find(|known| known.name == record::RESTORE_CONTAINER)
 }
 
 fn has_restore_container(pod: &ApiPod) -> bool {
@@ -106,6 +117,11 @@ fn phase(text: Option<&str>) -> PodPhase {
         Some("Unknown") => PodPhase::Unknown,
         _ => PodPhase::Pending,
     }
+}
+
+/// `None` if the container runs or waits.
+fn exit_code(container: &ContainerStatus) -> Option<i32> {
+    Some(container.state.as_ref()?.terminated.as_ref()?.exit_code)
 }
 
 fn waiting_reason(container: &ContainerStatus) -> Option<String> {

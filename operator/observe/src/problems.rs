@@ -241,7 +241,7 @@ fn restore_failure(pod: &ApiPod) -> Option<Problem> {
         reason: Reason::RestoreFailed,
         message: format!(
             "pod {} cannot fetch its snapshot: {message}. Kubernetes retries within five minutes. If the \
-             backup is unusable, delete the cluster and restore another backup",
+             backup is unusable, restore another one",
             pod.name_any()
         ),
     })

@@ -5,12 +5,11 @@ use kube::{Api, Client, ResourceExt};
 use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_api::backup::{BackupPhase, Credentials, Destination, MainstayBackup};
 use mainstay_operator_api::bootstrap::{RestoreSource, SnapshotRef};
-use mainstay_operator_plan::observed::RestoreView;
+use mainstay_operator_plan::observed::{Backup, RestoreView};
 
 use crate::problems;
 
-/// Finds the backup in `spec.bootstrap.restoreFrom`. Only needed until the operator has written its first record of the
-/// cluster.
+/// Finds the backup in `spec.bootstrap.restoreFrom`.
 pub(crate) async fn read(client: &Client, cluster: &MainstayCluster) -> RestoreView {
     let bootstrap = cluster.spec.bootstrap.as_ref();
     let Some(source) = bootstrap.and_then(|bootstrap| bootstrap.restore_from.as_ref()) else {
@@ -18,15 +17,15 @@ pub(crate) async fn read(client: &Client, cluster: &MainstayCluster) -> RestoreV
     };
     let namespace = cluster.namespace().unwrap_or_default();
     match find(client, &namespace, source).await {
-        Ok(text) => RestoreView::Ready(text),
+        Ok(backup) => RestoreView::Ready(backup),
         Err(reason) => RestoreView::Missing(reason),
     }
 }
 
-/// Returns the location of the snapshot as JSON. The error says what is missing and what to do.
-async fn find(client: &Client, namespace: &str, source: &RestoreSource) -> Result<String, String> {
-    let snapshot = match &source.from {
-        Some(from) => from.clone(),
+/// The location in the result is a [`SnapshotRef`] as JSON. The error says what is missing and what to do.
+async fn find(client: &Client, namespace: &str, source: &RestoreSource) -> Result<Backup, String> {
+    let (snapshot, revision) = match &source.from {
+        Some(from) => (from.clone(), None),
         None => {
             snapshot_of_backup(
                 client,
@@ -37,14 +36,15 @@ async fn find(client: &Client, namespace: &str, source: &RestoreSource) -> Resul
         }
     };
     check_destination(client, namespace, &snapshot.at).await?;
-    serde_json::to_string(&snapshot).map_err(|error| error.to_string())
+    let location = serde_json::to_string(&snapshot).map_err(|error| error.to_string())?;
+    Ok(Backup { location, revision })
 }
 
 async fn snapshot_of_backup(
     client: &Client,
     namespace: &str,
     name: &str,
-) -> Result<SnapshotRef, String> {
+) -> Result<(SnapshotRef, Option<i64>), String> {
     let api: Api<MainstayBackup> = Api::namespaced(client.clone(), namespace);
     let backup = match api.get_opt(name).await {
         Ok(Some(backup)) => backup,
@@ -53,12 +53,12 @@ async fn snapshot_of_backup(
     };
     let status = backup.status.unwrap_or_default();
     match (status.phase, status.path) {
-        (Some(BackupPhase::Complete), Some(path)) => Ok(SnapshotRef {
-            at: backup.spec.destination,
-            path,
-        }),
+        (Some(BackupPhase::Complete), Some(path)) => {
+            let at = backup.spec.destination;
+            Ok((SnapshotRef { at, path }, status.revision))
+        }
         (Some(BackupPhase::Failed), _) => Err(format!(
-            "MainstayBackup {name} failed and has no snapshot: delete the cluster and restore another backup"
+            "MainstayBackup {name} failed and has no snapshot: set another backup in spec.bootstrap.restoreFrom"
         )),
         _ => Err(format!("MainstayBackup {name} is not complete yet")),
     }

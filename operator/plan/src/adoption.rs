@@ -19,14 +19,14 @@ use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
 
 use crate::decision::{Activity, Decision, activity};
-use crate::observed::{DataIdentity, Member, Members};
+use crate::observed::{DataIdentity, Member, Members, RestoreView};
 use crate::quorum::{self, Quorum};
 use crate::record::{
     Bootstrap, FIRST_INCARNATION, MemberPhase, MemberRecord, Origin, Record, Release,
 };
 use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
-use crate::{bootstrap, deletion, recovery, volume_copies};
+use crate::{bootstrap, deletion, recovery, restore_request, volume_copies};
 
 /// The ordinals of all members are below this number. The spec does not allow a cluster with that many members.
 pub(crate) const MAX_ORDINALS: u32 = 32;
@@ -148,7 +148,7 @@ fn empty_record(view: &ClusterView<'_>) -> Record {
         bootstrap: Bootstrap {
             replicas: view.observed.spec.replicas,
             at: view.now(),
-            restore: None,
+            ..Bootstrap::default()
         },
         // Higher than any incarnation that a member can have had.
         incarnation_floor: u64::try_from(view.now().as_second()).unwrap_or(0),
@@ -378,6 +378,15 @@ fn refuse_recovery(view: &ClusterView<'_>, ordinals: &[u32]) -> Option<Decision>
 
 /// All volumes are empty, so there is nothing to adopt.
 fn form_new_cluster(view: &ClusterView<'_>) -> Option<Decision> {
+    match &view.observed.restore {
+        RestoreView::None => {}
+        RestoreView::Missing(why) => return adopting(why).stalled(Reason::BackupMissing).wait(),
+        RestoreView::Ready(backup) => {
+            let record = restore_request::on_empty_volumes(view, backup);
+            return adopting("the volumes are empty: restoring the backup")
+                .with(Step::WriteRecord(Box::new(record)));
+        }
+    }
     let step = view.update_record(|record| {
         record.adopting = false;
         bootstrap::add_founders(view, record, Origin::Bootstrap);

@@ -11,6 +11,7 @@ use mainstay_operator_api::status::Phase;
 
 use crate::decision::{Decision, activity, step_without_status};
 use crate::observed::{Alarm, AlarmKind, MemberStatus};
+use crate::quota;
 use crate::record::Compaction;
 use crate::step::Step;
 use crate::view::ClusterView;
@@ -82,6 +83,6 @@ fn has_free_space<'a>(
     view: &ClusterView<'_>,
     mut statuses: impl Iterator<Item = &'a MemberStatus>,
 ) -> bool {
-    let limit = view.observed.spec.quota_bytes() / 10 * 9;
+    let limit = quota::in_effect(view.observed) / 10 * 9;
     statuses.all(|status| status.db_size_in_use <= limit)
 }

@@ -8,16 +8,16 @@ use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
 
 use crate::decision::{Decision, activity, step_without_status};
-use crate::observed::{MemberView, RestoreView};
+use crate::observed::{Backup, MemberView, RestoreView};
 use crate::record::{
     Bootstrap, FIRST_INCARNATION, MemberPhase, MemberRecord, Origin, Record, Release,
 };
 use crate::step::Step;
 use crate::view::{ClusterView, STALL_TIMEOUT};
-use crate::{adoption, deletion, volume};
+use crate::{adoption, deletion, restore, volume};
 
 /// The problem to report if the cluster needs to create an object, but an object of somebody else already has that name.
-fn foreign_object(view: &ClusterView<'_>) -> Option<(Reason, String)> {
+pub(crate) fn foreign_object(view: &ClusterView<'_>) -> Option<(Reason, String)> {
     let mut problems = view.observed.problems.iter();
     let found = problems.find(|problem| problem.reason == Reason::ObjectForeign)?;
     Some((found.reason, found.message.clone()))
@@ -53,7 +53,8 @@ pub(crate) fn obstacle(view: &ClusterView<'_>) -> Option<(Reason, String)> {
         let name = &view.observed.cluster.name;
         let message = format!(
             "volumes data-{name}-N (N = {}) of a former cluster exist. To continue with their data, set \
-             spec.bootstrap.adoptVolumes to true. To start without data, give the cluster another name",
+             spec.bootstrap.adoptVolumes to true. To replace their data by a backup, run kubectl mainstay restore \
+             {name} --replace-data. To start without data, give the cluster another name",
             volumes.join(", ")
         );
         return Some((Reason::VolumesFound, message));
@@ -105,7 +106,7 @@ pub(crate) fn create_record(view: &ClusterView<'_>) -> Option<Decision> {
     }
     let restore = match &view.observed.restore {
         RestoreView::None => None,
-        RestoreView::Ready(source) => Some(source.clone()),
+        RestoreView::Ready(source) => Some(source),
         RestoreView::Missing(why) => {
             return activity(Phase::Pending, Reason::BackupMissing, why.as_str())
                 .stalled(Reason::BackupMissing)
@@ -123,18 +124,19 @@ pub(crate) fn create_record(view: &ClusterView<'_>) -> Option<Decision> {
 }
 
 /// A restored cluster starts with one member. The others join as learners and get the data from it.
-fn first_record(view: &ClusterView<'_>, restore: Option<String>) -> Record {
-    let (count, origin) = match restore {
-        Some(_) => (1, Origin::Restore),
-        None => (view.observed.spec.replicas, Origin::Bootstrap),
+pub(crate) fn first_record(view: &ClusterView<'_>, backup: Option<&Backup>) -> Record {
+    let empty = Bootstrap {
+        replicas: view.observed.spec.replicas,
+        at: view.now(),
+        ..Bootstrap::default()
+    };
+    let (bootstrap, origin) = match backup {
+        Some(backup) => (restore::bootstrap(view, backup), Origin::Restore),
+        None => (empty, Origin::Bootstrap),
     };
     let mut record = Record {
         uid: view.observed.cluster.uid.clone(),
-        bootstrap: Bootstrap {
-            replicas: count,
-            at: view.now(),
-            restore,
-        },
+        bootstrap,
         accepted_release: Some(Release::of(&view.observed.spec)),
         ..Record::default()
     };

@@ -13,6 +13,7 @@ use crate::finding::Finding;
 use crate::objects;
 use crate::observed::{Leaf, MemberView};
 use crate::quorum::Quorum;
+use crate::restore;
 use crate::rollout;
 use crate::rotation;
 use crate::status::{first_expiry, generation};
@@ -178,7 +179,8 @@ fn reconciling(view: &ClusterView<'_>, decision: Option<&Decision>) -> Condition
                 None => match rollout::why_postponed(view) {
                     Some(message) => state("False", Reason::WindowClosed, message),
                     None => {
-                        let notice = rotation::notice_for_clients(view);
+                        let notice =
+                            rotation::notice_for_clients(view).or_else(|| restore::notice(view));
                         let message = notice.unwrap_or_else(|| "nothing to do".to_owned());
                         state("False", Reason::Reconciled, message)
                     }
@@ -229,7 +231,11 @@ fn degraded(
     reasons.extend(findings.map(|finding| (finding.reason, finding.message.as_str())));
     reasons.extend(stalled.map(|activity| (activity.reason, activity.message.as_str())));
     let Some((reason, _)) = reasons.first().copied() else {
-        return state("False", Reason::Reconciled, "all members are healthy");
+        let message = match view.all_serve() {
+            true => "all members are healthy",
+            false => "no problem is known",
+        };
+        return state("False", Reason::Reconciled, message);
     };
     let mut messages: Vec<&str> = Vec::new();
     for (_, message) in reasons {
@@ -350,6 +356,9 @@ fn ready(
         Some(activity) if activity.phase != Phase::Running => {
             state("False", activity.reason, activity.message.as_str())
         }
-        _ => state("True", Reason::Reconciled, "the cluster matches its spec"),
+        _ => match volume::resizing_message(view) {
+            Some(message) => state("False", Reason::Resizing, message),
+            None => state("True", Reason::Reconciled, "the cluster matches its spec"),
+        },
     }
 }

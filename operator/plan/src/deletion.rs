@@ -70,7 +70,7 @@ fn keeps_objects(view: &ClusterView<'_>) -> bool {
     observed.cluster.orphaning || is_orphaned
 }
 
-/// Whether the operator may delete [`our_volumes`]. It may not if their adoption is not complete, or if it has noticed before
+/// Whether the operator may delete [`our_volumes`]. It may not while they are adopted or replaced, or if it has noticed before
 /// the deletion that the record is lost. Then they may belong to a former cluster.
 ///
 /// A foreground deletion removes the record before the operator can delete the volumes. So during a deletion, the last value of
@@ -78,7 +78,7 @@ fn keeps_objects(view: &ClusterView<'_>) -> bool {
 fn may_delete_volumes(view: &ClusterView<'_>) -> bool {
     let old_status = view.observed.status.as_ref();
     match view.record() {
-        Some(record) => !record.adopting,
+        Some(record) => !record.adopting && record.old_data.is_none(),
         None => is_in_progress(view) && old_status.is_some_and(|status| status.owns_volumes),
     }
 }

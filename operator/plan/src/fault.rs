@@ -22,6 +22,10 @@ pub(crate) enum Fault {
     SetClusterIdWhileRunning,
     /// A certificate is used before all members trust its CA.
     CopyUntrusted,
+    /// A rollout deletes pods, so the PodDisruptionBudget does not count them.
+    IgnoreBudget,
+    /// Old data is deleted before the backup that replaces it is verified.
+    ReplaceUnchecked,
 }
 
 #[cfg(not(test))]

@@ -8,7 +8,9 @@ use mainstay_operator_api::storage::RESTORE_FACTOR;
 use crate::observed::{Alarm, AlarmKind, Observed, PodPhase};
 use crate::record::MemberPhase;
 use crate::view::ClusterView;
-use crate::{deletion, failure, restore_space, version, volume};
+use crate::{
+    deletion, failure, quota, restore_request, restore_space, version, volume, volume_growth,
+};
 
 /// A problem that needs attention.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,11 +45,14 @@ pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Finding> {
              cancelled: take a backup, restore it into a new cluster, and then set deletionProtection to false",
         )
     }));
+    findings.extend(restore_request::refusal(view).map(|(reason, why)| finding(reason, why)));
     findings.extend(damaged_snapshot(view));
     findings.extend(small_volume_for_restore(view));
     findings.extend(full_store(view));
     findings.extend(no_majority_of_data(view));
     findings.extend(full_volumes(view));
+    findings
+        .extend(volume_growth::why_stalled(view).map(|why| finding(Reason::GrowthStalled, why)));
     findings.extend(version::why_refused(view).map(|why| finding(Reason::VersionRefused, why)));
     findings.extend(unknown_members(view));
     let failures = failure::all(view);
@@ -69,6 +74,7 @@ pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Finding> {
     }
     let failed_members: Vec<u32> = failures.iter().map(|failure| failure.ordinal).collect();
     findings.extend(deleted_claims(view, &failed_members));
+    findings.extend(crashing_pods(view, &failed_members));
     findings.extend(unavailable(view, &failed_members));
     findings
 }
@@ -81,14 +87,15 @@ fn incarnation(view: &ClusterView<'_>, ordinal: u32) -> u64 {
 
 /// The first member has the file of the backup but cannot restore it.
 fn damaged_snapshot(view: &ClusterView<'_>) -> Option<Finding> {
-    view.record()?.restoring()?;
+    view.record()
+        .filter(|record| !record.keeps_old_data())?
+        .restoring()?;
     let mut probes = view.observed.probes.iter();
     let (ordinal, probe) =
         probes.find(|(_, probe)| probe.cannot_restore() && !probe.lacks_space_to_restore())?;
     let name = view.observed.cluster.member(*ordinal);
     let message = format!(
-        "{name}: {}. Replace the file with an undamaged snapshot and delete the pod, or delete the cluster \
-         and create it with another backup",
+        "{name}: {}. Replace the file with an undamaged snapshot and delete the pod, or restore another backup",
         probe.reason.as_deref().unwrap_or_default()
     );
     Some(finding(Reason::RestoreFailed, message))
@@ -133,7 +140,7 @@ fn full_store(view: &ClusterView<'_>) -> Option<Finding> {
         Reason::SpaceExhausted,
         format!(
             "the database has reached its quota of {}, so it refuses writes (NOSPACE on {}): {advice}",
-            Bytes(view.observed.spec.quota_bytes()),
+            Bytes(quota::in_effect(view.observed)),
             names.join(", ")
         ),
     ))
@@ -239,6 +246,22 @@ fn unknown_members(view: &ClusterView<'_>) -> Option<Finding> {
             ),
         )
     })
+}
+
+/// Pods that crash, in any phase of the cluster. Skips the members in `failed_members`: they already have a finding.
+fn crashing_pods(view: &ClusterView<'_>, failed_members: &[u32]) -> Option<Finding> {
+    let ordinals = view.observed.pods.keys();
+    let names: Vec<String> = ordinals
+        .filter(|ordinal| view.is_crashing(**ordinal) && !failed_members.contains(ordinal))
+        .map(|ordinal| view.observed.cluster.member(*ordinal))
+        .collect();
+    let message = format!(
+        "the server crashes in {}: see kubectl logs {} --previous. If the spec is the cause, correct it; the operator \
+         then replaces the pods",
+        names.join(", "),
+        names.first()?
+    );
+    Some(finding(Reason::MemberCrashing, message))
 }
 
 /// Voters that do not serve. Skips the members in `failed_members`: they already have a more precise finding.

@@ -2,15 +2,15 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use mainstay_operator_api::condition::Reason;
-use mainstay_operator_api::owner;
 use mainstay_operator_api::status::Phase;
+use mainstay_operator_api::{annotation, owner};
 
 use crate::decision::{Decision, activity, step_without_status};
 use crate::observed::Observed;
 use crate::record::MemberPhase;
 use crate::step::{ObjectGroup, Part, Step};
 use crate::view::ClusterView;
-use crate::{rollout, version};
+use crate::{quota, rollout, version};
 
 pub(crate) fn add_finalizer(view: &ClusterView<'_>) -> Option<Decision> {
     if view.observed.cluster.finalizer {
@@ -85,9 +85,26 @@ pub fn is_operator_upgrade(observed: &Observed) -> bool {
     let reported_generation = status.and_then(|status| status.observed_generation);
     let differs = observed.workload.is_some() && observed.drift.contains(&Part::Workload);
     differs
+        && !has_own_change(&view)
         && reported_generation == Some(observed.cluster.generation)
         && view.is_settled()
         && view.all_serve()
+}
+
+/// Whether the template needs one of the changes that come without a new generation of the spec.
+fn has_own_change(view: &ClusterView<'_>) -> bool {
+    let observed = view.observed;
+    let restart = observed.cluster.annotations.get(annotation::RESTART);
+    let restart = restart.or(observed
+        .spec
+        .pod_template
+        .annotations
+        .get(annotation::RESTART));
+    let has_restored = observed.pods.values().any(|pod| pod.restores);
+    observed.workload.as_ref().is_some_and(|workload| {
+        let has_other_quota = quota::of_template(workload) != quota::in_effect(observed);
+        workload.restart.as_ref() != restart || has_other_quota || has_restored
+    })
 }
 
 /// Whether pods must still be replaced because of a new template. False if the template cannot be written, so that other
@@ -109,10 +126,15 @@ pub fn is_rolling_out(observed: &Observed) -> bool {
     !is_suspended && (differs || is_unprocessed || has_old_or_unready_pod)
 }
 
-/// The cluster that must finish its rollout before this one starts. `None` if this one does not have to wait.
+/// The cluster that must finish its rollout before this one starts. `None` if this one does not have to wait. The result is
+/// for the status, so it names no cluster of another namespace.
 pub(crate) fn cluster_to_wait_for<'a>(view: &ClusterView<'a>) -> Option<&'a str> {
     let other_cluster = view.observed.other_rollout.as_deref()?;
-    is_operator_upgrade(view.observed).then_some(other_cluster)
+    let name = match other_cluster.split_once('/') {
+        Some((namespace, name)) if namespace == view.observed.cluster.namespace => name,
+        _ => "a cluster in another namespace",
+    };
+    is_operator_upgrade(view.observed).then_some(name)
 }
 
 /// Scales the StatefulSet to the number of pods in the record. Scaling down requires that the surplus ordinals

@@ -105,6 +105,10 @@ pub struct Workload {
     pub storage_request: u64,
     /// The storage class in the claim template. `None` is the default class.
     pub storage_class: Option<String>,
+    /// The annotation `mainstay.dev/restart` in the pod template.
+    pub restart: Option<String>,
+    /// The quota in the pod template, in bytes. `None` if the server uses its default.
+    pub quota: Option<u64>,
     pub deleting: bool,
     /// Whether it has the name of this cluster's StatefulSet but belongs to something else.
     pub foreign: bool,
@@ -125,6 +129,8 @@ pub struct Pod {
     /// Why the container waits (such as `CrashLoopBackOff`), or why the pod has no node (such as `Unschedulable`). `None` if
     /// Kubernetes reports no such reason.
     pub waiting: Option<String>,
+    /// Whether the server has exited with an error, and has not been started again yet.
+    pub has_failed: bool,
     /// Whether a container was killed recently because it ran out of memory.
     pub out_of_memory: bool,
     /// When the container ended because its disk was full. `None` if it last ended for another reason.
@@ -142,6 +148,8 @@ pub struct Pod {
     /// Whether it was created to restore a snapshot. Such a pod mounts the volume with the snapshot, or runs with the service
     /// account that may read the bucket.
     pub restores: bool,
+    /// Whether it has fetched the snapshot and verified its checksum.
+    pub has_fetched: bool,
     /// Whether it could not fetch the snapshot because the volume is too small for the file.
     pub lacks_space_to_fetch: bool,
     pub annotations: BTreeMap<String, String>,
@@ -477,10 +485,18 @@ pub enum RestoreView {
     /// The spec names no backup.
     #[default]
     None,
-    /// The backup can be restored. Contains its location, which is copied into the record for `operator/act`.
-    Ready(String),
+    /// The backup can be restored.
+    Ready(Backup),
     /// The backup cannot be restored, for this reason.
     Missing(String),
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Backup {
+    /// The planner does not read it, but copies it into the record for `operator/act`.
+    pub location: String,
+    /// The newest revision in the backup, if it is known.
+    pub revision: Option<i64>,
 }
 
 /// A problem that users must know about.

@@ -18,9 +18,9 @@ use crate::observed::{Cluster, Plane};
 pub const SNAPSHOT_PATH: &str = "/var/lib/mainstay/restore.db";
 /// The init container that downloads or copies the backup file.
 pub const RESTORE_CONTAINER: &str = "restore";
-/// A restore raises the revision by this number, and marks all earlier revisions as compacted. So a client of the old cluster
-/// learns that its revision is compacted, and reads everything again. Otherwise the client would not notice that the restore
-/// has undone the changes made after the backup. etcd recommends the same for clusters that store the data of Kubernetes.
+/// The path in the intent while the old data must stay. No such file exists, so the member cannot form a cluster.
+const NO_SNAPSHOT_PATH: &str = "/var/lib/mainstay/old-data-is-kept";
+/// How much a restore raises the revision if an older operator has begun it.
 pub const BUMP_REVISION: u64 = 1_000_000_000;
 /// The incarnation of the first members of a cluster.
 pub const FIRST_INCARNATION: u64 = 1;
@@ -31,6 +31,9 @@ pub struct Record {
     /// Uid of the MainstayCluster. A later resource of the same name is another cluster.
     pub uid: String,
     pub bootstrap: Bootstrap,
+    /// The data that the restore in `bootstrap` replaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_data: Option<OldData>,
     /// Hexadecimal. `None` until the cluster has formed.
     #[serde(rename = "clusterID", default, skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
@@ -106,6 +109,37 @@ pub struct Bootstrap {
     /// The backup that the first member restores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<String>,
+    /// The restore raises the revision by this number, and marks all earlier revisions as compacted. So a client of the old
+    /// cluster learns that its revision is compacted, and reads everything again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bump_revision: Option<u64>,
+    /// `restoreFrom` of the spec from which `restore` comes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<serde_json::Value>,
+}
+
+/// Data that a person wants to replace by a backup. See `restore_request.rs`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OldData {
+    pub phase: OldDataPhase,
+    /// The uids of the claims that are deleted, by ordinal.
+    pub volumes: BTreeMap<u32, String>,
+    /// The record before the request. It is kept while the request can be cancelled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<Box<Record>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum OldDataPhase {
+    /// Ends when no pod exists.
+    Stopping,
+    /// Ends when the first pod has fetched the backup.
+    Checking,
+    /// Ends when the first pod and its volume are gone.
+    Clearing,
+    /// Ends when the first member has restored the backup, and the other volumes are deleted.
+    Restoring,
 }
 
 /// One member of the cluster.
@@ -229,6 +263,12 @@ pub enum RotationPhase {
 pub struct VolumeGrowth {
     /// The new size of each volume. A larger size in the spec has priority.
     pub bytes: u64,
+    /// Whether `storage.size` has requested it. False for an automatic enlargement.
+    #[serde(default)]
+    pub requested: bool,
+    /// When it began. Records of older operators do not contain this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started: Option<Timestamp>,
     /// When the operator has seen that the volumes have the new size. `None` while they grow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed: Option<Timestamp>,
@@ -256,9 +296,17 @@ impl Record {
         backup.filter(|_| self.members.values().any(restores))
     }
 
+    /// Whether a restore waits until old data is out of its way.
+    pub fn keeps_old_data(&self) -> bool {
+        let old_data = self.old_data.as_ref();
+        old_data.is_some_and(|old| old.phase < OldDataPhase::Restoring)
+    }
+
     /// The number of replicas that the StatefulSet needs.
     pub fn pod_count(&self) -> u32 {
-        if self.hibernated {
+        let phase = self.old_data.as_ref().map(|old| old.phase);
+        if self.hibernated || matches!(phase, Some(OldDataPhase::Stopping | OldDataPhase::Clearing))
+        {
             return 0;
         }
         let with_pod = self.members.iter().filter(|(_, member)| member.has_pod());
@@ -291,13 +339,18 @@ impl Record {
         let gets_id = member.origin == Origin::Join && mode == Mode::Join;
         let gets_id = gets_id || planted(Fault::SetClusterIdWhileRunning);
         let restores = mode == Mode::Restore;
+        let snapshot = match self.keeps_old_data() {
+            true => NO_SNAPSHOT_PATH,
+            false => SNAPSHOT_PATH,
+        };
         Intent {
             mode,
             cluster_id: parse_id(self.cluster_id.as_deref().filter(|_| gets_id)),
             incarnation: member.incarnation,
             initial_cluster: (mode != Mode::Hold).then(|| initial_cluster.to_owned()),
-            snapshot: restores.then(|| SNAPSHOT_PATH.into()),
-            bump_revision: restores.then_some(BUMP_REVISION),
+            snapshot: restores.then(|| snapshot.into()),
+            bump_revision: restores
+                .then_some(self.bootstrap.bump_revision.unwrap_or(BUMP_REVISION)),
         }
     }
 

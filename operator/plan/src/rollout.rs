@@ -8,6 +8,7 @@ use mainstay_operator_api::condition::Reason;
 use mainstay_operator_api::status::Phase;
 
 use crate::decision::{Activity, Decision, activity};
+use crate::disruption;
 use crate::fault::{Fault, planted};
 use crate::leader;
 use crate::maintenance_window;
@@ -175,7 +176,7 @@ fn replace_pod(view: &ClusterView<'_>, ordinal: u32, pod: &Pod, id: u64) -> Opti
         ))
         .wait();
     }
-    rolling(format!("{name}: replacing the pod")).with(delete(ordinal, pod))
+    rolling(format!("{name}: replacing the pod")).with(disruption::stop_voter(view, ordinal, pod))
 }
 
 fn wait_for_new_pod(view: &ClusterView<'_>, ordinal: u32, pod: &Pod) -> Option<Decision> {

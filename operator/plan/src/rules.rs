@@ -10,8 +10,8 @@ use crate::view::ClusterView;
 use crate::{
     adoption, alarm, auth, bootstrap, certificate, claim_owners, deletion, external_certificates,
     failure, held_members, hibernation, intent_refresh, inventory, leader, membership_change,
-    objects, quorum, recovery, restore_space, rollout, rotation, scale, storage_class, volume,
-    volume_growth,
+    objects, quorum, recovery, restore, restore_request, restore_space, rollout, rotation, scale,
+    storage_class, volume, volume_growth,
 };
 
 type Rule = for<'a> fn(&ClusterView<'a>) -> Option<Decision>;
@@ -42,25 +42,32 @@ const PREPARE: &[Rule] = &[
     external_certificates::next,
     certificate::next,
     objects::apply_objects,
+    restore_request::begin,
+    restore_request::cancel,
     bootstrap::create_record,
+    restore::correct_source,
     intent_refresh::next,
 ];
 
 /// Keeps pods and volumes running. Needs no quorum. A recovery in progress ends the rules at the
 /// beginning of this phase, and a hibernated cluster at its end.
 const RUN_PODS: &[Rule] = &[
+    restore_request::resume,
     recovery::resume,
     storage_class::correct,
     objects::apply_workload,
     hibernation::next,
     volume_growth::cancel,
+    storage_class::replace_oversized_claim,
     restore_space::enlarge,
     objects::scale_workload,
     rollout::replace_stuck_pods,
+    restore::replace_failed_pod,
     volume::grow_full_volumes,
     volume::grow_claims,
     adoption::identify,
     bootstrap::confirm_formed,
+    restore_request::finish,
     claim_owners::remove,
     hibernated,
 ];

@@ -7,12 +7,15 @@
 mod act;
 mod argocd;
 mod disturbances;
+mod drain;
 mod driver;
 mod former_cluster;
 mod history;
 mod interference;
 mod kubernetes;
 mod observe;
+mod people;
+mod people_properties;
 mod properties;
 mod random_events;
 mod safety_checks;

@@ -10,7 +10,7 @@ use crate::observed::TlsView;
 use crate::quorum::{self, Quorum};
 use crate::record::MemberRecord;
 use crate::view::ClusterView;
-use crate::{condition, deletion};
+use crate::{condition, deletion, volume};
 
 pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> MainstayClusterStatus {
     let findings = finding::all(view);
@@ -41,6 +41,7 @@ pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> Main
             None => old.and_then(|status| status.version.clone()),
         },
         db_size: largest_db_size(view).map(|bytes| Bytes(bytes).to_string()),
+        storage_size: volume::reached_size(view),
         certificates_until: first_expiry(&view.observed.tls)
             .map(|at| at.strftime("%Y-%m-%d").to_string()),
         recoveries: match record {

@@ -57,6 +57,11 @@ pub enum Step {
         from: u64,
         to: u64,
     },
+    /// Deletes a pod if its PodDisruptionBudget allows that. The budget also counts the evictions of others.
+    EvictPod {
+        ordinal: u32,
+        uid: String,
+    },
     DeletePod {
         ordinal: u32,
         uid: String,

@@ -13,6 +13,10 @@ use crate::step::{ObjectGroup, Step};
 /// them.
 const ATTEMPTS: u32 = 3;
 
+/// A budget refuses evictions during every drain, and until Kubernetes has counted a new pod. So the status reports a refusal
+/// only after this many attempts.
+const EVICTION_ATTEMPTS: u32 = 20;
+
 /// The results of the recent steps of one cluster.
 #[derive(Clone, Debug, Default)]
 pub struct StepResults {
@@ -32,7 +36,7 @@ impl StepResults {
         // A new spec may have corrected the postponed objects, so the operator tries to write them again immediately.
         if self.generation != observed.cluster.generation {
             self.generation = observed.cluster.generation;
-            self.last = None;
+            (self.last, self.failure) = (None, None);
             self.postponed.clear();
         }
         self.postponed.retain(|(objects, _)| match objects {
@@ -42,7 +46,11 @@ impl StepResults {
         let postponed = self.postponed.iter();
         observed.postponed = postponed.map(|(objects, _)| *objects).collect();
         let problems = self.postponed.iter().map(|(_, problem)| problem);
-        for problem in problems.chain(&self.failure) {
+        let attempts = self.last.as_ref().map_or(0, |(_, count)| *count);
+        let failure = self.failure.iter().filter(|failure| {
+            failure.reason != Reason::EvictionRefused || attempts >= EVICTION_ATTEMPTS
+        });
+        for problem in problems.chain(failure) {
             if !observed.problems.contains(problem) {
                 observed.problems.push(problem.clone());
             }

@@ -260,6 +260,16 @@ impl<'a> ClusterView<'a> {
         revision.is_some_and(|revision| !revision.is_empty() && revision != pod.revision)
     }
 
+    /// Whether the server in this pod exits again and again. Between two starts, Kubernetes does not always report
+    /// `CrashLoopBackOff`.
+    pub fn is_crashing(&self, ordinal: u32) -> bool {
+        let pod = self.pod(ordinal).filter(|pod| !pod.ready && !pod.deleting);
+        let answers = self.observed.probes.contains_key(&ordinal);
+        pod.is_some_and(|pod| {
+            pod.waiting.as_deref() == Some("CrashLoopBackOff") || pod.has_failed && !answers
+        })
+    }
+
     pub fn pod(&self, ordinal: u32) -> Option<&'a Pod> {
         self.observed.pods.get(&ordinal)
     }

@@ -18,7 +18,7 @@ use crate::observed::Volume;
 use crate::record::{MemberPhase, Record};
 use crate::step::{ObjectGroup, Part, Step};
 use crate::view::ClusterView;
-use crate::{restore_space, volume_copies, volume_growth};
+use crate::{quota, restore_space, volume_copies, volume_growth};
 
 /// All volumes are enlarged automatically when less than `1 / GROW_FREE_DIVISOR` of any volume is free.
 const GROW_FREE_DIVISOR: u64 = 5;
@@ -202,7 +202,7 @@ pub(crate) fn grow_claims(view: &ClusterView<'_>) -> Option<Decision> {
     }
 }
 
-fn is_growth_refused(view: &ClusterView<'_>) -> bool {
+pub(crate) fn is_growth_refused(view: &ClusterView<'_>) -> bool {
     let mut problems = view.observed.problems.iter();
     problems.any(|problem| problem.reason == Reason::GrowthRefused)
 }
@@ -235,14 +235,36 @@ pub(crate) fn growable_volumes<'a>(view: &ClusterView<'a>) -> BTreeMap<u32, &'a 
         .collect()
 }
 
+/// The actual size of the smallest volume of a member, in bytes.
+pub(crate) fn smallest_capacity(view: &ClusterView<'_>) -> Option<u64> {
+    let volumes = growable_volumes(view).into_values();
+    volumes
+        .map(|volume| volume.capacity)
+        .filter(|bytes| *bytes > 0)
+        .min()
+}
+
+/// The value of `status.storageSize`: the last `storage.size` that all volumes have reached.
+pub(crate) fn reached_size(view: &ClusterView<'_>) -> Option<String> {
+    let storage = &view.observed.spec.storage;
+    match smallest_capacity(view) {
+        Some(capacity) if capacity >= storage.bytes() => Some(storage.size.clone()),
+        _ => view.observed.status.as_ref()?.storage_size.clone(),
+    }
+}
+
 /// Enlarges the first claim that is too small. Before that, records that an enlargement is in progress: a member that stops on
 /// its full disk meanwhile must not cause another enlargement.
 fn grow_next_claim(view: &ClusterView<'_>) -> Option<Decision> {
     let desired = desired_size(&view.observed.spec, view.record());
     let mut volumes = growable_volumes(view).into_iter();
-    let (ordinal, volume) = volumes.find(|(_, volume)| volume.request < desired)?;
+    // A new record does not know of an enlargement that Kubernetes has not finished.
+    let is_unrecorded =
+        |volume: &Volume| volume.capacity < desired && !volume_growth::is_in_progress(view);
+    let (ordinal, volume) =
+        volumes.find(|(_, volume)| volume.request < desired || is_unrecorded(volume))?;
     let name = view.observed.cluster.member(ordinal);
-    let step = match volume_growth::is_in_progress(view) {
+    let step = match volume_growth::has_begun(view, desired) {
         true => Step::GrowVolume {
             ordinal,
             uid: volume.uid.clone(),
@@ -264,16 +286,20 @@ pub(crate) fn grow_refused_claims(view: &ClusterView<'_>) -> Option<Decision> {
 }
 
 /// Changes the size in the claim template of the StatefulSet after all claims have the new size. This happens before
-/// members are added, so that their volumes have the new size from the start.
+/// members are added, so that their volumes have the new size from the start. Also lowers a size that the volumes never reached.
 pub(crate) fn grow_template(view: &ClusterView<'_>) -> Option<Decision> {
     let workload = view.observed.workload.as_ref()?;
     let desired = desired_size(&view.observed.spec, view.record());
     let is_healthy = view.is_settled() && view.all_serve();
-    let is_too_small = workload.storage_request < desired && !workload.deleting;
+    let is_unreached = smallest_capacity(view).is_some_and(|size| size < workload.storage_request);
+    let differs =
+        workload.storage_request < desired || workload.storage_request > desired && is_unreached;
+    // Only this StatefulSet knows the quota that the members must keep.
+    let must_stay = workload.deleting || quota::while_growing(view.observed).is_some();
     // If the API server refuses changes to the StatefulSet, it would probably refuse a new one too. Then the cluster would have
     // no StatefulSet.
     let is_refused = view.is_postponed(ObjectGroup::Part(Part::Workload));
-    (is_healthy && is_too_small && !is_refused && grow_next_claim(view).is_none())
+    (is_healthy && differs && !must_stay && !is_refused && grow_next_claim(view).is_none())
         .then(|| resizing("updating the volume size in the StatefulSet".to_owned()))?
         .with(Step::RecreateWorkload {
             uid: workload.uid.clone(),
@@ -328,11 +354,11 @@ pub(crate) fn delete_orphan(view: &ClusterView<'_>) -> Option<Decision> {
 
 /// A message about volumes that are still being resized. The planner continues with other steps meanwhile.
 pub(crate) fn resizing_message(view: &ClusterView<'_>) -> Option<String> {
-    let growing = view
-        .observed
-        .volumes
+    let desired = desired_size(&view.observed.spec, view.record());
+    let volumes = growable_volumes(view);
+    let growing = volumes
         .iter()
-        .filter(|(_, volume)| volume.bound && volume.capacity < volume.request);
+        .filter(|(_, volume)| volume.capacity < volume.request.min(desired));
     let names: Vec<String> = growing
         .map(|(ordinal, _)| view.observed.cluster.member(*ordinal))
         .collect();

@@ -2,12 +2,16 @@
 //! enlargement, even if the operator restarts.
 
 use jiff::Timestamp;
+use mainstay_operator_api::quantity::Bytes;
 
 use crate::decision::{Decision, step_without_status};
 use crate::record::VolumeGrowth;
 use crate::step::Step;
-use crate::view::ClusterView;
+use crate::view::{ClusterView, STALL_TIMEOUT};
 use crate::volume;
+
+/// Kubernetes lowers the request of a claim only to a size above its capacity. This is the difference, in bytes.
+const ABOVE_CAPACITY: u64 = 1 << 20;
 
 fn in_progress<'a>(view: &ClusterView<'a>) -> Option<&'a VolumeGrowth> {
     let growth = view.record()?.growth.as_ref();
@@ -16,6 +20,11 @@ fn in_progress<'a>(view: &ClusterView<'a>) -> Option<&'a VolumeGrowth> {
 
 pub(crate) fn is_in_progress(view: &ClusterView<'_>) -> bool {
     in_progress(view).is_some()
+}
+
+/// Whether an enlargement to this size is in progress.
+pub(crate) fn has_begun(view: &ClusterView<'_>, bytes: u64) -> bool {
+    in_progress(view).is_some_and(|growth| growth.bytes == bytes)
 }
 
 /// When an enlargement was last completed.
@@ -35,6 +44,8 @@ pub(crate) fn begin(view: &ClusterView<'_>, bytes: u64) -> Step {
         };
         record.growth = Some(VolumeGrowth {
             bytes,
+            requested: bytes == view.observed.spec.storage.bytes(),
+            started: Some(view.now()),
             completed: None,
             previous,
         });
@@ -44,7 +55,7 @@ pub(crate) fn begin(view: &ClusterView<'_>, bytes: u64) -> Step {
 /// Records that the enlargement is complete, once all volumes have the desired size. A member that has exited on a full volume
 /// until then must not cause another enlargement.
 pub(crate) fn complete(view: &ClusterView<'_>) -> Option<Step> {
-    let bytes = in_progress(view)?.bytes;
+    let growth = in_progress(view)?;
     let desired = volume::desired_size(&view.observed.spec, view.record());
     let mut volumes = volume::growable_volumes(view).into_values();
     let is_complete =
@@ -53,24 +64,54 @@ pub(crate) fn complete(view: &ClusterView<'_>) -> Option<Step> {
     let pods = view.observed.pods.values();
     let exits = pods.filter_map(|pod| pod.out_of_disk);
     let growth = VolumeGrowth {
-        bytes,
         completed: Some(exits.fold(view.now(), Timestamp::max)),
         previous: None,
+        ..*growth
     };
     is_complete.then(|| view.update_record(|record| record.growth = Some(growth)))
 }
 
-/// Cancels an automatic enlargement if the spec no longer allows it and no claim has the new size yet. Without this rule, an
-/// enlargement that the storage class refuses would be reported for ever, even after `storage.maxSize` was removed.
+/// Cancels an enlargement that the spec no longer wants: `storage.size` is lower again, or `storage.maxSize` is lower and no
+/// volume has grown yet. First lowers the requests of the claims that have not grown.
 pub(crate) fn cancel(view: &ClusterView<'_>) -> Option<Decision> {
     let growth = in_progress(view)?;
-    let previous = growth.previous.as_deref();
+    let (storage, previous) = (&view.observed.spec.storage, growth.previous.as_deref());
     // New claims must still get the size of the previous enlargement, whatever the spec says.
-    let previous_size = previous.map_or(0, |previous| previous.bytes);
-    let limit = view.observed.spec.storage.max_bytes().max(previous_size);
-    let mut volumes = view.observed.volumes.values();
-    if growth.bytes <= limit || volumes.any(|volume| volume.request >= growth.bytes) {
+    let size = storage
+        .bytes()
+        .max(previous.map_or(0, |previous| previous.bytes));
+    let volumes = volume::growable_volumes(view);
+    let has_grown = volumes
+        .values()
+        .any(|volume| volume.capacity >= growth.bytes);
+    let continues = !growth.requested && (growth.bytes <= storage.max_bytes() || has_grown);
+    if growth.bytes <= size || continues {
         return None;
     }
-    step_without_status(view.update_record(|record| record.growth = previous.cloned()))
+    let lowering = volumes.into_iter().find_map(|(ordinal, volume)| {
+        let to = size.max(volume.capacity.saturating_add(ABOVE_CAPACITY));
+        let is_ours = volume.request == growth.bytes && !volume.awaits_pod;
+        let uid = volume.uid.clone();
+        (is_ours && to < volume.request).then_some(Step::GrowVolume { ordinal, uid, to })
+    });
+    // Kubernetes before 1.32 refuses a lower request.
+    let lowering = lowering.filter(|_| !volume::is_growth_refused(view));
+    step_without_status(
+        lowering.unwrap_or_else(|| view.update_record(|record| record.growth = previous.cloned())),
+    )
+}
+
+/// The message for volumes that Kubernetes has not enlarged in time.
+pub(crate) fn why_stalled(view: &ClusterView<'_>) -> Option<String> {
+    let growth = in_progress(view).filter(|_| !view.observed.pods.is_empty())?;
+    let is_late = growth
+        .started
+        .is_none_or(|started| view.time_since(started) > STALL_TIMEOUT);
+    let progress = volume::resizing_message(view).filter(|_| is_late)?;
+    Some(format!(
+        "{progress} to {}, and this takes too long: see the events of the PersistentVolumeClaims. Some storage drivers \
+         enlarge a volume only while no pod uses it: then set hibernated to true for a while. To cancel the enlargement, \
+         set the previous storage.size and storage.maxSize again",
+        Bytes(growth.bytes)
+    ))
 }

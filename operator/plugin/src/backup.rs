@@ -1,5 +1,7 @@
 //! `kubectl mainstay backup` and `restore`: they create resources for the operator.
 
+mod replace;
+mod restore;
 mod separate;
 
 use std::time::Duration;
@@ -14,16 +16,13 @@ use mainstay_operator_api::backup::{
     AzureDestination, BackupPhase, BucketSecret, Destination, GcsDestination, MainstayBackupSpec,
     MainstayBackupStatus, S3Destination, VolumeDestination,
 };
-use mainstay_operator_api::bootstrap::{BootstrapSpec, RestoreSource};
-use mainstay_operator_api::quantity::{self, Bytes};
-use mainstay_operator_api::storage::{RESTORE_FACTOR, Retention, StorageSpec};
-use mainstay_operator_api::{
-    MainstayBackup, MainstayBackupSchedule, MainstayCluster, MainstayClusterSpec,
-};
+use mainstay_operator_api::storage::Retention;
+use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Target;
+pub use restore::{Restore, restore};
 
 /// Options that conflict with all bucket options. (`requires = "bucket"` is not enough: clap ignores it if another option
 /// excludes `--bucket`.)
@@ -91,22 +90,6 @@ enum Provider {
     Gcs,
     /// Azure Blob Storage.
     Azure,
-}
-
-#[derive(Debug, Args)]
-pub struct Restore {
-    /// Name of the new cluster.
-    cluster: String,
-    /// The MainstayBackup to restore.
-    #[arg(long)]
-    backup: String,
-    /// Existing cluster whose spec is copied. Default: the cluster from which the backup was taken. If that cluster no longer
-    /// exists, the new cluster gets the default spec.
-    #[arg(long)]
-    like: Option<String>,
-    /// Prints the resource instead of creating it.
-    #[arg(long)]
-    dry_run: bool,
 }
 
 impl Backup {
@@ -235,92 +218,6 @@ fn outcome(name: &str, status: &MainstayBackupStatus) -> Result<String> {
         status.revision.unwrap_or_default(),
         status.keys.unwrap_or_default(),
         status.bytes.unwrap_or_default(),
-    ))
-}
-
-pub async fn restore(target: &Target, arguments: &Restore) -> Result<()> {
-    let backup: MainstayBackup = target.get(&arguments.backup).await?;
-    let status = backup.status.clone().unwrap_or_default();
-    if status.phase == Some(BackupPhase::Failed) {
-        // For a failed backup, `outcome` returns an error with the reason.
-        outcome(&arguments.backup, &status)?;
-    }
-    let original = arguments.like.as_ref().unwrap_or(&backup.spec.cluster);
-    let original = target.clusters().get_opt(original).await?;
-    if let (None, Some(like)) = (&original, &arguments.like) {
-        bail!("there is no MainstayCluster {like} in {}", target.namespace);
-    }
-    let mut spec = MainstayClusterSpec::default();
-    let mut notes = Vec::new();
-    if let Some(original) = original {
-        let original_name = original.name_any();
-        spec = original.spec;
-        if !arguments.dry_run {
-            separate::check_certificates(spec.tls.source)?;
-        }
-        if original_name != arguments.cluster {
-            // Both clusters can run at the same time, so the new one must not use the DNS names of the original.
-            notes = separate::separate(&mut spec, &original_name, &arguments.cluster);
-        }
-    }
-    let mut spec = restored_spec(spec, &arguments.backup);
-    let size_note = status
-        .bytes
-        .and_then(|bytes| enlarge_volumes(&mut spec.storage, bytes));
-    for note in notes.into_iter().chain(size_note) {
-        // With `--dry-run`, the standard output contains only the resource.
-        eprintln!("{note}");
-    }
-    let cluster = MainstayCluster::new(&arguments.cluster, spec);
-    if !create(target, &cluster, arguments.dry_run).await? {
-        return Ok(());
-    }
-    if status.phase != Some(BackupPhase::Complete) {
-        println!(
-            "The backup is not complete yet: the cluster waits for it. If the volumes are too small for the backup, the \
-             status of the cluster says so."
-        );
-    }
-    println!(
-        "To wait for the cluster: kubectl -n {} wait mainstaycluster/{} --for=condition=Ready --timeout=15m",
-        target.namespace, arguments.cluster
-    );
-    Ok(())
-}
-
-/// The spec of the restored cluster. This cluster starts immediately, even if the original is paused or hibernated.
-fn restored_spec(spec: MainstayClusterSpec, backup: &str) -> MainstayClusterSpec {
-    MainstayClusterSpec {
-        paused: false,
-        hibernated: false,
-        bootstrap: Some(BootstrapSpec {
-            restore_from: Some(RestoreSource {
-                backup: Some(backup.to_owned()),
-                from: None,
-            }),
-            ..BootstrapSpec::default()
-        }),
-        ..spec
-    }
-}
-
-/// Makes the volumes large enough to restore a backup of this size. Returns an explanation if they were too small.
-fn enlarge_volumes(storage: &mut StorageSpec, backup_bytes: i64) -> Option<String> {
-    let backup_bytes = u64::try_from(backup_bytes).ok()?;
-    let needed = backup_bytes.saturating_mul(RESTORE_FACTOR);
-    if storage.bytes() >= needed {
-        return None;
-    }
-    let old_size = std::mem::replace(&mut storage.size, quantity::gibibytes(needed));
-    // The API server refuses a `max_size` that is smaller than `size`.
-    let limit = storage.max_size.as_deref().and_then(quantity::bytes);
-    if limit.is_some_and(|limit| limit < storage.bytes()) {
-        storage.max_size = Some(storage.size.clone());
-    }
-    Some(format!(
-        "storage.size is {}, not {old_size}: the volumes need space for the backup ({}) and for the restored data",
-        storage.size,
-        Bytes(backup_bytes)
     ))
 }
 

@@ -74,7 +74,7 @@ enum Command {
     Resume { cluster: String },
     /// Takes a backup and verifies it.
     Backup(backup::Backup),
-    /// Creates a cluster from a backup.
+    /// Creates a cluster from a backup, or replaces the data of a cluster by a backup.
     Restore(backup::Restore),
     /// Recovers a cluster from one survivor after a majority was lost. First shows what will be lost and asks for confirmation.
     Recover(recover::Recover),

@@ -104,7 +104,7 @@ fn row(member: &MemberStatus) -> String {
 }
 
 /// Asks the user to type the name of the cluster. Returns whether the name is correct.
-fn ask_for_confirmation(name: &str) -> Result<bool> {
+pub fn ask_for_confirmation(name: &str) -> Result<bool> {
     let input = std::io::stdin();
     if !input.is_terminal() {
         bail!("cannot ask for confirmation without a terminal: use --yes if you are sure");

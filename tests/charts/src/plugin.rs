@@ -159,6 +159,15 @@ impl Plugin<'_> {
             && spec["bootstrap"]["restoreFrom"]["backup"] == "one"
             && spec["storage"]["size"] == "30Gi";
         ensure!(is_right, "the new cluster has {spec}");
+        // Existing data and an unknown spec each need a decision by the user.
+        programs::expect_error(self.run(&restore), &["add --replace-data"])?;
+        let unconfirmed = self.run(&[&restore[..], &["--replace-data"]].concat());
+        programs::expect_error(unconfirmed, &["use --yes"])?;
+        self.server
+            .kubectl(&["delete", KIND_AND_NAME, "-n", SAMPLES])?;
+        let restore = ["restore", CLUSTER, "--backup", "one"];
+        programs::expect_error(self.run(&restore), &["its spec and quota are unknown"])?;
+        self.run(&[&restore[..], &["--default-spec"]].concat())?;
         Ok(())
     }
 }

@@ -145,24 +145,12 @@ const RESOURCES: &str = r#"
 
 /// The API server must reject these changes.
 const CHANGES: &str = r#"
-- spec: {storage: {size: 8Gi}}
-  change: {storage: {size: 7Gi}}
-  error: storage.size cannot shrink
-- spec: {storage: {size: 8Gi}}
-  change: {storage: {size: 8G}}
-  error: storage.size cannot shrink
 - spec: {auth: {rootSecret: {name: root}}}
   change: {auth: null}
   error: set auth.enabled to false
 - spec: {services: {client: {type: LoadBalancer}}}
   change: {services: {client: {loadBalancerClass: example.com/lb}}}
   error: Kubernetes cannot change the class of a load balancer
-- spec: {}
-  change: {bootstrap: {restoreFrom: {backup: a}}}
-  error: bootstrap.restoreFrom applies only to a new cluster and cannot be changed later
-- spec: {bootstrap: {restoreFrom: {backup: a}}}
-  change: {bootstrap: null}
-  error: bootstrap.restoreFrom applies only to a new cluster and cannot be changed later
 - spec: {}
   change: {replicas: 0}
   error: set hibernated
@@ -208,6 +196,7 @@ pub fn check_changes(server: &Kubernetes) -> Result<()> {
         server.kubectl(&["delete", &name, "-n", SAMPLES])?;
     }
     check_storage_class_changes(server)?;
+    check_size_changes(server)?;
     // Valid changes must work: a rule that rejects everything would pass all tests above.
     let grown = cluster("grown", json!({"storage": {"size": "8Gi"}}));
     server.apply(SAMPLES, &[grown])?;
@@ -232,6 +221,28 @@ fn check_storage_class_changes(server: &Kubernetes) -> Result<()> {
         let change = json!({"storage": {"storageClassName": name}});
         let error = "storage.storageClassName cannot be changed once the cluster has formed";
         expect_change_rejected(server, "msc/changed", &change, error)?;
+    }
+    server.kubectl(&["delete", "msc/changed", "-n", SAMPLES])?;
+    Ok(())
+}
+
+/// A size can be taken back until the volumes have reached it.
+fn check_size_changes(server: &Kubernetes) -> Result<()> {
+    let size = |size: &str| json!({"storage": {"size": size}});
+    for text in ["8Ti", "8Gi"] {
+        server.apply(SAMPLES, &[cluster("changed", size(text))])?;
+    }
+    server.patch_status(SAMPLES, "msc/changed", &json!({"storageSize": "8Gi"}))?;
+    for text in ["16Ti", "8Gi"] {
+        server.apply(SAMPLES, &[cluster("changed", size(text))])?;
+        for smaller in ["7Gi", "8G"] {
+            expect_change_rejected(
+                server,
+                "msc/changed",
+                &size(smaller),
+                "storage.size cannot shrink",
+            )?;
+        }
     }
     server.kubectl(&["delete", "msc/changed", "-n", SAMPLES])?;
     Ok(())

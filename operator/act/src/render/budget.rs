@@ -3,9 +3,20 @@
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use mainstay_operator_plan::disruption;
+use mainstay_operator_plan::observed::Observed;
 
 use super::ClusterInfo;
 use crate::labels;
+
+/// The budget that the cluster needs in its present state, if it needs one.
+pub fn desired(info: &ClusterInfo<'_>, observed: &Observed) -> Option<PodDisruptionBudget> {
+    let mut budget = render(info, crate::parts::min_available(observed)?);
+    if disruption::may_evict_unready(observed) {
+        budget.spec.as_mut()?.unhealthy_pod_eviction_policy = Some("AlwaysAllow".to_owned());
+    }
+    Some(budget)
+}
 
 /// A budget that keeps at least `min_available` members running while nodes are drained.
 pub fn render(info: &ClusterInfo<'_>, min_available: u32) -> PodDisruptionBudget {

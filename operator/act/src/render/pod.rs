@@ -14,7 +14,7 @@ use mainstay_operator_plan::record;
 
 use super::meta::merge_labels;
 use super::workload::WorkloadState;
-use super::{ClusterInfo, args, destination, security, strict_cas, workload};
+use super::{ClusterInfo, args, destination, replacement, security, strict_cas, workload};
 use crate::labels::{self, CLIENT_PORT, METRICS_PORT, PEER_PORT};
 
 /// The time that a member gets at shutdown to transfer its leadership and close its log.
@@ -41,7 +41,7 @@ pub fn template(info: &ClusterInfo<'_>, state: &WorkloadState) -> PodTemplateSpe
             annotations: (!annotations.is_empty()).then_some(annotations),
             ..ObjectMeta::default()
         }),
-        spec: Some(pod(info, state)),
+        spec: Some(replacement::adapt(pod(info, state), state)),
     }
 }
 

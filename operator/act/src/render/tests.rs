@@ -48,6 +48,7 @@ fn state() -> WorkloadState {
         claim_labels: Some(crate::labels::of("db")),
         claim_annotations: Some(workload::claim_annotations()),
         restore: None,
+        replacement: None,
         strict_cas: false,
     }
 }

@@ -34,6 +34,8 @@ pub struct WorkloadState {
     /// The snapshot to restore. Only set while the first member starts: later pods must start without the backup,
     /// because somebody may have deleted the backup by then.
     pub restore: Option<SnapshotRef>,
+    /// Set while `restore` replaces old data: the incarnation of the first member.
+    pub replacement: Option<u64>,
     /// See [`super::strict_cas`].
     pub strict_cas: bool,
 }

@@ -60,8 +60,7 @@ impl Executor<'_> {
     }
 
     async fn apply_budget(&self) -> Result<(), Error> {
-        if let Some(min_available) = parts::min_available(self.observed) {
-            let budget = budget::render(&self.info, min_available);
+        if let Some(budget) = budget::desired(&self.info, self.observed) {
             return self.apply_object(&DesiredObject::of(&budget)?).await;
         }
         let (api, name) = (self.api::<PodDisruptionBudget>(), self.info.name);

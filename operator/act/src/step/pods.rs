@@ -1,11 +1,13 @@
 //! Steps that change pods and volumes. Each checks the UID, so that it never changes a new object with the same name.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
-use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
+use kube::api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions};
 use serde_json::{Map, Value, json};
+use tokio::time::timeout;
 
 use super::Executor;
 use super::objects::ignore_missing;
@@ -14,7 +16,32 @@ use crate::error::Error;
 use crate::render::meta::merge_labels;
 use crate::render::workload::{CLAIM, claim_annotations};
 
+/// The client repeats a refused eviction for minutes. After this time the step ends, and the planner decides again.
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
+/// The API server evicts no pod that has several budgets, and answers with this text.
+const SEVERAL_BUDGETS: &str = "more than one PodDisruptionBudget";
+
 impl Executor<'_> {
+    pub(super) async fn evict_pod(&self, ordinal: u32, uid: &str) -> Result<(), Error> {
+        let (api, name) = (self.api::<Pod>(), self.pod_name(ordinal));
+        // `Api::evict` of kube 5.0 does not send the preconditions.
+        let eviction = json!({
+            "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name},
+            "deleteOptions": {"preconditions": {"uid": uid}},
+        });
+        let params = PostParams::default();
+        let request = api.create_subresource::<_, Value>("eviction", &name, &params, &eviction);
+        match timeout(EVICTION_TIMEOUT, request).await {
+            Err(_) => Err(Error::Eviction(name)),
+            Ok(Err(kube::Error::Api(status))) if status.code == 429 => Err(Error::Eviction(name)),
+            // Nobody else can evict the members either.
+            Ok(Err(kube::Error::Api(status))) if status.message.contains(SEVERAL_BUDGETS) => {
+                self.delete_pod(ordinal, uid, false).await
+            }
+            Ok(evicted) => ignore_missing(evicted.map(drop), &format!("Pod {name}")),
+        }
+    }
+
     pub(super) async fn delete_pod(
         &self,
         ordinal: u32,

@@ -87,7 +87,17 @@ fn cluster_names_are_valid_dns_labels() {
 fn volumes_cannot_shrink_or_change_their_class() {
     let size = |size: &str| json!({ "storage": { "size": size } });
     assert_eq!(on_update(size("8Gi"), size("16Gi")), Vec::<String>::new());
-    assert_rejected(on_update(size("8Gi"), size("7Gi")), "cannot shrink");
+    let resize = |old: &str, new: &str, reached: &str| {
+        let [mut old, mut new] = [old, new].map(|text| cluster(size(text)));
+        old["status"] = json!({ "storageSize": reached });
+        new["status"] = old["status"].clone();
+        violations("MainstayCluster", &new, Some(&old))
+    };
+    assert_rejected(resize("8Gi", "7Gi", "8Gi"), "cannot shrink");
+    assert_rejected(resize("2Ti", "7Gi", "8Gi"), "cannot shrink");
+    // A size that the volumes have not reached can be taken back.
+    assert_eq!(resize("2Ti", "8Gi", "8Gi"), Vec::<String>::new());
+    assert_eq!(on_update(size("2Ti"), size("2Gi")), Vec::<String>::new());
     let class = |class: &str, id: Option<&str>| {
         let mut value = cluster(json!({ "storage": { "storageClassName": class } }));
         if let Some(id) = id {
@@ -305,20 +315,19 @@ fn the_quota_is_below_the_volume_size() {
 }
 
 #[test]
-fn restore_from_cannot_change() {
+fn restore_from_can_be_added_corrected_and_removed() {
     let restore_from = |name: &str| json!({ "bootstrap": { "restoreFrom": { "backup": name } } });
-    assert_eq!(on_create(restore_from("a")), Vec::<String>::new());
-    assert_rejected(on_update(json!({}), restore_from("a")), "bootstrap");
-    assert_rejected(on_update(restore_from("a"), restore_from("b")), "bootstrap");
-    assert_rejected(on_update(restore_from("a"), json!({})), "bootstrap");
+    for (old, new) in [
+        (json!({}), restore_from("a")),
+        (restore_from("a"), restore_from("b")),
+        (restore_from("a"), json!({})),
+    ] {
+        assert_eq!(on_update(old, new), Vec::<String>::new());
+    }
     // `adoptVolumes` may be changed later, because somebody may notice old volumes only after the cluster was created.
     let adopting = json!({ "bootstrap": { "adoptVolumes": true } });
     assert_eq!(on_update(json!({}), adopting.clone()), Vec::<String>::new());
-    assert_eq!(on_update(adopting.clone(), json!({})), Vec::<String>::new());
-    assert_rejected(
-        on_update(restore_from("a"), adopting),
-        "bootstrap.restoreFrom",
-    );
+    assert_eq!(on_update(adopting, json!({})), Vec::<String>::new());
     let neither = json!({ "bootstrap": { "restoreFrom": {} } });
     assert_rejected(on_create(neither), "exactly one of restoreFrom.backup");
 }

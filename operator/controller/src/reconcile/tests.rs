@@ -148,18 +148,24 @@ async fn only_the_observed_pod_is_deleted() {
         members: &BTreeMap::new(),
         leader: None,
     };
+    let (ordinal, uid) = (1, "old".to_owned());
     let deletion = Step::DeletePod {
-        ordinal: 1,
-        uid: "old".to_owned(),
+        ordinal,
+        uid: uid.clone(),
         force: false,
     };
-    let error = executor.execute(&deletion).await.unwrap_err();
-    assert!(error.is_concurrent_change(), "{error}");
-    let request = requests.changes().concat();
-    assert!(
-        request.contains("/pods/db-1") && request.contains(r#""uid":"old""#),
-        "{request}"
-    );
+    for (step, expected) in [
+        (deletion, r#"/pods/db-1 {"preconditions":{"uid":"old"}}"#),
+        (
+            Step::EvictPod { ordinal, uid },
+            r#""deleteOptions":{"preconditions":{"uid":"old"}}"#,
+        ),
+    ] {
+        let error = executor.execute(&step).await.unwrap_err();
+        assert!(error.is_concurrent_change(), "{error}");
+        let request = requests.changes().pop().unwrap();
+        assert!(request.contains(expected), "{request}");
+    }
 }
 
 /// The record of a cluster with three voters.

@@ -94,6 +94,13 @@ fn only_the_first_member_restores_the_backup_and_only_once() {
 }
 
 #[test]
+fn the_intent_has_the_revision_of_the_record() {
+    let mut record = record(&[(Origin::Restore, MemberPhase::Bootstrapping)]);
+    record.bootstrap.bump_revision = Some(77);
+    assert_eq!(record.intents(&cluster())[&0].bump_revision, Some(77));
+}
+
+#[test]
 fn the_number_of_pods_follows_the_members() {
     let voters = [(Origin::Bootstrap, MemberPhase::Voter); 2];
     let mut record = record(&voters);

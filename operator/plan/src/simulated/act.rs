@@ -9,7 +9,8 @@ use crate::observed::{
 };
 use crate::record::Record;
 use crate::step::{ObjectGroup, Part, TlsStep};
-use mainstay_operator_api::annotation::POD_REFRESH;
+use mainstay_operator_api::annotation::{POD_REFRESH, RESTART};
+use mainstay_operator_api::condition::Reason;
 
 use crate::simulated::world::{Raft, SimVolume, World};
 
@@ -18,6 +19,15 @@ const DAY: i64 = 24 * 3600;
 impl World {
     /// Carries out a step. If a precondition fails, nothing changes. Returns an error if the API server refuses the step.
     pub fn act(&mut self, step: &Step, observed: &Observed) -> Result<(), Problem> {
+        if let Step::EvictPod { ordinal, .. } = step
+            && !self.budget_allows(*ordinal)
+        {
+            let message = "the budget refuses the eviction".to_owned();
+            return Err(Problem {
+                reason: Reason::EvictionRefused,
+                message,
+            });
+        }
         self.check_step(step, observed);
         self.growth_refused = false;
         let outcome = self.outcome(step);
@@ -51,6 +61,7 @@ impl World {
             Step::Promote { id } => self.promote(id),
             Step::RemoveMember { id } => self.remove(id),
             Step::MoveLeader { from, to } => self.move_leader(from, to),
+            Step::EvictPod { ordinal, uid } => self.delete_pod(ordinal, &uid, false),
             Step::DeletePod {
                 ordinal,
                 uid,
@@ -63,10 +74,10 @@ impl World {
             }
             Step::GrowVolume { .. } if self.no_expansion => self.growth_refused = true,
             Step::GrowVolume { ordinal, uid, to } => {
-                let grows_offline = self.grows_offline;
+                let grows_now = !self.grows_offline && to <= self.largest_volume;
                 if let Some(volume) = self.volume_of(ordinal, &uid) {
                     volume.request = to;
-                    if !grows_offline {
+                    if grows_now {
                         volume.capacity = to;
                     }
                 }
@@ -153,7 +164,7 @@ impl World {
         if part != Part::Workload {
             return;
         }
-        let template = self.current_template();
+        let (template, quota) = (self.current_template(), self.current_quota());
         let number = self.next_number();
         let replicas = self
             .stored_record
@@ -170,12 +181,15 @@ impl World {
             ..Workload::default()
         });
         workload.update_revision.clone_from(&template);
+        workload.restart = self.cluster.annotations.get(RESTART).cloned();
+        workload.quota = Some(quota);
         self.template = template;
     }
 
     fn write_record(&mut self, record: Record, observed: &Observed) {
         let version = |stored: Option<&StoredRecord>| stored.map(|stored| stored.version.clone());
-        if version(observed.record.as_ref()) != version(self.readable_record()) {
+        let cannot_create = self.is_terminating && self.stored_record.is_none();
+        if version(observed.record.as_ref()) != version(self.readable_record()) || cannot_create {
             return;
         }
         let version = self.next_number().to_string();
@@ -258,7 +272,7 @@ impl World {
         }
     }
 
-    fn delete_pod(&mut self, ordinal: u32, uid: &str, force: bool) {
+    pub fn delete_pod(&mut self, ordinal: u32, uid: &str, force: bool) {
         if self.pods.get(&ordinal).is_none_or(|pod| pod.uid != uid) {
             return;
         }

@@ -4,7 +4,6 @@ use crate::observed::{Alarm, AlarmKind, TlsView};
 use crate::step::{Part, TlsStep};
 use crate::{Plan, Step, StepResults, plan};
 use mainstay_operator_api::MainstayClusterSpec;
-use mainstay_operator_api::bootstrap::BootstrapSpec;
 
 use crate::simulated::world::World;
 
@@ -22,6 +21,9 @@ impl World {
     /// before it carries out the step.
     pub fn reconcile_with_cache(&mut self, cached: &World, acts: bool) -> Plan {
         let mut observed = self.observe(cached);
+        self.update_budget(&observed);
+        // A drain can evict a pod between the observation and the step.
+        self.continue_drain();
         self.results.add_to(&mut observed);
         let plan = plan(&observed);
         self.check_advice(&plan.status);
@@ -107,10 +109,7 @@ impl World {
             issued: std::mem::take(&mut self.tls.issued),
             ..TlsView::default()
         };
-        self.spec.bootstrap = Some(BootstrapSpec {
-            adopt_volumes: true,
-            restore_from: None,
-        });
+        self.spec.bootstrap.get_or_insert_default().adopt_volumes = true;
         self.elect();
     }
 
@@ -209,7 +208,9 @@ impl World {
                 self.member_name(*from),
                 self.member_name(*to)
             ),
-            Step::DeletePod { ordinal, .. } => format!("delete pod db-{ordinal}"),
+            Step::DeletePod { ordinal, .. } | Step::EvictPod { ordinal, .. } => {
+                format!("delete pod db-{ordinal}")
+            }
             Step::DeleteVolume { ordinal, .. } => format!("delete volume {ordinal}"),
             Step::GrowVolume { ordinal, .. } => format!("grow volume {ordinal}"),
             Step::AnnotatePods { ordinals, .. } => format!("refresh pods {ordinals:?}"),

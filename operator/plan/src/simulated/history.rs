@@ -6,7 +6,7 @@ use mainstay_operator_api::recovery::Repair;
 use mainstay_operator_api::tls::TlsSource;
 use proptest::prelude::*;
 
-use crate::observed::{AlarmKind, Plane, RestoreView};
+use crate::observed::{AlarmKind, Plane};
 use crate::simulated::random_events::SimEvent;
 use crate::simulated::world::{SimPod, World};
 
@@ -32,7 +32,7 @@ impl History {
 
     /// Makes the cluster restore a backup. If `is_large` is true, the backup needs larger volumes than the spec requests.
     pub fn with_backup(mut self, is_large: bool) -> History {
-        self.world.restore = RestoreView::Ready("nightly".to_owned());
+        self.world.restore_from("nightly");
         self.world.restore_bytes = if is_large { 10 << 30 } else { 0 };
         self.past = vec![self.world.clone()];
         self

@@ -37,7 +37,7 @@ impl World {
             ObjectGroup::Part(part) => self.is_foreign(part),
             ObjectGroup::Secrets(plane) => self.tls.foreign.contains(&plane),
         };
-        is_foreign || self.interference.refused.contains(&objects)
+        is_foreign || self.is_terminating || self.interference.refused.contains(&objects)
     }
 
     /// Whether these objects change when the operator writes them.

@@ -3,13 +3,15 @@
 
 use crate::observed::{LoadedCertificate, Plane};
 
-use crate::simulated::world::{SimPod, SimVolume, TICK, World};
+use crate::simulated::world::{RESTORES, SimPod, SimVolume, TICK, World};
 use crate::step::Part;
 
 /// Ticks until the kubelet updates mounted files by itself.
 const FILE_UPDATE_TICKS: i64 = 30;
 /// Ticks until Kubernetes deletes the pods of a deleted node.
 const POD_COLLECTION_TICKS: i64 = 30;
+/// Why a pod waits while its init container fails.
+pub const FETCHING: &str = "PodInitializing";
 
 impl World {
     pub fn tick(&mut self) {
@@ -22,10 +24,11 @@ impl World {
         self.run_servers();
         self.elect();
         self.update_readiness();
+        self.continue_drain();
     }
 
     fn run_stateful_set_controller(&mut self) {
-        if self.is_foreign(Part::Workload) {
+        if self.is_foreign(Part::Workload) || self.is_terminating {
             return;
         }
         let replicas = self
@@ -101,7 +104,10 @@ impl World {
     /// system grows when the next pod exists.
     fn grow_volumes(&mut self) {
         let volumes = self.volumes.iter_mut();
-        for (ordinal, volume) in volumes.filter(|(_, volume)| volume.capacity < volume.request) {
+        let growing = volumes.filter(|(_, volume)| {
+            volume.capacity < volume.request && volume.request <= self.largest_volume
+        });
+        for (ordinal, volume) in growing {
             let has_pod = self.pods.contains_key(ordinal);
             if has_pod && volume.awaits_pod {
                 volume.capacity = volume.request;
@@ -119,6 +125,11 @@ impl World {
         let updated_before = self.later(-FILE_UPDATE_TICKS * TICK);
         let lost_before = self.later(-POD_COLLECTION_TICKS * TICK);
         let now = self.now;
+        let bound = self
+            .volumes
+            .iter()
+            .filter(|(_, volume)| self.is_bound(volume));
+        let bound: Vec<u32> = bound.map(|(ordinal, _)| *ordinal).collect();
         let mut ended_pods = Vec::new();
         for (ordinal, pod) in &mut self.pods {
             if pod.node_gone && pod.unready_since.is_some_and(|since| since <= lost_before) {
@@ -153,14 +164,9 @@ impl World {
                 pod.waiting = Some("ImagePullBackOff".to_owned());
                 continue;
             }
-            let absent_classes = &self.absent_classes;
-            let volume = self.volumes.get(ordinal).filter(|volume| {
-                let is_bound = !volume
-                    .class
-                    .as_ref()
-                    .is_some_and(|class| absent_classes.contains(class));
-                is_bound && (!volume.deleting || pod.running)
-            });
+            let volume = self.volumes.get(ordinal);
+            let volume = volume
+                .filter(|volume| bound.contains(ordinal) && (!volume.deleting || pod.running));
             let starts = volume.is_some() && !pod.running;
             pod.waiting = volume.is_none().then(|| "Unschedulable".to_owned());
             let is_out_of_reach = volume.is_some_and(|volume| volume.node_gone);
@@ -179,6 +185,11 @@ impl World {
             // A pod cannot start without the ConfigMap that it mounts. A running pod keeps its files.
             if starts && self.stored_record.is_none() {
                 pod.waiting = Some("ContainerCreating".to_owned());
+                continue;
+            }
+            let fetches = |backup: &String| pod.revision.ends_with(&format!("/{backup}{RESTORES}"));
+            if starts && self.missing_backups.iter().any(fetches) {
+                pod.waiting = Some(FETCHING.to_owned());
                 continue;
             }
             pod.running = true;

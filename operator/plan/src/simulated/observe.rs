@@ -8,8 +8,9 @@ use mainstay_operator_api::tls::TlsSource;
 
 use crate::observed::{
     AuthView, DataIdentity, Disk, LogEnd, MemberStatus, MemberView, Members, Observed,
-    PasswordView, Pod, PodPhase, Probe, Problem, TlsView, Volume,
+    PasswordView, Pod, PodPhase, Probe, Problem, RestoreView, TlsView, Volume,
 };
+use crate::simulated::kubernetes::FETCHING;
 use crate::simulated::world::{RESTORES, SimPod, SimVolume, World};
 use crate::step::Part;
 
@@ -60,7 +61,10 @@ impl World {
             },
             auth: self.auth,
             password: self.password(),
-            restore: self.restore.clone(),
+            restore: match crate::needs_backup(self.record(), &cached.cluster.annotations) {
+                true => self.restore.clone(),
+                false => RestoreView::None,
+            },
             problems: cached.problems(),
             other_rollout: self.other_rollout.clone(),
         }
@@ -109,6 +113,7 @@ impl World {
             deleting: pod.stopping.is_some(),
             restarts: if pod.crashing { 9 } else { 0 },
             waiting: pod.waiting.clone(),
+            has_failed: false,
             out_of_memory: false,
             out_of_disk: pod.out_of_disk,
             node_gone: pod.node_gone,
@@ -116,16 +121,16 @@ impl World {
             created: Some(pod.created),
             unready_since: pod.unready_since,
             restores: pod.revision.ends_with(RESTORES),
+            has_fetched: pod.revision.ends_with(RESTORES) && pod.running,
             lacks_space_to_fetch: false,
             annotations: pod.annotations.clone(),
         }
     }
 
     fn claim(&self, volume: &SimVolume) -> Volume {
-        let class = volume.class.as_ref();
         Volume {
             uid: volume.uid.clone(),
-            bound: !class.is_some_and(|class| self.absent_classes.contains(class)),
+            bound: self.is_bound(volume),
             lost: false,
             request: volume.request,
             capacity: volume.capacity,
@@ -152,7 +157,16 @@ impl World {
             reason: Reason::GrowthRefused,
             message: "the storage class refuses growth".to_owned(),
         };
+        let cannot_fetch = self
+            .pods
+            .values()
+            .any(|pod| pod.waiting.as_deref() == Some(FETCHING));
+        let fetch_problem = Problem {
+            reason: Reason::RestoreFailed,
+            message: "the snapshot cannot be fetched".to_owned(),
+        };
         let problems = [
+            (cannot_fetch, fetch_problem),
             (lacks_image, image_problem),
             (self.growth_refused, growth_problem),
         ]

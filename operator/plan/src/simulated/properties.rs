@@ -11,7 +11,7 @@ use crate::simulated::history::History;
 use crate::simulated::random_events::{SimEvent, event};
 
 /// Uses the same histories in every run. Set `PROPTEST_RNG_SEED` to test others.
-fn config(cases: u32) -> ProptestConfig {
+pub fn config(cases: u32) -> ProptestConfig {
     let default = ProptestConfig::default();
     ProptestConfig {
         cases,

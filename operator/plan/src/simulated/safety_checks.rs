@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use mainstay_intent::Mode;
 use mainstay_operator_api::MainstayClusterStatus;
+use mainstay_operator_api::storage::Retention;
 
 use crate::Step;
 use crate::observed::{MemberView, Observed, Plane};
@@ -18,8 +19,11 @@ impl World {
 
     /// Records a violation if the step breaks a guarantee.
     pub fn check_step(&mut self, step: &Step, observed: &Observed) {
-        self.check_blind_change(step, observed);
         self.check_owners(step, observed);
+        if self.check_replacement(step) {
+            return;
+        }
+        self.check_blind_change(step, observed);
         match step {
             Step::RemoveMember { id } => self.check_removal(*id),
             Step::AddLearner { .. }
@@ -30,7 +34,7 @@ impl World {
             {
                 self.record_violation("a second learner is added".to_owned());
             }
-            Step::DeletePod { ordinal, uid, .. } => {
+            Step::DeletePod { ordinal, uid, .. } | Step::EvictPod { ordinal, uid } => {
                 self.check_stop(*ordinal, uid);
                 self.check_claims(*ordinal..*ordinal + 1, observed);
             }
@@ -42,6 +46,34 @@ impl World {
             Step::WriteRecord(record) => self.check_record(record),
             _ => {}
         }
+    }
+
+    /// Checks a step that replaces the data by a backup. Returns false for other steps. The old members need no quorum.
+    fn check_replacement(&mut self, step: &Step) -> bool {
+        let written = match step {
+            Step::WriteRecord(record) => Some(&**record),
+            _ => None,
+        };
+        let mut records = self.record().into_iter().chain(written);
+        let Some(record) =
+            records.find(|record| record.old_data.is_some() && record.cluster_id.is_none())
+        else {
+            return false;
+        };
+        let is_usable = record
+            .restoring()
+            .is_some_and(|backup| !self.missing_backups.contains(backup));
+        self.stopped_by_operator.clear();
+        if let Step::DeleteVolume { ordinal, .. } = step {
+            let volume = self.volumes.get(ordinal).filter(|volume| !volume.node_gone);
+            let has_data = volume.is_some_and(|volume| volume.data.is_some());
+            if has_data && !(self.may_replace_data && is_usable && *ordinal == 0) {
+                self.record_violation(format!(
+                    "the data at {ordinal} is deleted before a backup can replace it"
+                ));
+            }
+        }
+        true
     }
 
     /// A volume claim may hold the only copy of some data. So the status must never advise to delete a claim.
@@ -89,7 +121,7 @@ impl World {
         self.has_quorum() && ordinal.is_some_and(|ordinal| self.pods[ordinal].stopping.is_none())
     }
 
-    fn others_are_quorum(&self, id: u64, voter_count: usize) -> bool {
+    pub fn others_are_quorum(&self, id: u64, voter_count: usize) -> bool {
         let Some(raft) = &self.raft else {
             return false;
         };
@@ -218,7 +250,10 @@ impl World {
             .data
             .as_ref()
             .is_some_and(|data| raft.list.iter().any(|member| member.id == data.id));
-        if (is_listed || has_member_data) && !self.cluster.deleting {
+        let is_requested = self.cluster.deleting
+            && !self.spec.deletion_protection
+            && self.spec.storage.when_deleted == Retention::Delete;
+        if (is_listed && self.is_bound(volume) || has_member_data) && !is_requested {
             self.record_violation(format!(
                 "the volume at {ordinal} is deleted, and its member is listed"
             ));
@@ -247,7 +282,8 @@ impl World {
         // `readable_record` omits the restored record of a former cluster, which the operator is allowed to replace.
         let old_record = self.readable_record().map(|stored| &stored.record);
         let bootstrap_changed = old_record.is_some_and(|old| old.bootstrap != record.bootstrap);
-        if bootstrap_changed {
+        let has_no_data = self.volumes.values().all(|volume| volume.data.is_none());
+        if bootstrap_changed && !has_no_data {
             self.record_violation("the bootstrap in the record has changed".to_owned());
         }
         self.check_intents(record);
@@ -309,7 +345,7 @@ impl World {
             Step::DeleteVolume { .. }
             | Step::DeleteWorkload { .. }
             | Step::RecreateWorkload { .. } => true,
-            Step::DeletePod { ordinal, .. } => observed
+            Step::DeletePod { ordinal, .. } | Step::EvictPod { ordinal, .. } => observed
                 .pods
                 .get(ordinal)
                 .is_none_or(|pod| pod.waiting.is_none()),

@@ -7,6 +7,7 @@ mod alarms;
 mod auth;
 mod client_ca;
 mod deletion;
+mod evictions;
 mod failures;
 mod health;
 mod hibernation;
@@ -19,10 +20,12 @@ mod out_of_space;
 mod pods;
 mod quorum;
 mod refused_objects;
+mod replaced_data;
 mod restores;
 mod security;
 mod stuck_members;
 mod volumes;
+mod wrong_sizes;
 
 use crate::simulated::world::World;
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use mainstay_intent::{Decision, Intent, Mode, SavedData, reason};
 
 use crate::observed::{Member, NO_SPACE};
+use crate::record::SNAPSHOT_PATH;
 use crate::simulated::world::{Data, Raft, World};
 
 impl World {
@@ -62,6 +63,9 @@ impl World {
                 Ok(())
             }
             (Decision::Join, None) => self.join(ordinal, intent),
+            (Decision::Restore, None) if intent.snapshot != Some(SNAPSHOT_PATH.into()) => Err(
+                format!("snapshot /none {}: no such file", reason::CANNOT_RESTORE),
+            ),
             (Decision::Restore, None) if self.is_too_small_to_restore(ordinal) => {
                 let cannot_restore = reason::CANNOT_RESTORE;
                 Err(format!("snapshot /a.db {cannot_restore}: {NO_SPACE}"))

@@ -4,14 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use mainstay_intent::Intent;
-use mainstay_operator_api::{MainstayClusterSpec, MainstayClusterStatus};
+use mainstay_operator_api::{MainstayClusterSpec, MainstayClusterStatus, annotation};
 
 use crate::StepResults;
 use crate::observed::{
-    Alarm, AlarmKind, AuthView, Cluster, LoadedCertificate, Member, Plane, RestoreView,
+    Alarm, AlarmKind, AuthView, Backup, Cluster, LoadedCertificate, Member, Plane, RestoreView,
     StoredRecord, TlsView, Workload,
 };
 use crate::record::Record;
+use crate::simulated::drain::Drain;
 use crate::simulated::interference::Interference;
 use crate::step::Part;
 
@@ -19,6 +20,8 @@ use crate::step::Part;
 pub const TICK: i64 = 2;
 /// The suffix of a template revision whose pods restore a snapshot.
 pub const RESTORES: &str = "restores";
+/// The newest revision in each backup.
+pub const BACKUP_REVISION: i64 = 500;
 
 #[derive(Clone, Debug, Default)]
 pub struct SimPod {
@@ -174,6 +177,15 @@ pub struct World {
     pub slow_learners: bool,
     /// The version of the operator. Each version renders a different pod template.
     pub operator_version: u32,
+    /// No volume can be created with more bytes than this, or grow beyond it.
+    pub largest_volume: u64,
+    /// Locations of backups that cannot be fetched.
+    pub missing_backups: BTreeSet<String>,
+    /// Whether a person has asked to replace the data of the cluster.
+    pub may_replace_data: bool,
+    pub drain: Drain,
+    /// Whether the namespace is being deleted. Then no object can be created in it.
+    pub is_terminating: bool,
     /// Another cluster that must finish its rollout before this cluster starts its own.
     pub other_rollout: Option<String>,
 }
@@ -227,6 +239,11 @@ impl World {
             hides_logs: false,
             slow_learners: false,
             operator_version: 1,
+            largest_volume: u64::MAX,
+            missing_backups: BTreeSet::new(),
+            may_replace_data: false,
+            drain: Drain::default(),
+            is_terminating: false,
             other_rollout: None,
         }
     }
@@ -248,11 +265,42 @@ impl World {
         let record = self.stored_record.as_ref().map(|stored| &stored.record);
         let spec = crate::effective_spec(&self.spec, record);
         let (version, annotations) = (&spec.version, &spec.pod_template.annotations);
-        let restore = record.and_then(Record::restoring).map_or("", |_| RESTORES);
-        format!(
-            "{version}/{annotations:?}/{}{restore}",
-            self.operator_version
-        )
+        let restore = record.and_then(Record::restoring);
+        let restore = restore
+            .map(|location| format!("{location}{RESTORES}"))
+            .unwrap_or_default();
+        let restart = self.cluster.annotations.get(annotation::RESTART);
+        let (operator, quota) = (self.operator_version, self.current_quota());
+        format!("{version}/{annotations:?}/{operator}/{restart:?}/{quota}/{restore}")
+    }
+
+    /// The quota with which the operator would render the template now.
+    pub fn current_quota(&self) -> u64 {
+        let volumes = self.volumes.values().filter(|volume| self.is_bound(volume));
+        let capacity = volumes.map(|volume| volume.capacity).min();
+        let substitute = capacity
+            .and_then(|bytes| crate::quota::substitute(&self.spec, self.workload.as_ref(), bytes));
+        substitute.unwrap_or_else(|| self.spec.quota_bytes())
+    }
+
+    pub fn is_bound(&self, volume: &SimVolume) -> bool {
+        let class = volume.class.as_ref();
+        !class.is_some_and(|class| self.absent_classes.contains(class))
+            && volume.capacity <= self.largest_volume
+    }
+
+    pub fn record(&self) -> Option<&Record> {
+        self.readable_record().map(|stored| &stored.record)
+    }
+
+    /// Lets the spec name the backup at this location.
+    pub fn restore_from(&mut self, location: &str) {
+        let source = serde_json::json!({"backup": location});
+        self.spec.bootstrap.get_or_insert_default().restore_from =
+            serde_json::from_value(source).unwrap();
+        let (location, revision) = (location.to_owned(), Some(BACKUP_REVISION));
+        self.restore = RestoreView::Ready(Backup { location, revision });
+        self.cluster.generation += 1;
     }
 
     pub fn ordinal(&self, member: &Member) -> Option<u32> {

@@ -3,9 +3,12 @@
 use clap::Parser;
 use mainstay_operator_api::scheduling::SchedulingSpec;
 use mainstay_operator_api::service::ServicesSpec;
+use mainstay_operator_api::storage::StorageSpec;
 use mainstay_operator_api::tls::TlsSource;
+use mainstay_operator_api::{MainstayCluster, MainstayClusterSpec};
 use serde_json::{Value, json};
 
+use super::restore::{enlarge_volumes, find_cluster, restored_spec};
 use super::*;
 use crate::{Command, Options};
 
@@ -101,7 +104,10 @@ fn a_restored_cluster_is_neither_paused_nor_hibernated() {
         hibernated: true,
         ..MainstayClusterSpec::default()
     };
-    let spec = restored_spec(original, "nightly");
+    let spec = restored_spec(
+        original,
+        serde_json::from_value(json!({"backup": "nightly"})).unwrap(),
+    );
     assert_eq!(
         (spec.replicas, spec.paused, spec.hibernated),
         (5, false, false)
@@ -195,4 +201,38 @@ fn the_volumes_are_large_enough_for_the_backup() {
     let mut large = storage("20Gi", None);
     assert_eq!(enlarge_volumes(&mut large, 5 << 30), None);
     assert_eq!(large, storage("20Gi", None));
+}
+
+#[test]
+fn the_spec_can_come_from_a_manifest() {
+    let sample = include_str!("../../../../deploy/samples/production.yaml");
+    assert!(
+        find_cluster(sample, &["other"])
+            .unwrap()
+            .spec
+            .auth
+            .is_some()
+    );
+    let document = |name: &str, spec: &str| {
+        format!(
+            "---\n{{apiVersion: mainstay.dev/v1alpha1, kind: MainstayCluster, metadata: {{name: {name}}}, spec: {spec}}}\n"
+        )
+    };
+    let two = document("a", "{quota: 1Gi}") + &document("b", "{quota: 4Gi}");
+    assert_eq!(
+        find_cluster(&two, &["c", "b"]).unwrap().spec.quota_bytes(),
+        4 << 30
+    );
+    for (text, expected) in [
+        (two, "no MainstayCluster with the name c"),
+        (String::new(), "no MainstayCluster"),
+        (
+            document("c", "{storage: {sise: 1Gi}}"),
+            "spec.storage.sise is unknown",
+        ),
+        (document("c", "{replicas: many}"), "invalid type"),
+    ] {
+        let error = find_cluster(&text, &["c"]).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
 }

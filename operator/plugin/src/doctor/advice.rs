@@ -43,6 +43,10 @@ const BACKUPS: Row = (
     "the available backups",
     "kubectl -n NAMESPACE get mainstaybackups",
 );
+const REPLACE_DATA: Row = (
+    "replace all data by a backup; this asks first",
+    "kubectl mainstay -n NAMESPACE restore CLUSTER --backup BACKUP --replace-data",
+);
 const SECRETS: Row = ("the Secrets", "kubectl -n NAMESPACE get secrets");
 const CLASSES: Row = ("the storage classes", "kubectl get storageclasses");
 const OPERATOR: Row = (
@@ -106,6 +110,7 @@ const ADVICE: &[(Reason, &[Row])] = &[
                 "restore a backup into a new cluster",
                 "kubectl mainstay -n NAMESPACE restore NEW-CLUSTER --backup BACKUP",
             ),
+            REPLACE_DATA,
             RECOVER,
         ],
     ),
@@ -114,6 +119,16 @@ const ADVICE: &[(Reason, &[Row])] = &[
     (Reason::VolumeLost, &[VOLUMES, REPLACE]),
     (Reason::MemberStalled, &[POD, LOG]),
     (Reason::RolloutStalled, &[POD, LOG, PREVIOUS_LOG, REPLACE]),
+    (
+        Reason::EvictionRefused,
+        &[
+            (
+                "the budgets, and how many evictions they allow",
+                "kubectl -n NAMESPACE get poddisruptionbudgets",
+            ),
+            PODS,
+        ],
+    ),
     (
         Reason::VersionRefused,
         &[(
@@ -140,7 +155,7 @@ const ADVICE: &[(Reason, &[Row])] = &[
         )],
     ),
     (Reason::DataCorrupt, &[LOG, REPLACE]),
-    (Reason::VolumesFound, &[VOLUMES, ADOPT]),
+    (Reason::VolumesFound, &[VOLUMES, ADOPT, REPLACE_DATA]),
     (Reason::RecordLost, &[BACKUPS, OPERATOR]),
     (Reason::RecordForeign, &[ADOPT]),
     (
@@ -161,6 +176,7 @@ const ADVICE: &[(Reason, &[Row])] = &[
     (Reason::StorageClassUnknown, &[CLASSES]),
     (Reason::VolumePending, &[VOLUMES, CLASSES]),
     (Reason::GrowthRefused, &[CLASSES]),
+    (Reason::GrowthStalled, &[VOLUMES]),
     (
         Reason::VolumeFull,
         &[
@@ -209,6 +225,16 @@ const ADVICE: &[(Reason, &[Row])] = &[
                 "kubectl -n NAMESPACE logs CLUSTER-0 -c restore",
             ),
             BACKUPS,
+        ],
+    ),
+    (
+        Reason::RestoreRefused,
+        &[
+            REPLACE_DATA,
+            (
+                "or keep the data, and withdraw the request",
+                "kubectl -n NAMESPACE annotate msc CLUSTER mainstay.dev/replace-data-",
+            ),
         ],
     ),
     (Reason::ApplyFailed, &[OPERATOR]),

@@ -25,6 +25,10 @@ pub fn describe(step: &Step, observed: &Observed) -> String {
         Step::MoveLeader { from, to } => {
             format!("moves the leadership from {} to {}", by_id(from), by_id(to))
         }
+        Step::EvictPod { ordinal, .. } => format!(
+            "evicts the pod {}, and the StatefulSet creates it again",
+            member(ordinal)
+        ),
         Step::DeletePod { ordinal, .. } => format!(
             "deletes the pod {}, and the StatefulSet creates it again",
             member(ordinal)

@@ -1,7 +1,7 @@
 //! The alarms NOSPACE and CORRUPT. As in etcd, an alarm stays active when its member is removed, and backups contain
 //! the active alarms.
 
-use crate::observed::{Alarm, AlarmKind, RestoreView};
+use crate::observed::{Alarm, AlarmKind};
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::annotation;
 
@@ -19,7 +19,7 @@ fn assert_accepts_writes(world: &World) {
 #[test]
 fn a_restored_cluster_does_not_keep_the_alarms_of_its_backup() {
     let mut world = World::new(MainstayClusterSpec::default());
-    world.restore = RestoreView::Ready("nightly".to_owned());
+    world.restore_from("nightly");
     let alarm = |kind| Alarm { member: 0x77, kind };
     world.restore_alarms = [AlarmKind::NoSpace, AlarmKind::Corrupt].map(alarm).into();
     world.settle();

@@ -265,7 +265,7 @@ fn a_crashing_member_is_replaced_but_only_a_few_times_per_hour() {
     let mut world = running_cluster(3);
     world.pods.get_mut(&1).unwrap().crashing = true;
     assert_eq!(world.run_for(500), Vec::<String>::new());
-    assert_eq!(world.condition("Degraded"), "True MemberUnavailable");
+    assert_eq!(world.condition("Degraded"), "True MemberCrashing");
     let steps = world.run_for(300);
     assert_eq!(steps[0], "record 0 1:Replacing 2", "{steps:#?}");
     assert_ready(&world);

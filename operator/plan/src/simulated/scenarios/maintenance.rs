@@ -3,7 +3,7 @@
 use mainstay_operator_api::maintenance::MaintenanceWindow;
 
 use super::{assert_ready, assert_steps};
-use crate::observed::{Plane, RestoreView};
+use crate::observed::Plane;
 use crate::simulated::driver::{fill_store, running_cluster};
 use crate::simulated::world::World;
 
@@ -76,7 +76,7 @@ fn pods_are_replaced_immediately_after_the_store_was_full() {
 #[test]
 fn a_pod_that_restored_a_backup_is_replaced_even_outside_of_the_window() {
     let mut world = World::new(with_window().spec);
-    world.restore = RestoreView::Ready("nightly".to_owned());
+    world.restore_from("nightly");
     let steps = world.settle();
     let replaced = steps.iter().filter(|step| step.starts_with("delete pod"));
     assert_eq!(replaced.collect::<Vec<_>>(), ["delete pod db-0"]);

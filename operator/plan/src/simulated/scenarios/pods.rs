@@ -1,11 +1,11 @@
 //! New pod templates and new versions.
 
-use mainstay_operator_api::MainstayClusterSpec;
+use mainstay_operator_api::{MainstayClusterSpec, annotation};
 
 use super::{assert_ready, assert_steps};
 use crate::simulated::driver::running_cluster;
 use crate::simulated::world::World;
-use crate::{Step, plan, pod_to_replace_after};
+use crate::{Step, is_operator_upgrade, plan, pod_to_replace_after};
 
 #[test]
 fn pods_are_replaced_from_the_last_follower_to_the_leader() {
@@ -215,10 +215,17 @@ fn after_an_upgrade_of_the_operator_one_cluster_after_another_replaces_its_pods(
     world.other_rollout = Some("prod/other".to_owned());
     assert_steps(&mut world, &[]);
     assert_ready(&world);
+    let message = world.message("Reconciling");
+    assert!(
+        message.contains("the pods of a cluster in another namespace"),
+        "{message}"
+    );
+    world.other_rollout = Some("default/other".to_owned());
+    assert_steps(&mut world, &[]);
     assert!(
         world
             .message("Reconciling")
-            .contains("the pods of prod/other are replaced first")
+            .contains("the pods of other are")
     );
     // A change by the user does not wait for the other cluster. The operator applies its new template with this change.
     let mut changed = world.clone();
@@ -234,6 +241,15 @@ fn after_an_upgrade_of_the_operator_one_cluster_after_another_replaces_its_pods(
     world.other_rollout = None;
     assert_eq!(world.settle()[0], "apply the StatefulSet");
     assert_ready(&world);
+}
+
+#[test]
+fn a_requested_restart_neither_waits_for_other_clusters_nor_delays_them() {
+    let mut world = running_cluster(3);
+    world.other_rollout = Some("prod/other".to_owned());
+    world.annotate(annotation::RESTART, "now");
+    assert!(!is_operator_upgrade(&world.observe(&world)));
+    assert!(world.settle().contains(&"delete pod db-0".to_owned()));
 }
 
 #[test]

@@ -13,7 +13,7 @@ fn a_restored_cluster_starts_with_one_member_and_grows() {
     world.restore = RestoreView::Missing("backup nightly is not complete".to_owned());
     world.settle();
     assert_eq!(world.condition("Reconciling"), "False BackupMissing");
-    world.restore = RestoreView::Ready("nightly".to_owned());
+    world.restore_from("nightly");
     assert_steps(
         &mut world,
         &[
@@ -64,7 +64,7 @@ fn a_restored_cluster_starts_with_one_member_and_grows() {
 #[test]
 fn a_damaged_snapshot_is_reported() {
     let mut world = World::new(MainstayClusterSpec::default());
-    world.restore = RestoreView::Ready("nightly".to_owned());
+    world.restore_from("nightly");
     world.unschedulable.insert(0);
     world.settle();
     let mut observed = world.observe(&world);
@@ -90,7 +90,7 @@ fn a_damaged_snapshot_is_reported() {
 /// A new cluster whose backup needs volumes of this size, in GiB.
 fn restoring_cluster(gibibytes: u64) -> World {
     let mut world = World::new(MainstayClusterSpec::default());
-    world.restore = RestoreView::Ready("nightly".to_owned());
+    world.restore_from("nightly");
     world.restore_bytes = gibibytes << 30;
     world
 }

@@ -42,10 +42,6 @@ pub fn check_invalid_changes(cluster: &Cluster) -> Result<()> {
             "tls.secrets must be set if and only if tls.source is Secrets",
         ],
         [
-            {"bootstrap": {"restoreFrom": {"backup": "b"}}},
-            "bootstrap.restoreFrom applies only to a new cluster",
-        ],
-        [
             {"podTemplate": {"labels": {"mainstay.dev/role": "leader"}}},
             "are reserved for the operator",
         ],

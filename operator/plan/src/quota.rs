@@ -1,0 +1,52 @@
+//! The quota of the members. A member stops on a full volume, so a higher quota waits until the volumes have grown.
+
+use std::borrow::Cow;
+
+use mainstay_operator_api::MainstayClusterSpec;
+use mainstay_operator_api::cluster::SERVER_QUOTA;
+
+use crate::observed::{Observed, Workload};
+use crate::view::ClusterView;
+use crate::volume;
+
+pub(crate) fn of_template(workload: &Workload) -> u64 {
+    workload.quota.unwrap_or(SERVER_QUOTA)
+}
+
+/// The quota that the members get in place of the one in the spec, if that one must wait. `capacity` is the size of their
+/// smallest volume.
+pub(crate) fn substitute(
+    spec: &MainstayClusterSpec,
+    workload: Option<&Workload>,
+    capacity: u64,
+) -> Option<u64> {
+    let (wanted, present) = (
+        spec.quota_bytes(),
+        workload.map_or(capacity / 2, of_template),
+    );
+    let fits = spec.quota.is_some() && wanted < capacity || wanted <= capacity / 2;
+    (capacity < spec.storage.bytes() && wanted > present && !fits).then_some(present)
+}
+
+/// Like [`substitute`], for the observed volumes.
+pub(crate) fn while_growing(observed: &Observed) -> Option<u64> {
+    let capacity = volume::smallest_capacity(&ClusterView::new(observed))?;
+    substitute(&observed.spec, observed.workload.as_ref(), capacity)
+}
+
+/// The quota that the members get, in bytes.
+pub(crate) fn in_effect(observed: &Observed) -> u64 {
+    while_growing(observed).unwrap_or_else(|| observed.spec.quota_bytes())
+}
+
+/// Keeps the present quota in the spec from which the objects are rendered, while the volumes are too small for the new one.
+pub fn limit_quota(observed: &Observed, spec: &mut Cow<'_, MainstayClusterSpec>) {
+    if let Some(bytes) = while_growing(observed) {
+        // A new flag would restart the members, even with the value of the default.
+        let needs_flag = observed
+            .workload
+            .as_ref()
+            .is_none_or(|workload| workload.quota.is_some());
+        spec.to_mut().quota = needs_flag.then(|| bytes.to_string());
+    }
+}

@@ -1,0 +1,110 @@
+//! The backup that the first member restores. `restore_request.rs` makes room for it if the cluster has data.
+
+use std::collections::BTreeMap;
+
+use mainstay_intent::revision_after_restore;
+use mainstay_operator_api::annotation::REPLACE_DATA;
+use mainstay_operator_api::condition::Reason;
+use mainstay_operator_api::status::Phase;
+use serde_json::Value;
+
+use crate::decision::{Activity, Decision, activity};
+use crate::observed::{Backup, Probe, RestoreView};
+use crate::record::{Bootstrap, Record};
+use crate::step::Step;
+use crate::view::ClusterView;
+
+pub(crate) fn restoring(message: impl Into<String>) -> Activity {
+    activity(Phase::Restoring, Reason::Restoring, message)
+}
+
+/// Whether the planner needs [`Observed::restore`](crate::Observed::restore). `annotations` are those of the cluster.
+pub fn needs_backup(record: Option<&Record>, annotations: &BTreeMap<String, String>) -> bool {
+    record.is_none_or(|record| {
+        let request = annotations.get(REPLACE_DATA);
+        record.cluster_id.is_none()
+            || request.is_some() && request != record.handled.get(REPLACE_DATA)
+    })
+}
+
+/// `restoreFrom` of the spec. The record has it as plain JSON, so that it stays readable if the spec gets other fields.
+fn source(view: &ClusterView<'_>) -> Option<Value> {
+    let source = view
+        .observed
+        .spec
+        .bootstrap
+        .as_ref()?
+        .restore_from
+        .as_ref()?;
+    serde_json::to_value(source).ok()
+}
+
+/// How a cluster is formed from this backup. The revision comes from the clock, so that no two restores issue the same revisions.
+pub(crate) fn bootstrap(view: &ClusterView<'_>, backup: &Backup) -> Bootstrap {
+    let revision = backup.revision.unwrap_or(0).max(0);
+    let first = revision_after_restore(revision, view.now().into());
+    Bootstrap {
+        replicas: 1,
+        at: view.now(),
+        restore: Some(backup.location.clone()),
+        bump_revision: Some(first.abs_diff(revision)),
+        source: source(view),
+    }
+}
+
+/// Whether the first member cannot fetch or restore its backup. Then it has no data.
+fn has_failed(view: &ClusterView<'_>) -> bool {
+    let mut problems = view.observed.problems.iter();
+    problems.any(|problem| problem.reason == Reason::RestoreFailed)
+        || view.observed.probes.values().any(Probe::cannot_restore)
+}
+
+/// After a failure, continues with the backup that the spec names now. A backup that replaces data needs a new request instead.
+pub(crate) fn correct_source(view: &ClusterView<'_>) -> Option<Decision> {
+    let record = view.record().filter(|record| record.cluster_id.is_none())?;
+    let RestoreView::Ready(backup) = &view.observed.restore else {
+        return None;
+    };
+    let replaces_data = record
+        .old_data
+        .as_ref()
+        .is_some_and(|old| !old.volumes.is_empty());
+    if record.restoring()? == backup.location || replaces_data || !has_failed(view) {
+        return None;
+    }
+    let step = view.update_record(|record| record.bootstrap = bootstrap(view, backup));
+    restoring("continuing with the backup that the spec names now").with(step)
+}
+
+/// Replaces a pod that has fetched a useless file, if the template has changed since then.
+pub(crate) fn replace_failed_pod(view: &ClusterView<'_>) -> Option<Decision> {
+    view.record()?.restoring()?;
+    let (ordinal, probe) = view
+        .observed
+        .probes
+        .iter()
+        .find(|(_, probe)| probe.cannot_restore())?;
+    let pod = view
+        .pod(*ordinal)
+        .filter(|pod| view.is_outdated(pod) && !pod.deleting)?;
+    restoring("replacing the pod that could not restore its backup").with(Step::DeletePod {
+        ordinal: *ordinal,
+        uid: probe.pod_uid.clone(),
+        force: pod.node_gone,
+    })
+}
+
+/// A note for the status if the spec names a backup that the running cluster has not restored.
+pub(crate) fn notice(view: &ClusterView<'_>) -> Option<String> {
+    let (used, wanted) = (&view.record()?.bootstrap, source(view)?);
+    // Records of older operators have no source.
+    let is_used = used
+        .source
+        .as_ref()
+        .map_or(used.restore.is_some(), |source| *source == wanted);
+    (!is_used).then(|| {
+        "spec.bootstrap.restoreFrom has no effect, because the cluster has data. To replace the data, run kubectl \
+         mainstay restore with --replace-data"
+            .to_owned()
+    })
+}

@@ -1,0 +1,184 @@
+//! Restores under the name of a cluster that has data, and what `restoreFrom` means in a manifest that is applied again.
+
+use mainstay_operator_api::annotation::REPLACE_DATA;
+
+use super::{assert_ready, assert_steps};
+use crate::simulated::people::{MISSING_BACKUP, Object};
+use crate::simulated::world::{BACKUP_REVISION, World};
+
+fn running(replicas: u32) -> World {
+    let mut world = World::for_people(replicas);
+    world.now = world.later(365 * 24 * 3600);
+    world.settle();
+    world
+}
+
+fn volumes(world: &World) -> Vec<String> {
+    world
+        .volumes
+        .values()
+        .map(|volume| volume.uid.clone())
+        .collect()
+}
+
+/// The revision at which the restored cluster has started.
+fn first_revision(world: &World) -> i64 {
+    let bump = world.record().unwrap().bootstrap.bump_revision.unwrap();
+    BACKUP_REVISION + i64::try_from(bump).unwrap()
+}
+
+#[test]
+fn old_volumes_are_deleted_as_late_as_possible() {
+    let mut world = running(3);
+    let cas = world.tls.cas.clone();
+    world.replace_data("nightly");
+    let mut steps = world.settle();
+    steps.retain(|step| !step.ends_with("0:Bootstrapping") && step != "apply the StatefulSet");
+    let expected = [
+        "scale to 0 pods",
+        // The pod fetches the backup beside the old data.
+        "scale to 1 pods",
+        "scale to 0 pods",
+        "delete volume 0",
+        "scale to 1 pods",
+        // The restored cluster serves.
+        "record 0",
+        "delete volume 1",
+        "delete volume 2",
+    ];
+    assert_eq!(steps[..expected.len()], expected, "{steps:#?}");
+    assert_ready(&world);
+    assert_eq!((world.clusters_formed, &world.tls.cas), (2, &cas));
+}
+
+#[test]
+fn data_is_replaced_in_every_state_of_the_old_cluster() {
+    let states: [fn(&mut World); 6] = [
+        |world| (0..3).for_each(|ordinal| world.lose_volume(ordinal)),
+        |world| (1..3).for_each(|ordinal| world.lose_volume(ordinal)),
+        |world| world.pods.values_mut().for_each(|pod| pod.crashing = true),
+        |world| {
+            world.lose_node(0);
+            world.volumes.get_mut(&0).unwrap().node_gone = true;
+        },
+        |world| (world.stored_record, world.pods) = (None, Default::default()),
+        |world| {
+            world.create_again();
+            world.spec.bootstrap = None;
+        },
+    ];
+    for state in states {
+        let mut world = running(3);
+        state(&mut world);
+        world.run_for(10);
+        let old = volumes(&world);
+        world.replace_data("nightly");
+        world.settle();
+        assert_ready(&world);
+        assert_eq!(world.clusters_formed, 2);
+        assert!(volumes(&world).iter().all(|uid| !old.contains(uid)));
+    }
+}
+
+#[test]
+fn a_backup_that_cannot_be_fetched_costs_no_data() {
+    for replicas in [1, 3] {
+        let mut world = running(replicas);
+        let old = volumes(&world);
+        world.replace_data(MISSING_BACKUP);
+        world.run_for(1200);
+        assert_eq!(world.condition("Degraded"), "True RestoreFailed");
+        let mut corrected = world.clone();
+        corrected.replace_data("nightly");
+        corrected.settle();
+        assert_ready(&corrected);
+        assert_eq!(corrected.clusters_formed, 2);
+        world.cluster.annotations.remove(REPLACE_DATA);
+        world.settle();
+        assert_ready(&world);
+        assert_eq!((volumes(&world), world.clusters_formed), (old, 1));
+    }
+}
+
+#[test]
+fn a_request_replaces_data_only_once() {
+    for object in [Object::Cluster, Object::Record] {
+        let mut world = running(3);
+        world.replace_data("nightly");
+        world.settle();
+        let restored = volumes(&world);
+        world.delete(object);
+        world.settle();
+        assert_ready(&world);
+        assert_eq!((volumes(&world), world.clusters_formed), (restored, 2));
+    }
+}
+
+#[test]
+fn a_request_is_refused_if_the_spec_has_changed_since() {
+    let mut world = running(3);
+    world.replace_data("nightly");
+    world.restore_from("older");
+    assert_steps(&mut world, &[]);
+    assert_eq!(world.condition("Degraded"), "True RestoreRefused");
+}
+
+#[test]
+fn restore_from_alone_never_replaces_data() {
+    let mut world = running(3);
+    world.restore_from("nightly");
+    assert_steps(&mut world, &[]);
+    assert_ready(&world);
+    assert!(
+        world
+            .message("Reconciling")
+            .contains("restoreFrom has no effect")
+    );
+    world.create_again();
+    world.spec.bootstrap.as_mut().unwrap().adopt_volumes = false;
+    world.settle();
+    assert_eq!(world.condition("Stalled"), "True VolumesFound");
+}
+
+#[test]
+fn a_manifest_that_adopts_empty_volumes_restores_its_backup() {
+    let mut world = running(3);
+    world.restore_from("nightly");
+    world.delete(Object::Cluster);
+    world
+        .volumes
+        .values_mut()
+        .for_each(|volume| volume.data = None);
+    world.settle();
+    assert_ready(&world);
+    assert_eq!(
+        world.record().unwrap().bootstrap.restore.as_deref(),
+        Some("nightly")
+    );
+}
+
+#[test]
+fn a_wrong_source_of_a_new_cluster_can_be_corrected() {
+    let mut world = World::for_people(3);
+    world.restore_from(MISSING_BACKUP);
+    world.settle();
+    assert_eq!(world.condition("Degraded"), "True RestoreFailed");
+    world.restore_from("nightly");
+    world.settle();
+    assert_ready(&world);
+    world.spec.bootstrap = None;
+    assert_steps(&mut world, &[]);
+}
+
+#[test]
+fn a_backup_that_is_restored_twice_issues_no_revision_twice() {
+    let mut world = running(1);
+    world.replace_data("nightly");
+    let began = world.now;
+    world.settle();
+    // More writes than any cluster can make.
+    let issued = first_revision(&world) + 500_000 * world.now.duration_since(began).as_secs();
+    world.replace_data("nightly");
+    world.settle();
+    assert!(first_revision(&world) > issued);
+}
