@@ -177,9 +177,19 @@ impl Kubectl {
 
 /// A client for programs that watch objects or read them often.
 pub async fn client(kubeconfig: &Path) -> Result<kube::Client> {
-    let kubeconfig = Kubeconfig::read_from(kubeconfig)?;
-    let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
+    Ok(kube::Client::try_from(config(kubeconfig).await?)?)
+}
+
+/// Like [`client`], but a request that the API server refuses for now is not repeated.
+pub async fn client_without_retries(kubeconfig: &Path) -> Result<kube::Client> {
+    let mut config = config(kubeconfig).await?;
+    config.default_retry = false;
     Ok(kube::Client::try_from(config)?)
+}
+
+async fn config(kubeconfig: &Path) -> Result<Config> {
+    let kubeconfig = Kubeconfig::read_from(kubeconfig)?;
+    Ok(Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?)
 }
 
 /// Repeats `read` until it succeeds and `accepts` returns true for its output. If this takes longer

@@ -13,6 +13,7 @@ mod load;
 mod members;
 mod plugin;
 mod s3;
+mod same_name;
 mod scenarios;
 mod times;
 
@@ -169,6 +170,9 @@ fn run_with_cluster(
     }
     if scope >= TestScope::Backups {
         backups::run(tally, cluster, node.folder.volumes());
+        tally.case("a cluster is restored under its own name", || {
+            same_name::run(&cluster.kubectl)
+        });
     } else if scope == TestScope::Core {
         tally.case("a backup is restored", || {
             backups::restore_once(cluster, node.folder.volumes())

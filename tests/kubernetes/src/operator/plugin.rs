@@ -27,12 +27,17 @@ pub fn check_full_volume(cluster: &Cluster) -> Result<()> {
     expect(cluster, "report", &log)
 }
 
-/// Returns an error if the output of the command does not contain all of `expected`, or contains a Secret.
-fn expect(cluster: &Cluster, subcommand: &str, expected: &[&str]) -> Result<()> {
+/// Runs a command for the cluster, and returns its output.
+pub fn run(cluster: &Cluster, subcommand: &str, arguments: &[&str]) -> Result<String> {
     let mut plugin = Command::new(paths::debug_program("kubectl-mainstay")?);
     plugin.args([subcommand, cluster.name, "--namespace", &cluster.namespace]);
     let kubeconfig = &cluster.kubectl.kubeconfig;
-    let output = command::output(plugin.arg("--kubeconfig").arg(kubeconfig))?;
+    command::output(plugin.args(arguments).arg("--kubeconfig").arg(kubeconfig))
+}
+
+/// Returns an error if the output of the command does not contain all of `expected`, or contains a Secret.
+fn expect(cluster: &Cluster, subcommand: &str, expected: &[&str]) -> Result<()> {
+    let output = run(cluster, subcommand, &[])?;
     for text in expected {
         ensure!(output.contains(text), "{text:?} is missing in:\n{output}");
     }

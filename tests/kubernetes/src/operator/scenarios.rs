@@ -7,6 +7,7 @@ mod backup_pods;
 mod cert_manager;
 mod certificates;
 mod deletion;
+mod evictions;
 mod foreign_objects;
 pub mod manual;
 mod many_clusters;
@@ -19,6 +20,7 @@ mod reinstall;
 mod replacements;
 mod role_labels;
 mod samples;
+mod sizes;
 mod tenant;
 mod volumes;
 
@@ -155,6 +157,10 @@ pub fn run_on_separate_clusters(
     if scope == TestScope::Long {
         tally.case("samples", || samples::check_ready(kubectl, checkout));
     }
+    let rollouts = if scope == TestScope::Long { 30 } else { 3 };
+    tally.case("rollouts beside evictions keep the quorum", || {
+        evictions::run(kubectl, rollouts)
+    });
     tally.cases(kubectl, CASES_ON_SEPARATE_CLUSTERS);
 }
 
@@ -184,6 +190,11 @@ const CASES: &[(&str, Case<Cluster>)] = &[
 const CASES_ON_SEPARATE_CLUSTERS: &[(&str, Case<Kubectl>)] = &[
     ("a version is rejected", foreign_objects::reject_version),
     ("a backup runs with a taint and a quota", backup_pods::check),
+    (
+        "crashing pods can be evicted",
+        evictions::evict_crashing_pods,
+    ),
+    ("a wrong size is taken back", sizes::take_back),
     ("hibernation raises no alert", alerts::hibernate),
     ("misconfigurations are corrected", correct_misconfigurations),
     ("certificates that the user provides", check_user_secrets),
