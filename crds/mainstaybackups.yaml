@@ -154,20 +154,30 @@ spec:
                       credentialsSecret:
                         description: |-
                           Secret with the keys `accessKeyID` and `secretAccessKey`, and `ca.crt` if the store's CA is private. If left
-                          out, the pod uses its own identity: IAM roles for service accounts, EKS Pod Identity or the role of the node.
+                          out, the pod uses its own identity: IAM roles for service accounts, EKS Pod Identity or the role of the node. A plain name instead of the object is deprecated.
+                        maxItems: 0
+                        maxLength: 253
+                        maxProperties: 1
+                        maximum: 0
+                        minItems: 1
+                        minLength: 1
+                        minimum: 1
+                        not:
+                          enum:
+                          - true
+                          - false
                         nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                         properties:
                           name:
                             description: Name of the Secret.
                             maxLength: 253
                             minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                             type: string
-                            x-kubernetes-validations:
-                            - message: 'must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit'
-                              rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                         required:
                         - name
-                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       endpoint:
                         description: URL of the store, if it is not Amazon's. The name of the bucket is added to the path of this URL.
                         maxLength: 512
@@ -242,7 +252,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: 'a backup is taken once: its spec cannot be changed'
-              rule: self == oldSelf
+              rule: '((has(self.cluster) ? has(oldSelf.cluster) && self.cluster == oldSelf.cluster : !has(oldSelf.cluster)) && (has(self.destination) ? has(oldSelf.destination) && (has(self.destination.azure) ? has(oldSelf.destination.azure) && self.destination.azure == oldSelf.destination.azure : !has(oldSelf.destination.azure)) && (has(self.destination.gcs) ? has(oldSelf.destination.gcs) && self.destination.gcs == oldSelf.destination.gcs : !has(oldSelf.destination.gcs)) && (has(self.destination.s3) ? has(oldSelf.destination.s3) && (has(self.destination.s3.bucket) ? has(oldSelf.destination.s3.bucket) && self.destination.s3.bucket == oldSelf.destination.s3.bucket : !has(oldSelf.destination.s3.bucket)) && (has(self.destination.s3.endpoint) ? has(oldSelf.destination.s3.endpoint) && self.destination.s3.endpoint == oldSelf.destination.s3.endpoint : !has(oldSelf.destination.s3.endpoint)) && (has(self.destination.s3.prefix) ? has(oldSelf.destination.s3.prefix) && self.destination.s3.prefix == oldSelf.destination.s3.prefix : !has(oldSelf.destination.s3.prefix)) && (has(self.destination.s3.region) ? has(oldSelf.destination.s3.region) && self.destination.s3.region == oldSelf.destination.s3.region : !has(oldSelf.destination.s3.region)) : !has(oldSelf.destination.s3)) && (has(self.destination.serviceAccountName) ? has(oldSelf.destination.serviceAccountName) && self.destination.serviceAccountName == oldSelf.destination.serviceAccountName : !has(oldSelf.destination.serviceAccountName)) && (has(self.destination.volume) ? has(oldSelf.destination.volume) && self.destination.volume == oldSelf.destination.volume : !has(oldSelf.destination.volume)) : !has(oldSelf.destination)) && (has(self.whenDeleted) ? has(oldSelf.whenDeleted) && self.whenDeleted == oldSelf.whenDeleted : !has(oldSelf.whenDeleted)))'
           status:
             default:
               observedGeneration: -1
@@ -317,6 +327,7 @@ spec:
                 - Running
                 - Complete
                 - Failed
+                - Verifying
                 nullable: true
                 type: string
               revision:
@@ -340,7 +351,8 @@ spec:
         type: object
         x-kubernetes-validations:
         - message: the name of this resource can have at most 128 characters
-          rule: self.metadata.name.size() <= 128
+          optionalOldSelf: true
+          rule: (self.metadata.name.size() <= 128) || oldSelf.hasValue() && true
     served: true
     storage: true
     subresources:

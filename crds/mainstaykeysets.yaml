@@ -202,6 +202,15 @@ spec:
                 default: false
                 description: 'Stop watching and correcting the keys while this is `true`. Default: `false`.'
                 type: boolean
+              suspended:
+                description: 'Deprecated: use `suspend`. If one of the two is `true`, it applies.'
+                type: boolean
+              unlisted:
+                description: 'Deprecated: use `prune`. `Delete` means `prune: true`, whatever `prune` says.'
+                enum:
+                - Keep
+                - Delete
+                type: string
               user:
                 description: |-
                   Name of a `MainstayUser` in the same namespace. The operator reads and writes the keys as this user. The user needs
@@ -305,7 +314,7 @@ spec:
             - message: '`cluster` and `prefix` cannot be changed: create another MainstayKeySet'
               rule: self.cluster == oldSelf.cluster && self.prefix == oldSelf.prefix
             - message: '`prune: true` with neither `keys` nor `entries` would delete every key under the prefix'
-              rule: '!self.prune || (has(self.keys) && self.keys.size() > 0) || (has(self.entries) && self.entries.size() > 0)'
+              rule: '!(self.prune || has(self.unlisted) && self.unlisted == ''Delete'') || (has(self.keys) && self.keys.size() > 0) || (has(self.entries) && self.entries.size() > 0)'
           status:
             default:
               observedGeneration: -1
@@ -411,7 +420,8 @@ spec:
         type: object
         x-kubernetes-validations:
         - message: the name of this resource can have at most 128 characters
-          rule: self.metadata.name.size() <= 128
+          optionalOldSelf: true
+          rule: (self.metadata.name.size() <= 128) || oldSelf.hasValue() && true
     served: true
     storage: true
     subresources:

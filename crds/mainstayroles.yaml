@@ -184,7 +184,8 @@ spec:
         - message: the role root always has all permissions and cannot be declared
           rule: has(self.spec.roleName) || self.metadata.name != 'root'
         - message: the name of this resource can have at most 128 characters
-          rule: self.metadata.name.size() <= 128
+          optionalOldSelf: true
+          rule: (self.metadata.name.size() <= 128) || oldSelf.hasValue() && true
     served: true
     storage: true
     subresources:

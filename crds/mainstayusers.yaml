@@ -98,9 +98,16 @@ spec:
                     required:
                     - name
                     type: object
-                required:
-                - secret
+                  secretName:
+                    description: 'Deprecated: use `secret.name`.'
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    type: string
                 type: object
+                x-kubernetes-validations:
+                - message: set secret.name, and remove secretName, which is its old spelling
+                  rule: 'has(self.secretName) ? !has(self.secret) || self.secretName == self.secret.name : has(self.secret)'
               roles:
                 description: |-
                   All roles of the user, by their names in the cluster. Other roles that somebody grants to the user
@@ -137,7 +144,7 @@ spec:
             - message: a user needs a password, a certificate or both
               rule: has(self.password) || has(self.certificate)
             - message: 'password and certificate need different Secrets: otherwise the operator would overwrite the password'
-              rule: '!has(self.password) || !has(self.certificate) || self.password.secret.name != self.certificate.secretName'
+              rule: '!has(self.password) || !has(self.certificate) || (has(self.password.secret) ? self.password.secret.name : self.password.secretName) != self.certificate.secretName'
           status:
             default:
               observedGeneration: -1
@@ -210,7 +217,8 @@ spec:
         - message: the user root is configured in spec.auth of the cluster
           rule: has(self.spec.userName) || self.metadata.name != 'root'
         - message: the name of this resource can have at most 63 characters
-          rule: self.metadata.name.size() <= 63
+          optionalOldSelf: true
+          rule: (self.metadata.name.size() <= 63) || oldSelf.hasValue() && true
     served: true
     storage: true
     subresources:

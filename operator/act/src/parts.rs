@@ -88,6 +88,7 @@ pub fn workload_state(
             None => Some(claim_annotations()),
         },
         restore,
+        default_requests: crate::render::resources::are_defaults_wanted(live),
         strict_cas: strict_cas::is_wanted(info, live),
     }
 }

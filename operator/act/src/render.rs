@@ -9,6 +9,7 @@ pub mod certificates;
 pub mod destination;
 pub(crate) mod meta;
 pub mod pod;
+pub mod resources;
 pub mod security;
 pub mod services;
 pub mod strict_cas;

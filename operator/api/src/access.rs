@@ -51,6 +51,7 @@ use crate::storage::Retention;
 #[x_kube(validation = Rule::new("!has(self.password) || !has(self.certificate) || self.password.secret.name != self.certificate.secretName")
     .message("password and certificate need different Secrets: otherwise the operator would overwrite the password"))]
 #[serde(rename_all = "camelCase")]
+#[serde(remote = "Self")] // See `legacy.rs`.
 pub struct MainstayUserSpec {
     /// Name of the `MainstayCluster` in the same namespace. It cannot be changed.
     #[schemars(with = "NameSchema", length(max = 40))]

@@ -106,6 +106,7 @@ pub enum BackupPhase {
     /// The backup waits; the message says why.
     Pending,
     /// The job takes, stores and verifies the snapshot.
+    #[serde(alias = "Verifying")]
     Running,
     /// The file is stored and verified.
     Complete,

@@ -58,6 +58,7 @@ use crate::tls::TlsSpec;
 #[x_kube(validation = Rule::new("!has(self.quota) || quantity(self.quota).compareTo(quantity(has(self.storage.maxSize) ? self.storage.maxSize : self.storage.size)) < 0")
     .message("quota must be below the size of the volumes: a full volume stops its member, but an exceeded quota only blocks writes"))]
 #[serde(rename_all = "camelCase")]
+#[serde(remote = "Self")] // See `legacy.rs`.
 pub struct MainstayClusterSpec {
     /// Number of voting members, 1 to 9. Default: 3. A cluster of 3 tolerates the loss of 1 member, a cluster of 5 the
     /// loss of 2. An even number tolerates no more losses than the odd number below it.
@@ -78,7 +79,7 @@ pub struct MainstayClusterSpec {
     /// The volume of each member.
     #[serde(default)]
     pub storage: StorageSpec,
-    /// CPU and memory of each member.
+    /// CPU and memory of each member. Default: requests of 100m and 128Mi, and no limits. With `{}`, the pods request nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceRequirements>,
     /// Nodes on which the pods may run.
@@ -112,14 +113,20 @@ pub struct MainstayClusterSpec {
     /// Additional settings for the pods of the members.
     #[serde(default)]
     pub pod_template: PodTemplateSpec,
+    /// Additional labels for the StatefulSet, Services, Secrets, ConfigMap, Certificates and PodDisruptionBudget. A change restarts
+    /// no member. If you remove a label here, it stays on existing Secrets. For pods and claims, see `podTemplate` and `storage`.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 32, "additionalProperties" = {"type": "string", "maxLength": 63, "pattern": crate::scheduling::LABEL_VALUE}))]
+    #[x_kube(validation = crate::scheduling::reserved_labels())]
+    pub common_labels: std::collections::BTreeMap<String, String>,
     /// The PodDisruptionBudget of the members.
     #[serde(default)]
     pub disruption_budget: DisruptionBudgetSpec,
     /// When the operator may restart healthy members. Default: at any time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maintenance_window: Option<MaintenanceWindow>,
-    /// Prevent the deletion of the cluster while this is `true`. If the admission policy of the Helm chart is not
-    /// installed, a foreground deletion still stops the cluster's pods for a short time. Default: `false`.
+    /// Prevent the deletion of the cluster, its namespace, its volumes and the volumes of its backups while this is `true`. If the
+    /// admission policies of the Helm chart are not installed, a foreground deletion still stops the cluster's pods for a short time. Default: `false`.
     #[serde(default)]
     pub deletion_protection: bool,
     /// Stop the operator from changing anything. It still updates the status. Default: `false`.
@@ -254,6 +261,7 @@ impl Default for MainstayClusterSpec {
             server: ServerSpec::default(),
             services: ServicesSpec::default(),
             pod_template: PodTemplateSpec::default(),
+            common_labels: Default::default(),
             disruption_budget: DisruptionBudgetSpec::default(),
             maintenance_window: None,
             deletion_protection: false,

@@ -1,5 +1,6 @@
 //! Generates the CustomResourceDefinitions in `crds/`.
 
+use anyhow::Context;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
 use serde_json::{Value, json};
@@ -37,9 +38,14 @@ pub fn all() -> anyhow::Result<Vec<Value>> {
     ];
     let mut values = Vec::new();
     for definition in definitions {
+        let kind = definition.spec.names.kind.clone();
         let mut value = serde_json::to_value(definition)?;
         replace_unsigned_formats(&mut value);
         add_initial_status(&mut value)?;
+        let schema = value.pointer_mut("/spec/versions/0/schema/openAPIV3Schema");
+        let schema = schema.context("a definition has no schema")?;
+        crate::quantity::schema::extend(schema);
+        crate::legacy::extend(&kind, schema)?;
         values.push(value);
     }
     Ok(values)
@@ -69,5 +75,49 @@ fn replace_unsigned_formats(value: &mut Value) {
         }
         Value::Array(items) => items.iter_mut().for_each(replace_unsigned_formats),
         _ => {}
+    }
+}
+
+/// The key of the CEL rules in a schema.
+pub(crate) const RULES: &str = "x-kubernetes-validations";
+
+pub(crate) fn add_rule(schema: &mut Value, rule: &str, message: &str) -> Option<()> {
+    let rules = schema.as_object_mut()?.entry(RULES).or_insert(json!([]));
+    let rule = json!({"rule": rule, "message": message});
+    rules.as_array_mut()?.push(rule);
+    Some(())
+}
+
+/// Calls `action` for a schema and for the schemas of all fields in it.
+pub(crate) fn visit(schema: &mut Value, action: &mut impl FnMut(&mut Value)) {
+    action(schema);
+    if let Some(items) = schema.get_mut("items") {
+        visit(items, action);
+    }
+    if let Some(Value::Object(fields)) = schema.get_mut("properties") {
+        fields.values_mut().for_each(|field| visit(field, action));
+    }
+}
+
+/// Makes a field accept values of several types. A CRD cannot list types, so the field gets no type, and each other type gets
+/// limits that none of its values can meet.
+pub(crate) fn allow_only(schema: &mut Value, types: &[&str]) {
+    let Some(schema) = schema.as_object_mut() else {
+        return;
+    };
+    schema.remove("type");
+    schema.remove("x-kubernetes-int-or-string");
+    let mut set = |key: &str, value: Value| schema.insert(key.to_owned(), value);
+    set("x-kubernetes-preserve-unknown-fields", true.into());
+    set("not", json!({"enum": [true, false]}));
+    for (name, min, max) in [
+        ("number", "minimum", "maximum"),
+        ("array", "minItems", "maxItems"),
+        ("object", "minProperties", "maxProperties"),
+    ] {
+        if !types.contains(&name) {
+            set(min, 1.into());
+            set(max, 0.into());
+        }
     }
 }

@@ -55,6 +55,7 @@ pub const NAMESPACE_BYTES_MAX: usize = 8 * 1024 * 1024;
 #[x_kube(validation = Rule::new("!self.prune || (has(self.keys) && self.keys.size() > 0) || (has(self.entries) && self.entries.size() > 0)")
     .message("`prune: true` with neither `keys` nor `entries` would delete every key under the prefix"))]
 #[serde(rename_all = "camelCase")]
+#[serde(remote = "Self")] // See `legacy.rs`.
 pub struct MainstayKeySetSpec {
     /// Name of the `MainstayCluster` in the same namespace. It cannot be changed.
     #[schemars(with = "NameSchema", length(max = 40))]

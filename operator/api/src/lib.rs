@@ -9,6 +9,8 @@
 
 // The lint reports `type_` and `json_path` of the printer columns as duplicates.
 #![allow(clippy::duplicated_attributes)]
+// `KubeSchema` makes private copies of the specs. With the serde attribute that `legacy.rs` needs, nothing reads their fields.
+#![allow(dead_code)]
 
 pub mod access;
 pub mod annotation;
@@ -18,11 +20,13 @@ pub mod cluster;
 pub mod condition;
 pub mod definition;
 pub mod keyset;
+pub mod legacy;
 pub mod maintenance;
 pub mod name_schema;
 pub mod owner;
 pub mod pod_template;
 pub mod quantity;
+pub mod readable;
 pub mod recovery;
 pub mod scheduling;
 pub mod secret;

@@ -9,8 +9,8 @@ use kube::core::Rule;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
 /// Accepts DNS subdomains (RFC 1123). Kubernetes requires this form for the names of all kinds that our resources refer to.
-const RULE: &str =
-    "self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')";
+pub(crate) const NAME_PATTERN: &str =
+    "^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$";
 const MESSAGE: &str = "must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit";
 
 /// The schema for a `String` field that names an object.
@@ -31,7 +31,7 @@ impl JsonSchema for NameSchema {
             "type": "string",
             "minLength": 1,
             "maxLength": 253,
-            "x-kubernetes-validations": [{ "rule": RULE, "message": MESSAGE }],
+            "x-kubernetes-validations": [{ "rule": format!("self.matches('{NAME_PATTERN}')"), "message": MESSAGE }],
         })
     }
 }

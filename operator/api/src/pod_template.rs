@@ -13,11 +13,10 @@ use crate::name_schema::NameSchema;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct PodTemplateSpec {
-    /// Additional labels. The prefixes `mainstay.dev/` and `app.kubernetes.io/` are reserved.
+    /// Additional labels. The operator's own labels are reserved.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32, "additionalProperties" = {"type": "string", "maxLength": 63, "pattern": crate::scheduling::LABEL_VALUE}))]
-    #[x_kube(validation = Rule::new("self.all(k, !k.startsWith('mainstay.dev/') && !k.startsWith('app.kubernetes.io/'))")
-        .message("labels under mainstay.dev/ and app.kubernetes.io/ are reserved for the operator"))]
+    #[x_kube(validation = crate::scheduling::reserved_labels())]
     pub labels: BTreeMap<String, String>,
     /// Additional annotations. The prefix `mainstay.dev/` is reserved.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

@@ -1,5 +1,7 @@
 //! Quantities of bytes in the format of Kubernetes, such as `8Gi`.
 
+pub(crate) mod schema;
+
 use std::fmt;
 
 /// Binary suffixes and their values.

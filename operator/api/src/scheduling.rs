@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Affinity, Toleration, TopologySpreadConstraint};
+use kube::core::Rule;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +11,12 @@ use crate::name_schema::NameSchema;
 
 /// The values that Kubernetes accepts for a label.
 pub(crate) const LABEL_VALUE: &str = "^(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?$";
+
+/// Rejects the labels that the operator sets. Its selectors use them.
+pub(crate) fn reserved_labels() -> Rule {
+    Rule::new("self.all(k, !k.startsWith('mainstay.dev/')) && !['name', 'instance', 'managed-by'].exists(k, 'app.kubernetes.io/' + k in self)")
+        .message("labels under mainstay.dev/, and app.kubernetes.io/name, instance and managed-by, are reserved for the operator")
+}
 
 /// Nodes on which the pods may run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -69,7 +69,7 @@ pub struct ServerSpec {
 const ELECTION_TIMEOUT: &str = "(has(self.electionMillis) ? self.electionMillis : 1000) >= 5 * (has(self.heartbeatMillis) ? self.heartbeatMillis : 100)";
 
 /// Rejects all flags that `operator/act` sets. The list contains prefixes of their names.
-const NO_OPERATOR_FLAGS: &str = "self.all(a, !['--name', '--data-dir', '--wal-dir', '--config-file', '--membership-intent-file', '--initial-', '--force-new-cluster', '--listen-', '--advertise-', '--discovery', '--cert-file', '--key-file', '--trusted-ca-file', '--client-', '--peer-', '--auto-tls', '--quota-backend-bytes', '--auto-compaction-', '--heartbeat-interval', '--election-timeout', '--max-request-bytes', '--max-txn-ops', '--log-'].exists(p, a.startsWith(p)))";
+const NO_OPERATOR_FLAGS: &str = "self.all(a, !['--name', '--data-dir', '--wal-dir', '--config-file', '--membership-intent-file', '--initial-cluster', '--initial-advertise-', '--force-new-cluster', '--listen-', '--advertise-', '--discovery', '--cert-file', '--key-file', '--trusted-ca-file', '--client-cert-', '--client-crl-', '--client-key-', '--peer-', '--auto-tls', '--quota-backend-bytes', '--auto-compaction-', '--heartbeat-interval', '--election-timeout', '--max-request-bytes', '--max-txn-ops', '--log-'].exists(p, a.startsWith(p)))";
 
 /// Log level of the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -55,12 +55,11 @@ pub struct StorageSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Option<NameSchema>")]
     pub scratch_storage_class_name: Option<String>,
-    /// Additional labels for the PersistentVolumeClaims. If you remove one here, it stays on existing claims. The prefixes
-    /// `mainstay.dev/` and `app.kubernetes.io/` are reserved.
+    /// Additional labels for the PersistentVolumeClaims. If you remove one here, it stays on existing claims. The operator's
+    /// own labels are reserved.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32, "additionalProperties" = {"type": "string", "maxLength": 63, "pattern": crate::scheduling::LABEL_VALUE}))]
-    #[x_kube(validation = Rule::new("self.all(k, !k.startsWith('mainstay.dev/') && !k.startsWith('app.kubernetes.io/'))")
-        .message("labels under mainstay.dev/ and app.kubernetes.io/ are reserved for the operator"))]
+    #[x_kube(validation = crate::scheduling::reserved_labels())]
     pub labels: BTreeMap<String, String>,
     /// What happens to the volumes when the cluster is deleted. Default: `Retain`.
     #[serde(default = "retain")]

@@ -74,29 +74,22 @@ pub struct CertManagerSpec {
 }
 
 /// An issuer of cert-manager.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[x_kube(validation = Rule::new("self.group != 'cert-manager.io' || self.kind in ['Issuer', 'ClusterIssuer']")
+    .message("the kind of an issuer must be Issuer or ClusterIssuer; for an external issuer, also set its group"))]
 #[serde(rename_all = "camelCase")]
 pub struct IssuerRef {
     /// Name of the issuer.
     #[schemars(with = "NameSchema")]
     pub name: String,
-    /// `Issuer` or `ClusterIssuer`. Default: `Issuer`.
-    #[serde(default)]
-    pub kind: IssuerKind,
+    /// `Issuer`, `ClusterIssuer`, or the kind of an external issuer, such as `AWSPCAClusterIssuer`. Default: `Issuer`.
+    #[serde(default = "default_kind")]
+    #[schemars(length(max = 63), regex(pattern = "^[A-Z][A-Za-z0-9]*$"))]
+    pub kind: String,
     /// API group of the issuer. Default: `cert-manager.io`.
     #[serde(default = "default_group")]
     #[schemars(length(min = 1, max = 253))]
     pub group: String,
-}
-
-/// Kind of an issuer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum IssuerKind {
-    /// An issuer in the namespace of the cluster.
-    #[default]
-    Issuer,
-    /// An issuer for all namespaces.
-    ClusterIssuer,
 }
 
 /// Secrets of type `kubernetes.io/tls` that also contain `ca.crt`. The CA of `server` should sign for this cluster
@@ -130,6 +123,10 @@ fn default_ca_days() -> u32 {
 
 fn default_renew_before() -> u32 {
     30
+}
+
+fn default_kind() -> String {
+    "Issuer".to_owned()
 }
 
 fn default_group() -> String {

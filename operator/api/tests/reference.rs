@@ -73,6 +73,7 @@ fn type_of(field: &Value) -> String {
         Some("array") => format!("list of {}", type_of(&field["items"])),
         Some("object") if field.get("additionalProperties").is_some() => "map".to_owned(),
         Some(name) => name.to_owned(),
+        None if field.get("properties").is_some() => "object".to_owned(),
         None => "integer or string".to_owned(),
     }
 }

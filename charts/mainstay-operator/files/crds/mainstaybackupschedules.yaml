@@ -159,20 +159,30 @@ spec:
                       credentialsSecret:
                         description: |-
                           Secret with the keys `accessKeyID` and `secretAccessKey`, and `ca.crt` if the store's CA is private. If left
-                          out, the pod uses its own identity: IAM roles for service accounts, EKS Pod Identity or the role of the node.
+                          out, the pod uses its own identity: IAM roles for service accounts, EKS Pod Identity or the role of the node. A plain name instead of the object is deprecated.
+                        maxItems: 0
+                        maxLength: 253
+                        maxProperties: 1
+                        maximum: 0
+                        minItems: 1
+                        minLength: 1
+                        minimum: 1
+                        not:
+                          enum:
+                          - true
+                          - false
                         nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                         properties:
                           name:
                             description: Name of the Secret.
                             maxLength: 253
                             minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                             type: string
-                            x-kubernetes-validations:
-                            - message: 'must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit'
-                              rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                         required:
                         - name
-                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       endpoint:
                         description: URL of the store, if it is not Amazon's. The name of the bucket is added to the path of this URL.
                         maxLength: 512
@@ -270,6 +280,9 @@ spec:
                   Start no further backups and no restore drills. If backups become due while this field is `true`, one backup
                   starts when you set it to `false` again. Default: `false`.
                 type: boolean
+              suspended:
+                description: 'Deprecated: use `suspend`. If one of the two is `true`, it applies.'
+                type: boolean
             required:
             - cluster
             - destination
@@ -362,7 +375,8 @@ spec:
         type: object
         x-kubernetes-validations:
         - message: the name of this resource can have at most 63 characters
-          rule: self.metadata.name.size() <= 63
+          optionalOldSelf: true
+          rule: (self.metadata.name.size() <= 63) || oldSelf.hasValue() && true
     served: true
     storage: true
     subresources:

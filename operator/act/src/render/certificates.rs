@@ -2,7 +2,7 @@
 //! members trust the issuing CA, the operator copies the certificates into the Secrets that the members use.
 
 use kube::api::ApiResource;
-use mainstay_operator_api::tls::{CertManagerSpec, IssuerKind, IssuerRef};
+use mainstay_operator_api::tls::{CertManagerSpec, IssuerRef};
 use mainstay_operator_plan::observed::{Leaf, Plane};
 use serde_json::{Value, json};
 
@@ -57,10 +57,6 @@ fn certificate(
         Purpose::Server => &["digital signature", "server auth"],
         Purpose::Client => &["digital signature", "client auth"],
     };
-    let kind = match issuer.kind {
-        IssuerKind::Issuer => "Issuer",
-        IssuerKind::ClusterIssuer => "ClusterIssuer",
-    };
     let hours = |days: u32| format!("{}h", u64::from(days).saturating_mul(24));
     let object = json!({
         "apiVersion": "cert-manager.io/v1",
@@ -68,7 +64,7 @@ fn certificate(
         "metadata": info.owned_metadata(&name),
         "spec": {
             "secretName": name,
-            "secretTemplate": {"labels": crate::labels::of(info.name)},
+            "secretTemplate": {"labels": info.labels()},
             "commonName": request.common_name,
             "dnsNames": names,
             "ipAddresses": addresses,
@@ -76,7 +72,7 @@ fn certificate(
             "duration": hours(info.spec.tls.certificate_days),
             "renewBefore": hours(info.spec.tls.renew_before_days),
             "privateKey": {"algorithm": "ECDSA", "size": 256, "rotationPolicy": "Always"},
-            "issuerRef": {"name": issuer.name, "kind": kind, "group": issuer.group},
+            "issuerRef": {"name": issuer.name, "kind": issuer.kind, "group": issuer.group},
         },
     });
     DesiredObject {

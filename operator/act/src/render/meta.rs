@@ -14,10 +14,15 @@ impl ClusterInfo<'_> {
         ObjectMeta {
             name: Some(name.to_owned()),
             namespace: Some(self.namespace.to_owned()),
-            labels: Some(labels::of(self.name)),
+            labels: Some(self.labels()),
             owner_references: Some(vec![self.owner()]),
             ..ObjectMeta::default()
         }
+    }
+
+    /// The labels of all objects except pods and claims.
+    pub(crate) fn labels(&self) -> BTreeMap<String, String> {
+        merge_labels(&self.spec.common_labels, labels::of(self.name))
     }
 
     /// Whether the object belongs to the cluster, or the cluster takes it over.

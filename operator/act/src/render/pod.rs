@@ -14,7 +14,7 @@ use mainstay_operator_plan::record;
 
 use super::meta::merge_labels;
 use super::workload::WorkloadState;
-use super::{ClusterInfo, args, destination, security, strict_cas, workload};
+use super::{ClusterInfo, args, destination, resources, security, strict_cas, workload};
 use crate::labels::{self, CLIENT_PORT, METRICS_PORT, PEER_PORT};
 
 /// The time that a member gets at shutdown to transfer its leadership and close its log.
@@ -55,7 +55,8 @@ fn pod(info: &ClusterInfo<'_>, state: &WorkloadState) -> PodSpec {
     let mut volumes = volumes(info);
     volumes.extend(restore.and_then(|snapshot| destination::volume(&snapshot.at, true)));
     PodSpec {
-        init_containers: restore.and_then(|snapshot| Some(vec![fetch_container(info, snapshot)?])),
+        init_containers: restore
+            .and_then(|snapshot| Some(vec![fetch_container(info, state, snapshot)?])),
         containers: vec![container(info, state)],
         volumes: Some(volumes),
         affinity: Some(affinity.unwrap_or_else(|| different_nodes(info))),
@@ -86,7 +87,11 @@ fn pod(info: &ClusterInfo<'_>, state: &WorkloadState) -> PodSpec {
 
 /// The init container that fetches the snapshot. It does so only if the membership intent tells the member to restore a
 /// snapshot, and only while the volume has no data.
-fn fetch_container(info: &ClusterInfo<'_>, snapshot: &SnapshotRef) -> Option<Container> {
+fn fetch_container(
+    info: &ClusterInfo<'_>,
+    state: &WorkloadState,
+    snapshot: &SnapshotRef,
+) -> Option<Container> {
     let image = info.settings.operator_image.clone()?;
     let destination_json = serde_json::to_string(&snapshot.at).ok()?;
     let mut mounts = mounts();
@@ -107,7 +112,7 @@ fn fetch_container(info: &ClusterInfo<'_>, snapshot: &SnapshotRef) -> Option<Con
         ]),
         env: Some(vec![pod_name()]),
         // A ResourceQuota can require requests and limits for every container.
-        resources: info.spec.resources.clone(),
+        resources: resources::of(info, state),
         volume_mounts: Some(mounts),
         security_context: Some(security::member_container(info)),
         ..Container::default()
@@ -153,7 +158,7 @@ fn container(info: &ClusterInfo<'_>, state: &WorkloadState) -> Container {
             port("peer", PEER_PORT),
             port("metrics", METRICS_PORT),
         ]),
-        resources: info.spec.resources.clone(),
+        resources: resources::of(info, state),
         volume_mounts: Some(mounts()),
         // There is no startup probe, because it would delay the first readiness probe by up to a second. A slow start needs no such
         // probe: `/livez` succeeds during the start. `/livez` also succeeds without a quorum, because a restart would not help.

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use mainstay_operator_api::tls::{CertManagerSpec, IssuerKind, IssuerRef, TlsSource};
+use mainstay_operator_api::tls::{CertManagerSpec, IssuerRef, TlsSource};
 use serde::Serialize;
 use serde_json::json;
 
@@ -49,6 +49,7 @@ fn state() -> WorkloadState {
         claim_annotations: Some(workload::claim_annotations()),
         restore: None,
         strict_cas: false,
+        default_requests: false,
     }
 }
 
@@ -306,16 +307,16 @@ fn every_field_of_the_spec_is_rendered() {
 
 #[test]
 fn cert_manager_gets_one_certificate_for_each_secret() {
-    let issuer = |name: &str, kind| IssuerRef {
+    let issuer = |name: &str, kind: &str| IssuerRef {
         name: name.into(),
-        kind,
+        kind: kind.into(),
         group: "cert-manager.io".into(),
     };
     let mut spec = MainstayClusterSpec::default();
     spec.tls.source = TlsSource::CertManager;
     spec.tls.cert_manager = Some(CertManagerSpec {
-        client_issuer: issuer("clients", IssuerKind::ClusterIssuer),
-        peer_issuer: issuer("peers", IssuerKind::Issuer),
+        client_issuer: issuer("clients", "ClusterIssuer"),
+        peer_issuer: issuer("peers", "Issuer"),
     });
     spec.tls.extra_sans = vec!["db.example.com".into(), "192.0.2.1".into()];
     let (no_annotations, settings) = (BTreeMap::new(), Settings::default());
@@ -323,4 +324,46 @@ fn cert_manager_gets_one_certificate_for_each_secret() {
     let desired: Vec<DesiredObject> = certificates::render(&info);
     let objects: Vec<_> = desired.into_iter().map(|desired| desired.object).collect();
     assert_golden("certificates", &objects);
+}
+
+#[test]
+fn only_new_clusters_get_the_default_requests() {
+    let (no_annotations, settings) = (BTreeMap::new(), Settings::default());
+    let render = |spec: serde_json::Value, live| {
+        let spec = serde_json::from_value(spec).unwrap();
+        let state = WorkloadState {
+            default_requests: super::resources::are_defaults_wanted(live),
+            ..state()
+        };
+        workload::render(&info(&spec, &no_annotations, &settings), &state)
+    };
+    let requests = |set: &k8s_openapi::api::apps::v1::StatefulSet| {
+        serde_json::json!(set)["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]
+            .clone()
+    };
+    let minimal = || serde_json::json!({});
+    let new = render(minimal(), None);
+    assert_eq!(requests(&new)["cpu"], "100m");
+    assert_eq!(render(minimal(), Some(&new)), new);
+    let without = render(serde_json::json!({"resources": {}}), None);
+    assert!(requests(&without).is_null());
+    assert!(requests(&render(minimal(), Some(&without))).is_null());
+}
+
+#[test]
+fn common_labels_change_no_selector_and_no_pod() {
+    let (no_annotations, settings) = (BTreeMap::new(), Settings::default());
+    let plain = MainstayClusterSpec::default();
+    let mut labelled = plain.clone();
+    labelled.common_labels = [("team".to_owned(), "shop".to_owned())].into();
+    let [plain, labelled] = [&plain, &labelled].map(|spec| info(spec, &no_annotations, &settings));
+    let (set, service) = (
+        workload::render(&labelled, &state()),
+        services::peer(&labelled),
+    );
+    assert_eq!(set.spec, workload::render(&plain, &state()).spec);
+    assert_eq!(service.spec, services::peer(&plain).spec);
+    for metadata in [set.metadata, service.metadata] {
+        assert_eq!(metadata.labels.unwrap()["team"], "shop");
+    }
 }

@@ -36,6 +36,8 @@ pub struct WorkloadState {
     pub restore: Option<SnapshotRef>,
     /// See [`super::strict_cas`].
     pub strict_cas: bool,
+    /// See [`super::resources`].
+    pub default_requests: bool,
 }
 
 pub fn render(info: &ClusterInfo<'_>, state: &WorkloadState) -> StatefulSet {

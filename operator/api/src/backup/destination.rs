@@ -68,6 +68,7 @@ pub struct S3Destination {
     /// Secret with the keys `accessKeyID` and `secretAccessKey`, and `ca.crt` if the store's CA is private. If left
     /// out, the pod uses its own identity: IAM roles for service accounts, EKS Pod Identity or the role of the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "crate::legacy::reference")]
     pub credentials_secret: Option<BucketSecret>,
 }
 

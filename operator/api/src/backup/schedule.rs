@@ -39,6 +39,7 @@ use crate::name_schema::{LABEL_MAX, NameSchema, name_length};
     validation = name_length(LABEL_MAX)
 )]
 #[serde(rename_all = "camelCase")]
+#[serde(remote = "Self")] // See `legacy.rs`.
 pub struct MainstayBackupScheduleSpec {
     /// Name of the `MainstayCluster` in the same namespace. It cannot be changed.
     #[schemars(with = "NameSchema", length(max = 40))]

@@ -5,16 +5,16 @@ use serde_json::{Value, json};
 
 use super::{assert_rejected, resource, violations};
 
-/// Pairs of kind and spec. Each spec uses the given name in a different field that refers to a Kubernetes object.
+/// Pairs of kind and spec. Each spec uses the given name in a different field that refers to a Kubernetes object. Fields that
+/// accept a name or an object have a pattern instead of a rule; `tests/charts` checks those.
 fn specs_with(name: &str) -> Vec<(&'static str, Value)> {
     let secret = json!({ "name": name });
     let entry = json!({ "name": name, "key": "a" });
     let volume = json!({ "volume": { "claimName": name } });
-    let s3 = json!({ "s3": { "bucket": "backups", "credentialsSecret": secret } });
+    let gcs = json!({ "gcs": { "bucket": "backups", "credentialsSecret": secret } });
     let cert_manager = json!({ "clientIssuer": secret, "peerIssuer": { "name": "peers" } });
     let secrets = json!({ "server": name, "peer": "b", "operator": "c" });
     let cluster_specs = [
-        json!({ "auth": { "rootSecret": secret } }),
         json!({ "bootstrap": { "restoreFrom": { "backup": name } } }),
         json!({ "image": { "pullSecrets": [secret] } }),
         json!({ "podTemplate": { "serviceAccountName": name } }),
@@ -35,7 +35,7 @@ fn specs_with(name: &str) -> Vec<(&'static str, Value)> {
         ),
         (
             "MainstayBackupSchedule",
-            json!({ "cluster": "db", "schedule": "@daily", "destination": s3 }),
+            json!({ "cluster": "db", "schedule": "@daily", "destination": gcs }),
         ),
         (
             "MainstayKeySet",
