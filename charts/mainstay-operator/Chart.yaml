@@ -6,7 +6,7 @@ type: application
 version: 0.1.0
 appVersion: "0.1.0"
 # The oldest version that is tested.
-kubeVersion: ">=1.34.0-0"
+kubeVersion: ">=1.31.0-0"
 keywords:
   - mainstay
   - etcd

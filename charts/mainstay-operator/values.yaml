@@ -26,8 +26,8 @@ server:
   # Repository of the server's image. Required. The tag is spec.version of the cluster.
   repository: ""
 
-# Namespaces that the operator manages. Default: all, with a ClusterRole. Otherwise each namespace gets a Role and must
-# exist.
+# Namespaces that the operator manages. Default: all, with a ClusterRole. Otherwise each namespace gets a Role.
+# A namespace that is missing gets its Role with the first upgrade after you have created it.
 watchNamespaces: []
 
 # The CustomResourceDefinitions.
@@ -70,13 +70,13 @@ rbac:
   # Whether admission policies check that users may use what their resources refer to. A user then needs permission
   # - to get Secrets, if the resource names a Secret
   # - to create pods, if it sets an image, a volume, a service account, a priority class or other pod settings
-  # - to create Services, if it sets the type or annotations of a Service
+  # - to create Services, if it sets the type, labels or annotations of a Service
   # - to create Certificates, if it uses cert-manager.
   # Without this, every user who may create a MainstayCluster in a namespace can read the Secrets there through the operator.
   checkReferences: true
 
-# Whether an admission policy rejects the deletion of clusters with spec.deletionProtection: true. Without it the
-# operator keeps a deleted cluster running, but you cannot cancel the deletion, and a foreground deletion interrupts the cluster.
+# Whether admission policies reject the deletion of clusters with spec.deletionProtection: true, of their namespaces, and of
+# their volumes. Without them finalizers keep the data, but you cannot cancel a deletion, and the cluster can stop.
 protectClusters: true
 
 # cert-manager, for clusters with tls.source: CertManager.
@@ -152,6 +152,9 @@ networkPolicy:
 # Monitoring with the Prometheus operator and Grafana. If the API server does not have a resource type, the object is
 # skipped, and the notes of the release say so.
 monitoring:
+  # Label with the name of the MainstayCluster in the metrics of members. The PodMonitor writes it; the alerts and the dashboard
+  # read it. Choose another name, such as mainstay_cluster, if "cluster" names the Kubernetes cluster, as is common with Thanos.
+  clusterLabel: cluster
   # Metrics of the operator.
   serviceMonitor:
     # Whether to create a ServiceMonitor.

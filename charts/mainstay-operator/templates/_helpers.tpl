@@ -95,3 +95,28 @@ capabilities:
   drop:
     - ALL
 {{- end -}}
+
+{{- /* The text of a file with queries, with monitoring.clusterLabel in place of the label "cluster". Arguments: the root, and the path. */}}
+{{- define "operator.withClusterLabel" -}}
+{{- $root := first . }}
+{{- $label := $root.Values.monitoring.clusterLabel | default "cluster" }}
+{{- regexReplaceAll `(\$labels\.|\{\{|by \((?:\w+, )*|["}], )cluster\b` ($root.Files.Get (last .)) (printf "${1}%s" $label) }}
+{{- end }}
+
+{{- /*
+The watched namespaces that are missing or being deleted, as a JSON list. A Role in one of them would make the whole release fail.
+The list is empty if Helm cannot know: without an API server, or if the installer may have no cluster-wide permissions.
+*/}}
+{{- define "operator.missingNamespaces" -}}
+{{- $missing := list }}
+{{- if and .Values.watchNamespaces .Values.rbac.create .Values.rbac.clusterWideReads }}
+{{- if lookup "v1" "Namespace" "" "kube-system" }}
+{{- range without .Values.watchNamespaces .Release.Namespace }}
+{{- if ne (dig "status" "phase" "" (lookup "v1" "Namespace" "" .)) "Active" }}
+{{- $missing = append $missing . }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- toJson $missing }}
+{{- end }}

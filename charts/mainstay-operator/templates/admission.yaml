@@ -34,9 +34,9 @@ object.spec.?tls.?source.orValue('Operator') == 'CertManager' && (request.operat
 {{- define "operator.changedFields" -}}
 {{- range $index, $path := . }}{{ if $index }} || {{ end }}object.spec.{{ $path }}.hasValue() && (request.operation == 'CREATE' || object.spec.{{ $path }} != oldObject.spec.{{ $path }}){{ end }}
 {{- end }}
-{{- /* Whether a backup destination has a Secret. It checks the name, because the Secret may be null. */}}
+{{- /* Whether a backup destination has a Secret. The field may be an object, a name or null. */}}
 {{- define "operator.destinationSecret" -}}
-{{- $path := . }}{{ range $index, $kind := list "s3" "gcs" "azure" }}{{ if $index }} || {{ end }}object.spec.{{ $path }}.?{{ $kind }}.?credentialsSecret.?name.hasValue(){{ end }}
+{{- $path := . }}{{ range $index, $kind := list "s3" "gcs" "azure" }}{{ if $index }} || {{ end }}object.spec.{{ $path }}.?{{ $kind }}.?credentialsSecret.orValue(null) != null{{ end }}
 {{- end }}
 {{- define "operator.destinationSecrets" -}}
 ({{ include "operator.changedFields" (list .) }}) && ({{ include "operator.destinationSecret" . }})
@@ -101,7 +101,7 @@ spec:
     {{- with .services }}
     - expression: >-
         !({{ . }}) || {{ include "operator.servicesRight" $ }}
-      message: "the spec sets or changes the type, annotations or other settings of a Service: for this you need permission to create services in this namespace"
+      message: "the spec sets or changes the type, labels, annotations or other settings of a Service: for this you need permission to create services in this namespace"
       reason: Forbidden
     {{- end }}
     {{- with .certificates }}
@@ -130,7 +130,7 @@ spec:
 {{- $adopts := "?bootstrap.?adoptVolumes" }}
 {{- include "operator.references" (dict
   "root" .
-  "services" (include "operator.serviceSettings" .)
+  "services" (printf "(%s) || %s" (include "operator.serviceSettings" .) (include "operator.changedFields" (list "?commonLabels")))
   "certificates" (include "operator.certificateSettings" .)
   "resources" (list "mainstayclusters")
   "secrets" (print (include "operator.changedFields" (list "?tls.?secrets" "?image.?pullSecrets" "?auth.?rootSecret")) " || " (include "operator.destinationSecrets" $restored))
@@ -145,7 +145,7 @@ spec:
 {{- include "operator.references" (dict
   "root" .
   "resources" (list "mainstayusers")
-  "secrets" (include "operator.changedFields" (list "?password.?secret"))
+  "secrets" (include "operator.changedFields" (list "?password.?secret" "?password.?secretName"))
 ) }}
 {{- /*
 A person who changes a key set decides what its user writes, and what a template does with a Secret. So these rules also apply if

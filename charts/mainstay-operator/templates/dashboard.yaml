@@ -12,5 +12,5 @@ metadata:
   {{- end }}
 data:
   mainstay.json: |
-    {{- .Files.Get "files/dashboard.json" | nindent 4 }}
+    {{- include "operator.withClusterLabel" (list . "files/dashboard.json") | nindent 4 }}
 {{- end }}

@@ -51,5 +51,5 @@ spec:
         - targetLabel: job
           replacement: mainstay
         - sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance]
-          targetLabel: cluster
+          targetLabel: {{ .Values.monitoring.clusterLabel | default "cluster" }}
 {{- end }}

@@ -1,7 +1,9 @@
 {{- if .Values.rbac.create }}
 {{- $name := include "operator.fullname" . }}
 {{- if .Values.watchNamespaces }}
+{{- $missing := include "operator.missingNamespaces" . | fromJsonArray }}
 {{- range .Values.watchNamespaces }}
+{{- if not (has . $missing) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -28,6 +30,7 @@ subjects:
   - kind: ServiceAccount
     name: {{ include "operator.serviceAccount" $ }}
     namespace: {{ $.Release.Namespace }}
+{{- end }}
 {{- end }}
 {{- else }}
 ---

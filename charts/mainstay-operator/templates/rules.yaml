@@ -8,5 +8,5 @@ metadata:
   labels:
     {{- include "operator.labelsWith" (list . .Values.monitoring.rules.labels) | nindent 4 }}
 spec:
-  {{- .Files.Get "files/alerts.yaml" | replace $page .Values.monitoring.rules.runbook | nindent 2 }}
+  {{- include "operator.withClusterLabel" (list . "files/alerts.yaml") | replace $page .Values.monitoring.rules.runbook | nindent 2 }}
 {{- end }}

@@ -42,6 +42,11 @@ pub struct StepLabel {
     pub step: &'static str,
 }
 
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub struct NamespaceLabel {
+    pub namespace: String,
+}
+
 /// One series for each resource.
 type ObjectGauges = Family<ObjectName, Gauge>;
 
@@ -78,6 +83,10 @@ metrics! {
     failures: Family<KindLabel, Counter>, "reconcile_failures", "Failed reconciles.";
     running: Family<KindLabel, Gauge>, "reconciles_running", "Running reconciles.";
     leader: Gauge, "leader", "1 while this process holds the Lease.";
+    namespace_readable: Family<NamespaceLabel, Gauge>, "namespace_readable",
+        "0 while the operator cannot list the clusters of a watched namespace.";
+    unreadable: Family<DeclaredLabels, Gauge>, "resource_unreadable",
+        "1 for each resource that the operator ignores because it cannot read it.";
     steps: Family<StepLabel, Counter>, "steps", "Steps carried out, by kind.";
     members: ObjectGauges, "cluster_members", "Members in the member list of a cluster.";
     ready: ObjectGauges, "cluster_ready_members", "Members of a cluster that are ready.";

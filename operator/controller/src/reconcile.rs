@@ -88,6 +88,7 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
     context.with_step_results(object_name, |results| {
         results.add_to(&mut observation.observed)
     });
+    crate::marks::protection::release_unused(context, &cluster, &observation.observed).await;
     let lock_holder = context.upgrade_lock.blocked_by(object_name);
     observation.observed.other_rollout =
         lock_holder.map(|holder| format!("{}/{}", holder.namespace, holder.name));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use futures::FutureExt;
-use futures::future::{BoxFuture, Shared};
+use futures::future::{BoxFuture, Shared, join_all};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config};
 use mainstay_operator_act::render::Settings;
@@ -19,7 +19,7 @@ use crate::lease::{LeaderElector, Leadership};
 use crate::metrics::Metrics;
 use crate::options::{self, Run};
 use crate::probes::{self, State};
-use crate::{access, backups, clusters, keysets};
+use crate::scope::Scope;
 
 /// How long the shutdown waits for running reconciles.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
@@ -99,47 +99,13 @@ async fn lead(
         state.metrics.clone(),
         identity,
     ));
-    for scope in scopes(options) {
-        let clusters = context.api(scope.as_deref());
-        let restore_result = context.upgrade_lock.restore(clusters).await;
-        restore_result.context("cannot list the MainstayClusters")?;
-    }
+    let open = |namespace| Scope::open(context.clone(), namespace);
+    let scopes = join_all(scopes(options).into_iter().map(open)).await;
     let (stop, stopping) = watch::channel(false);
+    let stopping = stopped(stopping).boxed().shared();
     let mut tasks = JoinSet::new();
-    for scope in scopes(options) {
-        let concurrency = options.concurrency;
-        tasks.spawn(clusters::run(
-            context.clone(),
-            scope.clone(),
-            concurrency,
-            stopped(stopping.clone()),
-        ));
-        tasks.spawn(backups::run(
-            context.clone(),
-            scope.clone(),
-            concurrency,
-            stopped(stopping.clone()).shared(),
-        ));
-        tasks.spawn(keysets::run(
-            context.clone(),
-            scope.clone(),
-            concurrency,
-            stopped(stopping.clone()),
-        ));
-        tasks.spawn(access::run(
-            context.clone(),
-            scope.clone(),
-            concurrency,
-            stopped(stopping.clone()).shared(),
-        ));
-        let (roles, pods) = (context.roles.clone(), context.api(scope.as_deref()));
-        let stopping = stopping.clone();
-        tasks.spawn(async move {
-            tokio::select! {
-                () = roles.run(pods) => {}
-                () = stopped(stopping) => {}
-            }
-        });
+    for scope in scopes {
+        tasks.spawn(scope.run(options.concurrency, stopping.clone()));
     }
     let mut lease_holder = leadership.clone();
     let outcome = tokio::select! {

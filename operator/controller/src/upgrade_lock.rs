@@ -57,6 +57,13 @@ impl UpgradeLock {
         holder.get_or_insert_with(|| cluster.clone()) == cluster
     }
 
+    /// Releases the lock, if a cluster of this namespace holds it.
+    pub fn release_namespace(&self, namespace: &str) {
+        self.0
+            .lock()
+            .take_if(|holder| holder.namespace == namespace);
+    }
+
     /// Releases the lock, if this cluster holds it.
     pub fn release(&self, cluster: &ObjectName) {
         self.0.lock().take_if(|holder| holder == cluster);

@@ -6,7 +6,9 @@
 use std::fmt::Debug;
 
 use futures::Stream;
-use kube::core::DeserializeGuard;
+use k8s_openapi::NamespaceResourceScope;
+use kube::api::ListParams;
+use kube::core::{DeserializeGuard, ObjectList, ObjectMeta, PartialObjectMeta};
 use kube::runtime::reflector::{self, reflector};
 use kube::runtime::watcher::{self, Event};
 use kube::runtime::{Controller, WatchStreamExt};
@@ -39,6 +41,7 @@ impl CachedResource for MainstayCluster {
         self.spec = MainstayClusterSpec {
             tls: std::mem::take(&mut self.spec.tls),
             auth: self.spec.auth.take(),
+            deletion_protection: self.spec.deletion_protection,
             ..MainstayClusterSpec::default()
         };
     }
@@ -48,7 +51,7 @@ impl CachedResource for MainstayBackup {
     fn drop_unused(&mut self) {
         self.metadata.finalizers = None;
         self.status = None;
-        self.spec.destination = Destination::default();
+        keep_only_volume(&mut self.spec.destination);
     }
 }
 
@@ -56,7 +59,7 @@ impl CachedResource for MainstayBackupSchedule {
     fn drop_unused(&mut self) {
         self.metadata.finalizers = None;
         self.status = None;
-        self.spec.destination = Destination::default();
+        keep_only_volume(&mut self.spec.destination);
     }
 }
 
@@ -87,6 +90,14 @@ impl CachedResource for MainstayKeySet {
     }
 }
 
+/// The claim of a backup must stay in the cache, because the operator protects it.
+fn keep_only_volume(destination: &mut Destination) {
+    *destination = Destination {
+        volume: destination.volume.take(),
+        ..Destination::default()
+    };
+}
+
 /// The settings for a watch of complete objects.
 pub fn object_config() -> watcher::Config {
     watcher::Config::default().page_size(PAGE)
@@ -105,15 +116,56 @@ pub fn cached<K: CachedResource>(
 }
 
 fn drop_unused<K: CachedResource>(resource: &mut DeserializeGuard<K>) {
-    let meta = resource.meta_mut();
+    drop_unused_metadata(resource.meta_mut());
+    if let Ok(resource) = &mut resource.0 {
+        resource.drop_unused();
+    }
+}
+
+pub fn drop_unused_metadata(meta: &mut ObjectMeta) {
     meta.managed_fields = None;
     // `kubectl apply` stores a copy of the whole resource in an annotation.
     meta.annotations = None;
     meta.labels = None;
     meta.owner_references = None;
-    if let Ok(resource) = &mut resource.0 {
-        resource.drop_unused();
+}
+
+/// Lists objects in pages, and returns the metadata of those for which `is_wanted` is true.
+pub async fn list_metadata<K: Resource + Clone + Debug>(
+    api: &Api<PartialObjectMeta<K>>,
+    label_selector: Option<String>,
+    is_wanted: impl Fn(&PartialObjectMeta<K>) -> bool,
+) -> kube::Result<Vec<PartialObjectMeta<K>>> {
+    let mut params = ListParams::default().limit(METADATA_PAGE);
+    params.label_selector = label_selector;
+    let mut found = Vec::new();
+    loop {
+        let page = api.list(&params).await?;
+        found.extend(page.items.into_iter().filter(&is_wanted));
+        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        if params.continue_token.is_none() {
+            return Ok(found);
+        }
     }
+}
+
+/// Like [`Api::list`], but leaves out the resources that cannot be read, so that they do not stop the work on the others.
+pub async fn list_readable<K: CachedResource<Scope = NamespaceResourceScope>>(
+    api: &Api<K>,
+    params: &ListParams,
+) -> kube::Result<ObjectList<K>> {
+    let (client, namespace) = (
+        api.clone().into_client(),
+        api.namespace().unwrap_or_default(),
+    );
+    let list = Api::<DeserializeGuard<K>>::namespaced(client, namespace)
+        .list(params)
+        .await?;
+    Ok(ObjectList {
+        types: list.types,
+        metadata: list.metadata,
+        items: list.items.into_iter().flat_map(|item| item.0).collect(),
+    })
 }
 
 /// A controller whose cache has only the fields that [`CachedResource::drop_unused`] keeps.

@@ -6,6 +6,7 @@
 mod advice;
 mod forward;
 mod planner;
+mod resources;
 mod rights;
 mod step;
 
@@ -22,7 +23,9 @@ use super::{Target, condition, events};
 const EVENTS_MAX: usize = 5;
 
 pub async fn run(target: &Target, name: &str) -> Result<()> {
-    let cluster = target.cluster(name).await?;
+    let found = resources::check(target, name).await;
+    let cluster = target.cluster(name).await;
+    let cluster = cluster.inspect_err(|_| print!("{}", found.problems_as_text()))?;
     let planned = planner::run(target, &cluster).await;
     let mut diagnosis = match &planned {
         Ok((observed, plan)) => diagnose_from_plan(observed, plan),
@@ -31,7 +34,8 @@ pub async fn run(target: &Target, name: &str) -> Result<()> {
     // If the user is not allowed to read events, show the error in their place, and still show the diagnosis.
     let events = events::warnings(target, name).await;
     diagnosis.events = events.unwrap_or_else(|error| vec![format!("{error:#}")]);
-    print!("{}", text(&cluster, &diagnosis));
+    diagnosis.problems.extend(found.problems.clone());
+    print!("{}{}", text(&cluster, &diagnosis), found.notes_as_text());
     Ok(())
 }
 

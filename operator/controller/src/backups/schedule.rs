@@ -164,7 +164,8 @@ async fn back_up(
 /// The backups of the schedule that are not being deleted, newest first.
 async fn list_backups(api: &Api<MainstayBackup>, name: &str) -> Result<Vec<MainstayBackup>, Error> {
     let selector = format!("{SCHEDULE}={name}");
-    let existing = api.list(&ListParams::default().labels(&selector)).await;
+    let existing =
+        crate::watches::list_readable(api, &ListParams::default().labels(&selector)).await;
     let mut existing = existing
         .map_err(Error::api("the backups cannot be read"))?
         .items;
