@@ -10,6 +10,7 @@ use mainstay_harness::command;
 use serde_json::{Value, json};
 use xtask::paths;
 
+use crate::helm::Helm;
 use crate::manifest;
 
 const OPERATOR_METRICS_FILE: &str = "operator/controller/src/metrics.rs";
@@ -54,6 +55,46 @@ pub fn check_dashboard() -> Result<()> {
     let file = tempfile::Builder::new().suffix(".yaml").tempfile()?;
     std::fs::write(file.path(), groups.to_string())?;
     promtool(&["check", "rules", "--lint=none"], file.path())
+}
+
+/// With `monitoring.clusterLabel`, the PodMonitor, the alerts and the dashboard no longer use the label `cluster`.
+pub fn check_cluster_label(helm: &Helm) -> Result<()> {
+    let objects = helm.template(&[
+        "monitoring.clusterLabel=store",
+        "monitoring.podMonitor.enabled=true",
+        "monitoring.rules.enabled=true",
+        "monitoring.dashboard.enabled=true",
+    ])?;
+    let dashboard = &manifest::only(&objects, "ConfigMap")?["data"];
+    let mut parts = vec![serde_json::from_str(manifest::text(
+        dashboard,
+        "mainstay.json",
+    )?)?];
+    for kind in ["PodMonitor", "PrometheusRule"] {
+        parts.push(manifest::only(&objects, kind)?.clone());
+    }
+    while let Some(part) = parts.pop() {
+        match part {
+            Value::Array(items) => parts.extend(items),
+            Value::Object(fields) => {
+                for (name, value) in fields {
+                    let is_query = ["expr", "query", "definition", "legendFormat", "targetLabel"]
+                        .contains(&name.as_str());
+                    let text = value.as_str().unwrap_or_default();
+                    // `$cluster` is a variable of the dashboard.
+                    let mut words = text.split(|c: char| !c.is_alphanumeric() && !"_$".contains(c));
+                    if is_query && words.any(|word| word == "cluster")
+                        || text.contains("$labels.cluster")
+                    {
+                        bail!("{text} uses the label cluster");
+                    }
+                    parts.push(value);
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 /// The queries of all panels.

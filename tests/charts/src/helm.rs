@@ -29,6 +29,8 @@ const IMAGES: &[&str] = &[
 pub struct Helm {
     program: PathBuf,
     pub chart: PathBuf,
+    /// The API server to use instead of the usual one.
+    pub api_server: Option<PathBuf>,
 }
 
 /// The name and namespace of the tested release.
@@ -40,6 +42,7 @@ impl Helm {
         Ok(Helm {
             program: paths::peer("helm")?,
             chart: paths::checkout()?.join("charts/mainstay-operator"),
+            api_server: None,
         })
     }
 

@@ -46,7 +46,8 @@ impl Kubernetes {
         })?;
         datastore.wait_until_serving(READY_WAIT)?;
         let etcd = format!("--etcd-servers=http://{}", datastore.endpoints().join(","));
-        let program = paths::peer("kube-apiserver")?;
+        let program = helm.api_server.clone();
+        let program = program.map_or_else(|| paths::peer("kube-apiserver"), Ok)?;
         let mut kubernetes = Kubernetes {
             helm: helm.clone(),
             server: ApiServer::start(&program, folder.path(), address, &[etcd])?,

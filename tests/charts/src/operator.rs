@@ -37,7 +37,7 @@ pub fn run(server: &Kubernetes) -> Result<()> {
 
 fn run_steps(server: &Kubernetes, folder: &Path) -> Result<()> {
     let port = free_port()?;
-    let mut operator = start(server, folder, port)?;
+    let mut operator = start(server, folder, port, &[])?;
     let mut check = Command::new(paths::debug_program("mainstay-operator")?);
     let url = format!("--url=http://127.0.0.1:{port}/readyz");
     command::output(check.args(["check", &url]))?;
@@ -97,11 +97,11 @@ fn check_without_cert_manager(server: &Kubernetes) -> Result<()> {
 }
 
 /// Starts the operator with the flags and the service account of the chart. The operator listens on `port`.
-fn start(server: &Kubernetes, folder: &Path, port: u16) -> Result<Background> {
+pub fn start(server: &Kubernetes, folder: &Path, port: u16, values: &[&str]) -> Result<Background> {
     let token = server.kubectl(&["create", "token", RELEASE, "-n", NAMESPACE])?;
     let kubeconfig = folder.join("kubeconfig");
     std::fs::write(&kubeconfig, server.kubeconfig_of(token.trim(), NAMESPACE))?;
-    let objects = server.helm.template(&[])?;
+    let objects = server.helm.template(values)?;
     let container = chart::container(manifest::only(&objects, "Deployment")?);
     let mut arguments = arguments(container);
     arguments.retain(|argument| !argument.starts_with("--listen="));

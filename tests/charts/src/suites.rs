@@ -12,8 +12,9 @@ use xtask::{peers, server};
 use crate::helm::Helm;
 use crate::kubernetes::Kubernetes;
 use crate::{
-    alerts, chart, flags, generated, images, install, operator, permissions, platforms, plugin,
-    samples, service_account, tenant, validation, value_sets, values, workflows,
+    alerts, chart, flags, generated, images, install, isolation, operator, permissions, platforms,
+    plugin, protection, releases, samples, service_account, tenant, validation, value_sets, values,
+    workflows,
 };
 
 /// The command-line flags that this program has in addition to the usual flags of a Rust test.
@@ -22,6 +23,9 @@ pub struct Flags {
     /// Update the generated files instead of checking them (only in the suite `lint`)
     #[arg(long)]
     write: bool,
+    /// Use the API server of another version of Kubernetes in `tests/peers`, such as 1.31
+    #[arg(long)]
+    kubernetes: Option<String>,
 }
 
 type Case = suite::Case<Helm>;
@@ -39,6 +43,19 @@ pub const SUITES: &[suite::Suite<Flags, Helm>] = &[
         cases: |_| with_server(Ipv4Addr::LOCALHOST.into(), API_SERVER),
     },
     suite::Suite {
+        name: "mistakes",
+        about: "the operator with protected volumes, missing namespaces and unreadable resources",
+        cases: |_| with_server(Ipv4Addr::LOCALHOST.into(), MISTAKES),
+    },
+    suite::Suite {
+        name: "releases",
+        about: "the samples of earlier releases after an upgrade of the CRDs and the operator",
+        cases: |_| {
+            let alone = |step| with_server(Ipv4Addr::LOCALHOST.into(), &[step]);
+            RELEASES.iter().copied().flat_map(alone).collect()
+        },
+    },
+    suite::Suite {
         name: "platforms",
         about: "an API server with only IPv6 addresses and the rules of OpenShift; `kubectl mainstay`",
         cases: |_| with_server(Ipv6Addr::LOCALHOST.into(), PLATFORMS),
@@ -46,7 +63,7 @@ pub const SUITES: &[suite::Suite<Flags, Helm>] = &[
 ];
 
 /// Builds the programs that the suites need, unless `MAINSTAY_PEERS` is set.
-pub fn prepare(_flags: Flags, suites: &[&str]) -> Result<Helm> {
+pub fn prepare(flags: Flags, suites: &[&str]) -> Result<Helm> {
     if env::var_os("MAINSTAY_PEERS").is_none() {
         if suites == ["lint"] {
             peers::ensure(&["helm", "promtool", "actionlint"])?;
@@ -56,7 +73,11 @@ pub fn prepare(_flags: Flags, suites: &[&str]) -> Result<Helm> {
             server::test_program("kubectl-mainstay")?;
         }
     }
-    Helm::locate()
+    let mut helm = Helm::locate()?;
+    if let Some(version) = &flags.kubernetes {
+        helm.api_server = Some(peers::ensure_api_server(version)?);
+    }
+    Ok(helm)
 }
 
 fn without_server(flags: &Flags) -> Vec<Case> {
@@ -86,6 +107,7 @@ fn without_server(flags: &Flags) -> Vec<Case> {
         Case::new("dockerfiles", images::check),
         Case::new("alerts", |_| alerts::check_rules()),
         Case::new("alerts-have-a-runbook", |_| alerts::check_runbook()),
+        Case::new("cluster-label", alerts::check_cluster_label),
         Case::new("dashboard", |_| alerts::check_dashboard()),
         Case::new("metrics-exist", |_| alerts::check_metrics_exist()),
         Case::new("workflows", |_| workflows::check()),
@@ -129,6 +151,24 @@ const API_SERVER: &[(&str, Step)] = &[
     ("kubectl-get-scale-explain", samples::check_kubectl_commands),
     ("operator-with-chart-permissions", operator::run),
     ("reinstall-keeps-clusters", install::reinstall),
+];
+
+/// The cases of the suite `mistakes`.
+const MISTAKES: &[(&str, Step)] = &[
+    ("chart", install::install),
+    ("labels-and-requests", isolation::check_labels_and_requests),
+    ("protected-volumes", protection::check),
+    ("missing-namespaces", isolation::check_namespaces),
+    (
+        "unreadable-resources",
+        isolation::check_unreadable_resources,
+    ),
+];
+
+/// The cases of the suite `releases`. Each has its own API server.
+const RELEASES: &[(&str, Step)] = &[
+    (xtask::release::RELEASES[0], releases::check_first),
+    (xtask::release::RELEASES[1], releases::check_second),
 ];
 
 /// The cases of the suite `platforms`.

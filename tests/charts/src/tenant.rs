@@ -24,6 +24,7 @@ const RESTRICTED: &str = "
     - MainstayCluster: {services: {client: {type: LoadBalancer}}}
     - MainstayCluster: {services: {leader: {type: NodePort}}}
     - MainstayCluster: {services: {leader: {annotations: {external-dns.alpha.kubernetes.io/hostname: orders.example.com}}}}
+    - MainstayCluster: {commonLabels: {team: other}}
 - create certificates.cert-manager.io:
     - MainstayCluster: {tls: {source: CertManager, extraSANs: [orders.example.com], certManager: {
         clientIssuer: {name: company, kind: ClusterIssuer}, peerIssuer: {name: peers, kind: ClusterIssuer}}}}
@@ -37,6 +38,9 @@ const RESTRICTED: &str = "
     - MainstayBackup: {cluster: db, destination: {azure: {account: store, container: backups, credentialsSecret: {name: theirs}}}}
     - MainstayUser: {cluster: db, password: {secret: {name: theirs, key: password}}}
     - MainstayCluster: {auth: {rootSecret: {name: theirs, key: password}}}
+    - MainstayBackup: {cluster: db, destination: {s3: {bucket: backups, credentialsSecret: theirs}}}
+    - MainstayUser: {cluster: db, password: {secretName: theirs}}
+    - MainstayCluster: {auth: {rootSecret: theirs}}
     - MainstayCluster: {image: {pullSecrets: [{name: theirs}]}}
     - MainstayCluster: {tls: {source: Secrets, secrets: {server: a, peer: b, operator: c}}}
 - get configmaps:

@@ -37,6 +37,42 @@ const RESOURCES: &str = r#"
   error: spec.storage.size
 - spec: {storage: {whenDeleted: Archive}}
   error: spec.storage.whenDeleted
+- spec: {storage: {size: '10'}}
+  error: A number without a unit means bytes
+- spec: {quota: '4'}
+  error: A number without a unit means bytes
+- spec: {resources: {requests: {cpu: lots}}}
+  error: spec.resources.requests.cpu
+- spec: {resources: {limits: {memory: true}}}
+  error: spec.resources.limits.memory
+- spec: {resources: {limits: {memory: {size: 1Gi}}}}
+  error: spec.resources.limits.memory
+- spec: {commonLabels: {app.kubernetes.io/instance: other}}
+  error: are reserved for the operator
+- spec: {tls: {source: CertManager, certManager: {clientIssuer: {name: a, kind: Isuer}, peerIssuer: {name: b}}}}
+  error: the kind of an issuer must be Issuer or ClusterIssuer
+- spec: {server: {extraArgs: [--client-cert-auth=false]}}
+  error: extraArgs must not contain a flag that the operator sets
+- spec: {storage: {class: a, storageClassName: b}}
+  error: class is the old name of storageClassName
+- spec: {auth: {rootSecret: ../other}}
+  error: spec.auth.rootSecret
+- spec: {auth: {rootSecret: {name: ../other}}}
+  error: spec.auth.rootSecret.name
+- spec: {auth: {rootSecret: {key: a}}}
+  error: spec.auth.rootSecret.name
+- spec: {auth: {rootSecret: {name: a, kye: b}}}
+  error: spec.auth.rootSecret
+- spec: {auth: {rootSecret: 7}}
+  error: spec.auth.rootSecret
+- spec: {auth: {rootSecret: [a]}}
+  error: spec.auth.rootSecret
+- kind: MainstayBackup
+  spec: {cluster: db, destination: {s3: {bucket: backups, credentialsSecret: {name: a/b}}}}
+  error: spec.destination.s3.credentialsSecret.name
+- kind: MainstayUser
+  spec: {cluster: db, password: {generate: true}}
+  error: set secret.name
 - spec: {quota: 2 GB}
   error: spec.quota
 - spec: {image: {digest: 'sha256:abc'}}
@@ -74,7 +110,7 @@ const RESOURCES: &str = r#"
 - spec: {services: {client: {type: ExternalName}}}
   error: spec.services.client.type
 - spec: {podTemplate: {labels: {mainstay.dev/role: leader}}}
-  error: labels under mainstay.dev/ and app.kubernetes.io/ are reserved for the operator
+  error: are reserved for the operator
 - spec: {podTemplate: {labels: {team: data platform}}}
   error: spec.podTemplate.labels
 - spec: {podTemplate: {annotations: {mainstay.dev/refresh: '1'}}}
@@ -84,7 +120,7 @@ const RESOURCES: &str = r#"
 - spec: {podTemplate: {env: [{name: A}, {name: A}]}}
   error: duplicate entries
 - spec: {storage: {labels: {app.kubernetes.io/name: x}}}
-  error: labels under mainstay.dev/ and app.kubernetes.io/ are reserved for the operator
+  error: are reserved for the operator
 - spec: {services: {client: {loadBalancerClass: example.com/lb}}}
   error: loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer
 - spec: {services: {client: {type: LoadBalancer, loadBalancerSourceRanges: [everybody]}}}
@@ -143,6 +179,16 @@ const RESOURCES: &str = r#"
   error: spec.restoreDrill.schedule
 "#;
 
+/// The API server must accept clusters with these specs.
+const VALID: &str = "
+- {resources: {requests: {cpu: 0.5, memory: 1.5Gi}, limits: {cpu: 2, memory: 2e9}}}
+- {podTemplate: {labels: {app.kubernetes.io/part-of: shop}}, storage: {labels: {app.kubernetes.io/component: store}}}
+- {server: {extraArgs: [--client-threads=2, --initial-election-tick-advance=false]}}
+- {tls: {source: CertManager, certManager: {peerIssuer: {name: peers},
+    clientIssuer: {name: clients, kind: AWSPCAClusterIssuer, group: awspca.cert-manager.io}}}}
+- {storage: {size: '10737418240'}}
+";
+
 /// The API server must reject these changes.
 const CHANGES: &str = r#"
 - spec: {storage: {size: 8Gi}}
@@ -191,6 +237,9 @@ pub fn check_creations(server: &Kubernetes) -> Result<()> {
     };
     for row in serde_yaml::from_str::<Vec<InvalidCase>>(RESOURCES)? {
         expect_rejected(row.resource("bad"), &row.error)?;
+    }
+    for spec in serde_yaml::from_str::<Vec<Value>>(VALID)? {
+        server.validate(SAMPLES, &[cluster("good", spec)])?;
     }
     for name in ["a".repeat(41), "1db".to_owned(), "a.b".to_owned()] {
         expect_rejected(cluster(&name, json!({})), "becomes part of DNS names")?;

@@ -30,6 +30,8 @@ const ROWS: &str = r#"
 - values: ['watchNamespaces={team-a}', rbac.clusterWideReads=false, rbac.aggregate=false,
     rbac.checkReferences=false, protectClusters=false, crds.install=false]
   text: '--namespace=team-a'
+- values: [monitoring.podMonitor.enabled=true, monitoring.clusterLabel=mainstay_cluster]
+  text: '"targetLabel":"mainstay_cluster"'
 - values: [replicas=2]
   text: '"replicas":2'
 - values: [concurrency=9]

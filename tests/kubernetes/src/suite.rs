@@ -36,6 +36,7 @@ pub fn run(options: &Options) -> Result<bool> {
         if has_mainstay_image {
             tally.case("mainstay-image", || server::check_server(&node.kubectl));
         }
+        tally.case("lists-use-range-stream", || check_range_stream(node));
         tally.case("node-is-locked", || check_node_is_locked(&options));
         tally.case("no-program-has-exited", || node.check());
         if let Err(error) = machine::print_memory() {
@@ -82,6 +83,23 @@ fn check_bridge_change(node: &Node) -> Result<()> {
     let result = request();
     network::set_test_port(pid, false)?;
     result.and_then(|()| request())
+}
+
+/// Since Kubernetes 1.37, the API server lists objects with the RPC `RangeStream`. If the datastore does not know this RPC, the
+/// API server silently uses `Range`, so only its metrics show the difference.
+fn check_range_stream(node: &Node) -> Result<()> {
+    let metrics = node.kubectl.output("get --raw /metrics")?;
+    let has_row = |name: &str, label: &str| {
+        let mut rows = metrics.lines();
+        rows.any(|row| row.starts_with(name) && row.contains(label) && !row.ends_with(" 0"))
+    };
+    let is_enabled = has_row("kubernetes_feature_enabled{", "\"EtcdRangeStream\"");
+    let is_used = has_row("etcd_requests_total{", "\"listStream\"");
+    let has_failed = has_row("etcd_request_errors_total{", "\"listStream\"");
+    if is_enabled != is_used || has_failed {
+        bail!("RangeStream is enabled: {is_enabled}, is used: {is_used}, has failed: {has_failed}");
+    }
+    Ok(())
 }
 
 /// After a program of the node has exited, [`Node::check`] returns an error with the name of this program.

@@ -123,6 +123,8 @@ fn kubelet_config(node: &NodeConfig) -> Value {
         // Pods do not inherit the DNS search domains of this machine.
         "resolvConf": "",
         "failSwapOn": false,
+        // Since Kubernetes 1.35, the kubelet by default refuses a machine with version 1 of control groups.
+        "failCgroupV1": false,
         "healthzPort": 0,
         "podLogsDir": folder.join("pods"),
         "volumePluginDir": folder.join("kubelet/plugins-volume"),

@@ -45,6 +45,9 @@ pub enum Task {
     Load { image: String },
     /// Test the node; `test operator` tests the operator on the node
     Test {
+        /// Another version of Kubernetes in `tests/peers`, such as 1.37; must come before the other arguments
+        #[arg(long)]
+        kubernetes: Option<String>,
         /// The flags of `mainstay-kubernetes node`; or the word `operator` and the flags of `mainstay-kubernetes operator`
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
@@ -58,10 +61,10 @@ pub fn run(task: &Task) -> Result<()> {
         std::process::exit(2);
     }
     match task {
-        Task::Up { flags } => start_node("up", flags, &[]),
+        Task::Up { flags } => start_node("up", None, flags, &[]),
         Task::Down => tasks::run_command(&mut program("down")?),
         Task::Load { image } => load(image),
-        Task::Test { flags } => test(flags),
+        Task::Test { kubernetes, flags } => test(kubernetes.as_deref(), flags),
     }
 }
 
@@ -75,19 +78,24 @@ fn load(image: &str) -> Result<()> {
 }
 
 /// Tests a new node, or the operator on it if the first flag is `operator`.
-fn test(flags: &[String]) -> Result<()> {
+fn test(kubernetes: Option<&str>, flags: &[String]) -> Result<()> {
     match flags {
         [first, flags @ ..] if first == "operator" => {
             server::test_program("kubectl-mainstay")?;
-            start_node("operator", flags, &[])
+            start_node("operator", kubernetes, flags, &[])
         }
-        flags => start_node("node", flags, &["mainstay"]),
+        flags => start_node("node", kubernetes, flags, &["mainstay"]),
     }
 }
 
 /// Runs a command of `mainstay-kubernetes` that starts a node. Builds the peers, the server and the named images first.
 /// If `images` is empty, builds all images.
-fn start_node(command: &str, flags: &[String], images: &[&str]) -> Result<()> {
+fn start_node(
+    command: &str,
+    kubernetes: Option<&str>,
+    flags: &[String],
+    images: &[&str],
+) -> Result<()> {
     setup::install_missing(TOOLS.iter().collect())?;
     let archives = image::ensure(images)?;
     // `--flag value` and `--flag=value` are the same.
@@ -110,7 +118,11 @@ fn start_node(command: &str, flags: &[String], images: &[&str]) -> Result<()> {
     }
     let mut program = program(command)?;
     program.args(flags).args(archives);
-    program.env("MAINSTAY_PEERS", peers::ensure(&peer_names)?);
+    let peers = match kubernetes {
+        Some(version) => peers::ensure_with_kubernetes(version, &peer_names)?,
+        None => peers::ensure(&peer_names)?,
+    };
+    program.env("MAINSTAY_PEERS", peers);
     tasks::run_command(program.env("MAINSTAY_BIN", server::dev_build()?))
 }
 

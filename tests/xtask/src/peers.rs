@@ -11,8 +11,8 @@ use anyhow::{Context, Result};
 use crate::cache::{self, replace_link};
 use crate::{paths, setup, tasks};
 
-/// The version of Kubernetes that `tests/peers/kubernetes/go.mod` pins.
-const KUBERNETES: &str = "v1.34.4";
+/// The usual Kubernetes. The modules `kubernetes-<version>` pin the oldest and the newest supported version.
+const KUBERNETES: &str = "kubernetes";
 
 /// A Go module below `tests/peers`.
 struct Module {
@@ -32,7 +32,7 @@ const MODULES: &[Module] = &[
         ],
     },
     Module {
-        name: "kubernetes",
+        name: KUBERNETES,
         programs: &[
             ("kube-apiserver", "k8s.io/kubernetes/cmd/kube-apiserver"),
             ("kubectl", "k8s.io/kubernetes/cmd/kubectl"),
@@ -153,6 +153,49 @@ pub fn ensure(names: &[&str]) -> Result<PathBuf> {
     Ok(folder)
 }
 
+/// Like [`ensure`], with the programs of another version of Kubernetes, such as `1.37`. `current` keeps the usual version.
+pub fn ensure_with_kubernetes(version: &str, names: &[&str]) -> Result<PathBuf> {
+    let is_replaced = |name: &&str| kubernetes_package(name).is_some();
+    let (replaced, others): (Vec<&str>, Vec<&str>) = names.iter().copied().partition(is_replaced);
+    let mut folder = PathBuf::new();
+    for name in replaced {
+        folder = build_kubernetes(version, name)?;
+    }
+    // `ensure` would build everything for an empty list.
+    for name in others {
+        replace_link(&folder.join(name), &ensure(&[name])?.join(name))?;
+    }
+    Ok(folder)
+}
+
+/// Returns the API server of another version of Kubernetes, and builds it if necessary.
+pub fn ensure_api_server(version: &str) -> Result<PathBuf> {
+    Ok(build_kubernetes(version, "kube-apiserver")?.join("kube-apiserver"))
+}
+
+fn kubernetes_package(program: &str) -> Option<&'static str> {
+    let module = MODULES.iter().find(|module| module.name == KUBERNETES)?;
+    let (_, package) = module.programs.iter().find(|(name, _)| *name == program)?;
+    Some(package)
+}
+
+/// Builds a program of the module `kubernetes-<version>` unless it is built already, and returns its folder.
+fn build_kubernetes(version: &str, name: &str) -> Result<PathBuf> {
+    let (sources, module) = (
+        paths::checkout()?.join("tests/peers"),
+        format!("{KUBERNETES}-{version}"),
+    );
+    let hash = hash_of(&sources, &[&module])
+        .with_context(|| format!("tests/peers has no Kubernetes {version}"))?;
+    let folder = paths::cache()?.join(format!("peers/{module}-{hash}"));
+    if !folder.join(name).exists() {
+        let package =
+            kubernetes_package(name).with_context(|| format!("Kubernetes has no {name}"))?;
+        build(name, package, &sources.join(module), &folder)?;
+    }
+    Ok(folder)
+}
+
 /// Hashes the files `go.mod`, `go.sum` and `main.go` (if it exists) of the named modules.
 fn hash_of(sources: &Path, names: &[&str]) -> Result<String> {
     let mut bytes = Vec::new();
@@ -187,7 +230,7 @@ fn build(name: &str, package: &str, module: &Path, folder: &Path) -> Result<()> 
             "build",
             "-trimpath",
             "-ldflags",
-            &linker_flags(package),
+            &linker_flags(package, module)?,
         ])
         // Without this tag, promtool includes the clients of all cloud providers. Other programs ignore the tag.
         .args(["-tags", "remove_all_sd", "-o"])
@@ -203,19 +246,25 @@ fn build(name: &str, package: &str, module: &Path, folder: &Path) -> Result<()> 
 }
 
 /// The flags for Go's linker. They set the version of Kubernetes programs, which would otherwise report v0.0.0.
-fn linker_flags(package: &str) -> String {
+fn linker_flags(package: &str, module: &Path) -> Result<String> {
     let mut flags = String::from("-s -w");
     if package.starts_with("k8s.io/kubernetes/") {
-        let numbers: Vec<&str> = KUBERNETES.trim_start_matches('v').split('.').collect();
+        let pins = fs::read_to_string(module.join("go.mod"))?;
+        let version = pins
+            .split_whitespace()
+            .skip_while(|word| *word != "k8s.io/kubernetes")
+            .nth(1);
+        let version = version.context("go.mod pins no version of Kubernetes")?;
+        let numbers: Vec<&str> = version.trim_start_matches('v').split('.').collect();
         for (name, value) in [
-            ("gitVersion", KUBERNETES),
+            ("gitVersion", version),
             ("gitMajor", numbers[0]),
             ("gitMinor", numbers[1]),
         ] {
             flags.push_str(&format!(" -X k8s.io/component-base/version.{name}={value}"));
         }
     }
-    flags
+    Ok(flags)
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ mod many_clusters;
 mod members;
 mod misconfigurations;
 mod platforms;
+mod protection;
 mod quorum;
 mod refused_template;
 mod reinstall;
@@ -192,5 +193,9 @@ const CASES_ON_SEPARATE_CLUSTERS: &[(&str, Case<Kubectl>)] = &[
     ("a refused template", refused_template::hibernate),
     ("an old name is used again", role_labels::check_new_cluster),
     ("volumes are retained", deletion::retain_volume),
+    (
+        "the namespace of a protected cluster is deleted and no volume is lost",
+        protection::delete_namespace,
+    ),
     ("fifty clusters", many_clusters::run),
 ];

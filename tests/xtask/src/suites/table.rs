@@ -42,6 +42,7 @@ pub const SUITES: &[Suite] = &[
     parallel("charts", 20, "mainstay-charts lint && mainstay-charts api-server")
         .long("mainstay-charts lint && mainstay-charts api-server && mainstay-charts platforms")
         .with_peers(peers::CHARTS),
+    parallel("resources", 15, "mainstay-charts mistakes && mainstay-charts releases").with_peers(peers::CHARTS),
     // The first run of the next two also builds the previous release.
     parallel("upgrade", 25, "mainstay-chaos upgrade"),
     parallel("manual", 25, "mainstay-wire manual"),
@@ -94,6 +95,15 @@ pub const SUITES: &[Suite] = &[
     exclusive("abuse", 10, "mainstay-chaos abuse").tier(All),
     exclusive("snapshot", 8, "mainstay-chaos snapshot --megabytes 32").long("mainstay-chaos snapshot"),
     exclusive("node", 10, "cargo xtask kube test && cargo xtask kube test --datastore mainstay")
+        .on_node()
+        .tier(All),
+    // The first run of the next two also builds their version of Kubernetes.
+    exclusive("oldest-kubernetes", 40, "mainstay-charts api-server --kubernetes 1.31 && \
+        mainstay-charts mistakes --kubernetes 1.31")
+        .with_peers(peers::CHARTS)
+        .tier(All),
+    exclusive("newest-kubernetes", 60, "cargo xtask kube test --kubernetes 1.37 --datastore mainstay && \
+        cargo xtask kube test --kubernetes 1.37 operator --core --datastore mainstay")
         .on_node()
         .tier(All),
     // `--platform arm64` is left out, because it needs a second build of RocksDB and the server.

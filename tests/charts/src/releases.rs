@@ -1,0 +1,224 @@
+//! Installs the chart of an earlier release and stores its samples. Then upgrades the chart with its CRDs, and starts this operator.
+//! The resources must keep their meaning, and people must be able to change and delete them.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use xtask::release::{self, RELEASES};
+
+use crate::helm::{NAMESPACE, RELEASE};
+use crate::install::create_restricted_namespace;
+use crate::kubernetes::Kubernetes;
+use crate::manifest;
+use crate::programs::expect_error;
+use crate::running::{Operator, condition, is_observed};
+use crate::samples::{self, SAMPLES, resource};
+
+/// Resources in addition to the samples: `kind/name`, the spec in the spelling of each release, and a change that stays forbidden.
+const RESOURCES: &str = "
+MainstayCluster/classed:
+  - {storage: {class: fast}, auth: {rootSecret: orders-root}}
+  - {storage: {storageClassName: fast}, auth: {rootSecret: {name: orders-root}}}
+  - {storage: {class: slow, storageClassName: null}}
+MainstayCluster/restored:
+  - {bootstrap: {restoreFrom: {from: {path: a.db, at: {s3: {bucket: old, credentialsSecret: db-bucket}}}}}}
+  - {bootstrap: {restoreFrom: {from: {path: a.db, at: {s3: {bucket: old, credentialsSecret: {name: db-bucket}}}}}}}
+  - {bootstrap: {restoreFrom: {from: {at: {s3: {bucket: other}}}}}}
+MainstayBackup/bucket:
+  - {cluster: classed, destination: {s3: {bucket: old, credentialsSecret: db-bucket}}}
+  - {cluster: classed, destination: {s3: {bucket: old, credentialsSecret: {name: db-bucket}}}}
+  - {destination: {s3: {prefix: other}}}
+MainstayBackupSchedule/resting:
+  - {cluster: classed, schedule: '* * * * *', suspended: true, destination: {s3: {bucket: old, credentialsSecret: db-bucket}}}
+  - {cluster: classed, schedule: '* * * * *', suspend: true, destination: {s3: {bucket: old, credentialsSecret: {name: db-bucket}}}}
+  - {destination: {s3: {credentialsSecret: ../other}}}
+MainstayUser/named:
+  - {cluster: classed, password: {secretName: a}, certificate: {secretName: b}}
+  - {cluster: classed, password: {secret: {name: a}}, certificate: {secretName: b}}
+  - {password: {secretName: b, secret: null}}
+MainstayKeySet/resting:
+  - {cluster: classed, prefix: a/, suspended: true, unlisted: Delete, keys: [{key: a, value: b}]}
+  - {cluster: classed, prefix: a/, suspend: true, prune: true, keys: [{key: a, value: b}]}
+  - {keys: null}
+";
+
+type Resources = BTreeMap<String, [Value; 3]>;
+
+pub fn check_first(server: &Kubernetes) -> Result<()> {
+    check(server, 0)
+}
+
+pub fn check_second(server: &Kubernetes) -> Result<()> {
+    check(server, 1)
+}
+
+fn check(server: &Kubernetes, release: usize) -> Result<()> {
+    let resources: Resources = serde_yaml::from_str(RESOURCES)?;
+    let folder = tempfile::tempdir()?;
+    let source = folder.path().join("source");
+    release::extract(RELEASES[release], &["charts", "deploy/samples"], &source)?;
+    create_restricted_namespace(server, NAMESPACE)?;
+    samples::create_namespace(server)?;
+    let helm = |verb, chart: &Path| {
+        server.run_helm(&[verb, RELEASE, &chart.display().to_string(), "-n", NAMESPACE])
+    };
+    helm("install", &source.join("charts/mainstay-operator"))?;
+    samples::wait_crds(server)?;
+    let manifests = [read_samples(&source)?, spelled(&resources, release)].concat();
+    server.apply(SAMPLES, &manifests)?;
+    if release == 0 {
+        store_what_is_refused_now(server)?;
+    }
+    helm("upgrade", &server.helm.chart)?;
+    Operator::during(server, &[], |operator| {
+        let probe = [samples::cluster("new", json!({"commonLabels": {"a": "b"}}))];
+        operator.wait("the API server uses the new CRDs", || {
+            server.validate(SAMPLES, &probe).is_ok()
+        })?;
+        check_meaning(server, operator)?;
+        if release == 0 {
+            check_notes(operator)?;
+        }
+        // The old manifests are accepted for existing resources and for new ones.
+        server.apply(SAMPLES, &manifests)?;
+        server.validate("default", &manifests)?;
+        server.patch_status(SAMPLES, "msc/classed", &json!({"clusterID": "1"}))?;
+        check_forbidden_changes(server, &resources)?;
+        server.apply(SAMPLES, &spelled(&resources, 1))?;
+        check_forbidden_changes(server, &resources)?;
+        check_meaning(server, operator)?;
+        server.apply(SAMPLES, &spelled(&resources, release))?;
+        delete_all(server, operator)
+    })
+}
+
+/// The resources, Secrets and ConfigMaps of all samples. Of two objects with the same name, one is left out.
+fn read_samples(source: &Path) -> Result<Vec<Value>> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(source.join("deploy/samples"))? {
+        files.push(entry?.path());
+    }
+    files.sort();
+    let mut objects = BTreeMap::new();
+    for file in files {
+        for object in manifest::objects(&std::fs::read_to_string(file)?)? {
+            let kind = manifest::kind(&object);
+            if kind.starts_with("Mainstay") || ["Secret", "ConfigMap"].contains(&kind) {
+                objects.insert(manifest::id(&object), object);
+            }
+        }
+    }
+    Ok(objects.into_values().collect())
+}
+
+fn spelled(resources: &Resources, release: usize) -> Vec<Value> {
+    let build = |(id, specs): (&String, &[Value; 3])| {
+        let (kind, name) = id.split_once('/')?;
+        Some(resource(kind, name, specs[release].clone()))
+    };
+    resources.iter().filter_map(build).collect()
+}
+
+/// The first release had no limits for names, and allowed a quota above the size of the volumes.
+fn store_what_is_refused_now(server: &Kubernetes) -> Result<()> {
+    let user = json!({"cluster": "classed", "password": {"secretName": "a"}});
+    let resources = [
+        resource("MainstayUser", &"u".repeat(70), user),
+        resource(
+            "MainstayRole",
+            &"r".repeat(140),
+            json!({"cluster": "classed"}),
+        ),
+        samples::cluster("large-quota", json!({"quota": "16Gi"})),
+    ];
+    server.apply(SAMPLES, &resources)
+}
+
+fn check_meaning(server: &Kubernetes, operator: &mut Operator<'_>) -> Result<()> {
+    let has_conditions = |object: &Value| object["status"]["conditions"].is_array();
+    operator.wait_object((SAMPLES, "mainstay"), "all have a status", |list| {
+        list["items"]
+            .as_array()
+            .is_some_and(|all| all.len() > 12 && all.iter().all(has_conditions))
+    })?;
+    operator.wait_metric("resource_unreadable{", false)?;
+    let set = operator.wait_object((SAMPLES, "statefulset/classed"), "exists", |_| true)?;
+    let claim = &set["spec"]["volumeClaimTemplates"][0]["spec"];
+    ensure!(
+        claim["storageClassName"] == "fast",
+        "the claims have {claim}"
+    );
+    let set = operator.wait_object((SAMPLES, "statefulset/restored"), "exists", |_| true)?;
+    let volumes = set["spec"]["template"]["spec"]["volumes"].to_string();
+    ensure!(volumes.contains("db-bucket"), "the pods have {volumes}");
+    for name in ["mbs/resting", "mks/resting"] {
+        let is_suspended = |object: &Value| {
+            is_observed(object) && condition(object, "Ready")["reason"] == "Suspended"
+        };
+        operator.wait_object((SAMPLES, name), "is suspended", is_suspended)?;
+    }
+    let cluster = server.get(SAMPLES, "msc/classed")?;
+    let [old, new] =
+        ["Progressing", "Reconciling"].map(|kind| &condition(&cluster, kind)["status"]);
+    ensure!(
+        old.is_string() && old == new,
+        "Progressing is {old}, Reconciling is {new}"
+    );
+    Ok(())
+}
+
+fn check_notes(operator: &mut Operator<'_>) -> Result<()> {
+    let output = operator.doctor(SAMPLES, "classed")?;
+    for field in [
+        "storage.storageClassName",
+        "auth.rootSecret",
+        "destination.s3.credentialsSecret",
+        "suspend",
+        "password.secret",
+        "prune",
+    ] {
+        let note = format!(" spec.{field}: ");
+        ensure!(output.contains(&note), "doctor does not name{note}{output}");
+        let has_note = |events: &Value| events.to_string().contains(&note);
+        operator.wait_object((SAMPLES, "events"), &format!("name{note}"), has_note)?;
+    }
+    operator
+        .wait_object((SAMPLES, "statefulset/large-quota"), "exists", |_| true)
+        .map(drop)
+}
+
+fn check_forbidden_changes(server: &Kubernetes, resources: &Resources) -> Result<()> {
+    for (name, [_, _, change]) in resources {
+        let result = server.patch(SAMPLES, name, &json!({"spec": change}), &[]);
+        expect_error(result, &["is invalid"]).with_context(|| name.clone())?;
+    }
+    Ok(())
+}
+
+fn delete_all(server: &Kubernetes, operator: &mut Operator<'_>) -> Result<()> {
+    let clusters = server.kubectl(&["get", "msc", "-n", SAMPLES, "-o", "name"])?;
+    let change = json!({"spec": {"deletionProtection": false, "replicas": 1}});
+    for name in clusters.lines() {
+        server.patch(SAMPLES, name, &change, &[])?;
+    }
+    server.kubectl(&["delete", "mainstay", "--all", "-n", SAMPLES, "--wait=false"])?;
+    let mut left = String::new();
+    let result = operator.wait("all resources are deleted", || {
+        // The operator would wait for the controller of StatefulSets, which does not run here.
+        let sets = server.kubectl(&[
+            "delete",
+            "statefulsets",
+            "--all",
+            "-n",
+            SAMPLES,
+            "--wait=false",
+        ]);
+        let names =
+            sets.and_then(|_| server.kubectl(&["get", "mainstay", "-n", SAMPLES, "-o", "name"]));
+        left = names.unwrap_or_else(|error| error.to_string());
+        left.is_empty()
+    });
+    result.context(left)
+}
