@@ -13,7 +13,7 @@ fn first_release() -> Value {
         "uid": "u", "bootstrap": {"replicas": 1, "at": at, "restore": "{}"}, "clusterID": "c1", "target": 1,
         "members": {"0": member}, "lives": {"0": 2}, "hibernated": true,
         "recovery": {"phase": "Fencing", "since": at, "survivor": 0}, "recoveries": 1,
-        "rotation": {"Client": {"phase": "Trusting", "since": at, "from": "f"}}, "version": "0.1.0", "replacements": [at],
+        "rotation": {"client": {"phase": "Trusting", "since": at, "from": "f"}}, "version": "0.1.0", "replacements": [at],
         "freed": {"at": at, "revision": 7}, "obeyed": {"rootSecret": "1"},
     })
 }

@@ -12,7 +12,10 @@ fn schema(kind: &str) -> Value {
     let found = definitions
         .into_iter()
         .find(|definition| definition["spec"]["names"]["kind"] == kind);
-    found.unwrap()["spec"]["versions"][0]["schema"]["openAPIV3Schema"].take()
+    let text = found.unwrap()["spec"]["versions"][0]["schema"]["openAPIV3Schema"].to_string();
+    // With `optionalOldSelf`, the API server makes `oldSelf` an optional value. In this validator it is the object or null.
+    let text = text.replace("oldSelf.hasValue()", "oldSelf != null");
+    serde_json::from_str(&text.replace("oldSelf.value()", "oldSelf")).unwrap()
 }
 
 fn resource(kind: &str, name: &str, spec: Value) -> Value {
