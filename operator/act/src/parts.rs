@@ -91,6 +91,7 @@ pub fn workload_state(
             .filter(|record| record.old_data.is_some() && record.restoring().is_some())
             .and_then(|record| Some(record.members.get(&0)?.incarnation)),
         restore,
+        default_requests: crate::render::resources::are_defaults_wanted(live),
         strict_cas: strict_cas::is_wanted(info, live),
     }
 }

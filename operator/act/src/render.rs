@@ -10,6 +10,7 @@ pub mod destination;
 pub(crate) mod meta;
 pub mod pod;
 mod replacement;
+pub mod resources;
 pub mod security;
 pub mod services;
 pub mod strict_cas;

@@ -94,6 +94,7 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
     if held_lock && !is_operator_upgrade(&observation.observed) {
         context.upgrade_lock.resume(object_name);
     }
+    crate::marks::protection::release_unused(context, &cluster, &observation.observed).await;
     let lock_holder = context.upgrade_lock.blocked_by(object_name);
     observation.observed.other_rollout =
         lock_holder.map(|holder| format!("{}/{}", holder.namespace, holder.name));

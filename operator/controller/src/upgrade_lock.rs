@@ -101,6 +101,13 @@ impl UpgradeLock {
         }
     }
 
+    /// Releases the lock, if a cluster of this namespace holds it.
+    pub fn release_namespace(&self, namespace: &str) {
+        self.0
+            .lock()
+            .take_if(|holder| holder.namespace == namespace);
+    }
+
     /// Releases the lock, if this cluster holds it.
     pub fn release(&self, cluster: &ObjectName) {
         self.0.lock().retain(|(holder, _)| holder != cluster);

@@ -38,6 +38,8 @@ pub struct WorkloadState {
     pub replacement: Option<u64>,
     /// See [`super::strict_cas`].
     pub strict_cas: bool,
+    /// See [`super::resources`].
+    pub default_requests: bool,
 }
 
 pub fn render(info: &ClusterInfo<'_>, state: &WorkloadState) -> StatefulSet {

@@ -84,7 +84,7 @@ impl<'a> World<'a> {
         let world = World {
             server,
             namespace,
-            operator: operator::start(server, folder.path(), port)?,
+            operator: operator::start(server, folder.path(), port, &[])?,
             port,
             folder,
         };
