@@ -249,6 +249,33 @@ tests:
               summary: The schedule n/late has had no verified backup since one was due 3h 0m 0s ago.
               runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaybackupold
 
+  - name: an archive that stops or has a gap causes an alert
+    interval: 1m
+    input_series:
+      - series: mainstay_operator_archive_last_timestamp_seconds{job="mainstay-operator", namespace="n", name="good"}
+        values: 0+60x90
+      - series: mainstay_operator_archive_last_timestamp_seconds{job="mainstay-operator", namespace="n", name="stopped"}
+        values: 60x90
+      - series: mainstay_operator_archive_gap_timestamp_seconds{job="mainstay-operator", namespace="n", name="good"}
+        values: 60x90
+    alert_rule_test:
+      - alertname: MainstayArchiveBehind
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: stopped}
+            exp_annotations:
+              summary: Recent writes are missing in the archive of the schedule n/stopped.
+              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivebehind
+      - alertname: MainstayArchiveGap
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: good}
+            exp_annotations:
+              summary: The archive of the schedule n/good has a gap.
+              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivegap
+      - alertname: MainstayArchiveGap
+        eval_time: 70m
+
   - name: a backup that stays stuck causes an alert, one that waits for a moment does not
     interval: 1m
     input_series:

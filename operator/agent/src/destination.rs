@@ -2,13 +2,16 @@
 
 use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
+use mainstay_archive::{Archive, Key};
 use mainstay_operator_api::backup::Destination as DestinationSpec;
 use object_store::ObjectStoreExt;
+use object_store::prefix::PrefixStore;
 use tokio::fs::{self, File};
 use tokio::io::{AsyncWriteExt, BufReader};
 
@@ -39,6 +42,19 @@ impl Destination {
             .context("--destination has neither a volume nor a bucket")?;
         let path = folder.path.unwrap_or_default();
         Ok(Destination::Folder(path_within(volume, &path)?))
+    }
+
+    /// The archive in the folder `name`.
+    pub fn archive(&self, name: &str, create: bool, key: Option<Key>) -> Result<Archive> {
+        match self {
+            Destination::Folder(root) => {
+                Archive::in_directory(&path_within(root, name)?, create, key)
+            }
+            Destination::Bucket(bucket) => {
+                let store = PrefixStore::new(bucket.store.clone(), bucket.key(name)?);
+                Ok(Archive::new(Arc::new(store), key))
+            }
+        }
     }
 
     /// Stores a file under a name. In a volume the file gets this name only when it is complete, so a crash never leaves

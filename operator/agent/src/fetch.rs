@@ -8,14 +8,21 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
+use mainstay_archive::Restore;
 use serde_json::Value;
 
-use super::{SnapshotLocation, read, remove, report_failure};
+use super::archive::Location;
+use super::{read, remove, report_failure};
 
 #[derive(Debug, Args)]
 pub struct Arguments {
     #[command(flatten)]
-    location: SnapshotLocation,
+    location: Location,
+    /// The name is the folder of an archive. The snapshot is made from it.
+    #[arg(long)]
+    archive: bool,
+    #[command(flatten)]
+    restore: Restore,
     /// File for the snapshot.
     #[arg(long)]
     to: PathBuf,
@@ -45,8 +52,14 @@ async fn fetch_if_needed(arguments: &Arguments) -> Result<()> {
         tracing::info!("no snapshot is needed");
         return Ok(());
     }
-    let destination = arguments.location.open()?;
-    let copied = read::read_back(&destination, &arguments.location.name, &part).await;
+    if arguments.archive {
+        let archive = arguments.location.open(false)?;
+        let restored = arguments.restore.write(&archive, &arguments.to).await?;
+        tracing::info!(?restored, "made the snapshot from the archive");
+        return Ok(());
+    }
+    let place = &arguments.location.place;
+    let copied = read::read_back(&place.open()?, &place.name, &part).await;
     if copied.is_err() {
         remove(&part)?;
     }
@@ -58,7 +71,7 @@ async fn fetch_if_needed(arguments: &Arguments) -> Result<()> {
         .context("the file has no parent directory")?;
     std::fs::File::open(folder)?.sync_all()?;
     tracing::info!(
-        name = arguments.location.name,
+        name = place.name,
         bytes = snapshot.bytes,
         "copied the snapshot"
     );
@@ -100,7 +113,12 @@ mod tests {
 
         async fn fetch(&self) -> Result<()> {
             run(&Arguments {
-                location: SnapshotLocation::in_volume(self.0.path()),
+                location: Location {
+                    place: crate::SnapshotLocation::in_volume(self.0.path()),
+                    encryption_key_file: None,
+                },
+                archive: false,
+                restore: Restore::default(),
                 to: self.path("restore.db"),
                 intent: self.path("intent.json"),
                 unless: self.path("member"),

@@ -1,6 +1,7 @@
 //! The tasks that run in the pods of backup jobs, and in the pod of a member that restores a backup. These pods have access to
 //! the volume or bucket of the backup. The operator itself does not.
 
+mod archive;
 mod backup;
 mod bucket;
 mod destination;
@@ -8,6 +9,7 @@ mod erase;
 mod fetch;
 mod file_name;
 mod find;
+pub mod pages;
 mod read;
 
 use std::path::{Path, PathBuf};
@@ -36,6 +38,9 @@ pub enum Task {
     Check(find::Arguments),
     /// Deletes a stored snapshot.
     Erase(erase::Arguments),
+    /// Continuous backup: writes or reads an archive.
+    #[command(subcommand)]
+    Archive(archive::Action),
 }
 
 /// The result of `backup` and `read`. Older agents report only `stored`.
@@ -67,10 +72,10 @@ impl Outcome {
 #[derive(Clone, Debug, Args)]
 pub struct SnapshotLocation {
     /// The volume or bucket, as JSON in the format of the field `destination` of a MainstayBackup.
-    #[arg(long)]
+    #[arg(long, env = "MAINSTAY_DESTINATION")]
     destination: String,
-    /// Name of the stored snapshot.
-    #[arg(long)]
+    /// Name of the stored snapshot, or the folder of an archive.
+    #[arg(long, env = "MAINSTAY_BACKUP_NAME")]
     name: String,
     /// Where the volume is mounted, if the destination is a volume.
     #[arg(long, default_value = "/backup")]
@@ -106,6 +111,7 @@ pub async fn run(task: Task) -> Result<()> {
         Task::Read(arguments) => read::run(&arguments).await,
         Task::Check(arguments) => find::check(&arguments).await,
         Task::Erase(arguments) => erase::run(&arguments).await,
+        Task::Archive(action) => archive::run(action).await,
     }
 }
 

@@ -14,6 +14,7 @@
 
 pub mod access;
 pub mod annotation;
+pub mod archive;
 pub mod backup;
 pub mod bootstrap;
 pub mod cluster;

@@ -117,6 +117,10 @@ metrics! {
         "1 while a backup cannot be taken, or its file cannot be checked or deleted. Other backups have no series.";
     backup_former: ObjectGauges, "backup_former_cluster_backups",
         "Backups that a schedule keeps of a former cluster with the same name.";
+    archived: ObjectGauges, "archive_last_timestamp_seconds",
+        "The last time that can be restored from the archive of a schedule, since unix epoch; 0 before its first backup.";
+    archive_gap: ObjectGauges, "archive_gap_timestamp_seconds",
+        "When the archive of a schedule continued after missed writes, since unix epoch.";
     drill_failed: ObjectGauges, "restore_drill_last_failed",
         "1 if the last restore drill of a schedule failed.";
 }

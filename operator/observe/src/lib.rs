@@ -3,6 +3,7 @@
 //! This crate only reads. State that it cannot determine is marked as unknown. Start with [`observe`]: it reads
 //! the objects (`objects.rs`), asks the members (`members.rs`), and combines the results.
 
+pub mod archive;
 pub mod auth;
 mod certificates;
 mod cluster;

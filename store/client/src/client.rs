@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use mainstay_proto::etcdserverpb::LeaseTimeToLiveRequest;
 use mainstay_proto::etcdserverpb::kv_client::KvClient;
+use mainstay_proto::etcdserverpb::lease_client::LeaseClient;
 use mainstay_transport::ClientFiles;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
@@ -218,6 +220,16 @@ impl Client {
     /// error if the lease does not exist.
     pub async fn revoke_lease(&self, id: i64) -> Result<(), Error> {
         lease::revoke(self, id).await
+    }
+
+    /// The TTL with which a lease was granted; `None` if it has expired or was revoked.
+    pub async fn granted_ttl(&self, id: i64) -> Result<Option<Duration>, Error> {
+        let request = LeaseTimeToLiveRequest { id, keys: false };
+        let send =
+            |channel| async move { LeaseClient::new(channel).lease_time_to_live(request).await };
+        let found = self.call("LeaseTimeToLive", CallKind::Read, send).await?;
+        let seconds = u64::try_from(found.granted_ttl).ok().filter(|ttl| *ttl > 0);
+        Ok(seconds.map(Duration::from_secs))
     }
 
     /// Compacts the history before `revision`. Current values stay, but reads and watches at older

@@ -67,6 +67,22 @@ impl Error {
         matches!(self, Error::OutcomeUnknown { .. })
     }
 
+    /// True if a member rejected the call because of the user's credentials or permissions.
+    pub fn is_denied(&self) -> bool {
+        use Code::{InvalidArgument, PermissionDenied, Unauthenticated};
+        match self {
+            // etcd uses this code for a wrong password and for a missing user name.
+            Error::Refused {
+                code: InvalidArgument,
+                message,
+                ..
+            } => {
+                message.contains("authentication failed") || message.contains("user name is empty")
+            }
+            _ => matches!(self.code(), Some(PermissionDenied | Unauthenticated)),
+        }
+    }
+
     /// The gRPC code, if a member rejected the call.
     pub fn code(&self) -> Option<Code> {
         match self {

@@ -23,6 +23,7 @@
 //!   does not send the write again.
 //! - [`watch`]: events of keys, each exactly once, even when connections end. If the next events have
 //!   been compacted, the watch ends with [`Error::Compacted`].
+//! - [`Feed`]: whole revisions of all keys, without a gap, for copies and archives.
 //! - [`access`]: users, roles and permissions.
 //! - [`cluster`] and [`maintenance`]: members, status, alarms and backups.
 //! - [`concurrency`]: locks and elections, with the same keys as `etcdctl lock` and `etcdctl elect`.
@@ -65,3 +66,4 @@ pub use mainstay_transport::ClientFiles as TlsFiles;
 pub use tls::TlsPem;
 /// The gRPC status code that [`Error::code`] returns.
 pub use tonic::Code;
+pub use watch::feed::{Feed, FeedError, Revision};

@@ -8,6 +8,7 @@
 #![doc = include_str!("../examples/watch.rs")]
 //! ```
 
+pub(crate) mod feed;
 mod messages;
 mod open;
 

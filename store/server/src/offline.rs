@@ -4,6 +4,7 @@
 //! After an error, a command prints one line on stderr and exits with code 1. With wrong flags, it exits with code 2.
 //! A new data directory appears only when it is complete.
 
+mod archive;
 mod certs;
 mod connect;
 mod documents;
@@ -41,6 +42,11 @@ enum Command {
     Snapshot {
         #[command(subcommand)]
         action: Snapshot,
+    },
+    /// Archives every write of a cluster, and restores any revision or second from the archive.
+    Archive {
+        #[command(subcommand)]
+        action: archive::Action,
     },
     /// Creates a Mainstay data directory from the data directory of a stopped etcd member.
     Import(import::Arguments),
@@ -113,6 +119,7 @@ pub fn run_if_requested() -> Option<i32> {
             Snapshot::Status(arguments) => status::run(&arguments),
             Snapshot::Restore(arguments) => restore::run(&arguments),
         },
+        Command::Archive { action } => archive::run(action),
         Command::Import(arguments) => import::run(&arguments),
         Command::Inspect(arguments) => inspect::run(&arguments),
         Command::Certs(arguments) => certs::run(&arguments),

@@ -13,20 +13,8 @@ pub enum Error {
     /// The file is undamaged, but contains data that this version cannot import.
     #[error("the data cannot be imported: {0}")]
     Unsupported(String),
-    /// The file has no checksum at its end, but the caller requires one. The text begins as etcdutl's.
-    #[error(
-        "snapshot missing hash but --skip-hash-check=false: the file is cut off, unless it is a copy \
-         of etcd's database file"
-    )]
-    NoChecksum,
-    #[error("expected sha256 {expected}, got {found}")]
-    Checksum { expected: String, found: String },
-    /// A key or value exceeds the limits of bbolt.
-    #[error("a {what} of {bytes} bytes exceeds the limit of bbolt")]
-    TooLarge { what: &'static str, bytes: usize },
-    /// Rows must be written in the order of their keys.
-    #[error("rows were not written in the order of their keys")]
-    Order,
+    #[error(transparent)]
+    File(mainstay_bbolt::Error),
     /// The client that requested the backup has disconnected.
     #[error("the backup was cancelled")]
     Cancelled,
@@ -36,6 +24,16 @@ pub enum Error {
     Apply(#[from] mainstay_apply::Error),
     #[error(transparent)]
     Lease(#[from] mainstay_lease::Error),
+}
+
+impl From<mainstay_bbolt::Error> for Error {
+    fn from(error: mainstay_bbolt::Error) -> Error {
+        match error {
+            mainstay_bbolt::Error::Io(error) => Error::Io(error),
+            mainstay_bbolt::Error::Damaged(what) => Error::Damaged(what),
+            error => Error::File(error),
+        }
+    }
 }
 
 impl Error {

@@ -12,6 +12,7 @@ use prost::Message;
 use serde::Serialize;
 
 use crate::bbolt::Writer;
+use crate::schema::LeaseRow;
 use crate::{Auth, Error, raft_state::RaftState, revision::Revision, schema};
 
 /// Cancels an export from another thread, for example when the client has disconnected.
@@ -29,19 +30,6 @@ impl Cancel {
             false => Ok(()),
         }
     }
-}
-
-/// The message in a row of the bucket `lease`.
-#[derive(Clone, PartialEq, Message)]
-pub(crate) struct LeaseRow {
-    #[prost(int64, tag = "1")]
-    pub id: i64,
-    /// Granted TTL in seconds.
-    #[prost(int64, tag = "2")]
-    pub ttl: i64,
-    /// Remaining seconds at a lease checkpoint, if checkpoints are enabled.
-    #[prost(int64, tag = "3")]
-    pub remaining_ttl: i64,
 }
 
 /// Writes the current state of the store into an empty file. All data is from one commit, even if
@@ -63,7 +51,7 @@ pub fn export(store: &Store, file: File, cancel: &Cancel) -> Result<File, Error>
     write_bucket(&mut writer, schema::MEMBERS, members(&raft)?)?;
     write_bucket(&mut writer, schema::MEMBERS_REMOVED, Vec::new())?;
     write_bucket(&mut writer, schema::META, meta(&store, &raft)?)?;
-    writer.finish()
+    Ok(writer.finish()?)
 }
 
 /// A row's key and value.
@@ -75,16 +63,16 @@ fn write_bucket(writer: &mut Writer, name: &[u8], mut rows: Vec<Row>) -> Result<
     for (key, value) in rows {
         bucket.put(&key, &value)?;
     }
-    bucket.finish()
+    Ok(bucket.finish()?)
 }
 
 fn write_keys(writer: &mut Writer, store: &FrozenStore<'_>, cancel: &Cancel) -> Result<(), Error> {
     let mut bucket = writer.bucket(schema::KEY);
     store.backend_rows(|key, value| {
         cancel.check()?;
-        bucket.put(key, value)
+        bucket.put(key, value).map_err(Error::from)
     })?;
-    bucket.finish()
+    Ok(bucket.finish()?)
 }
 
 /// In a row of an alarm, the key is the encoded alarm.

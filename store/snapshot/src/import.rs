@@ -12,7 +12,7 @@ use prost::Message;
 
 use crate::bbolt::{Bucket, Db, Scan};
 use crate::etcd_members::Members;
-use crate::export::LeaseRow;
+use crate::schema::LeaseRow;
 use crate::{Auth, Error, raft_state::ConfState, revision::Revision, schema, trailer};
 
 /// Summary of an import.
@@ -179,7 +179,7 @@ impl Meta {
             storage_version: None,
             origin: Origin::default(),
         };
-        scan.rows(bucket, |key, value| {
+        scan.rows::<Error>(bucket, |key, value| {
             match key {
                 schema::SCHEDULED_COMPACTION => {
                     meta.scheduled_compaction = Revision::read(value)?.main;

@@ -7,10 +7,9 @@
 //!
 //! Files are untrusted: for any content, reading ends with rows or with an error, and uses limited
 //! memory. This crate must not use gRPC, and its operations do not go through Raft. Read
-//! `docs/internals/backup-format.md`, then `bbolt/reader.rs` and `export.rs`.
+//! `docs/internals/backup-format.md`, then `store/bbolt/src/reader.rs` and `export.rs`.
 
 mod auth;
-pub mod bbolt;
 mod error;
 mod etcd_log;
 mod etcd_members;
@@ -21,10 +20,9 @@ mod export;
 mod import;
 mod member;
 mod raft_state;
-mod revision;
-mod schema;
 mod status;
-pub mod trailer;
+
+use mainstay_bbolt::{revision, schema};
 
 pub use auth::Auth;
 pub use error::Error;
@@ -33,4 +31,5 @@ pub use etcd_migration::EtcdMigration;
 pub use etcd_v2::v2_warning;
 pub use export::{Cancel, export};
 pub use import::{ImportSummary, Origin, auth, import, origin};
+pub use mainstay_bbolt::{self as bbolt, trailer};
 pub use status::{Status, status};

@@ -43,7 +43,7 @@ pub fn status(file: File) -> Result<Status, Error> {
     let mut existing = HashSet::new();
     for bucket in scan.buckets()? {
         status.hash = crc32c::crc32c_append(status.hash, &bucket.name);
-        scan.rows(&bucket, |key, value| {
+        scan.rows::<Error>(&bucket, |key, value| {
             status.hash = crc32c::crc32c_append(status.hash, key);
             status.hash = crc32c::crc32c_append(status.hash, value);
             match bucket.name.as_slice() {

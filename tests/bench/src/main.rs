@@ -9,6 +9,7 @@
 //! of the server; `goals.rs` for `cargo xtask bench goals`, which checks the performance goals; and
 //! `library.rs` for `cargo xtask bench client`, which measures our client library.
 
+mod archive;
 mod certificates;
 mod chart;
 mod client;
@@ -59,6 +60,8 @@ struct Options {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Measure the cost of continuous backup, and the time of a restore from it
+    Archive,
     /// Measure our client library instead of the server
     Client,
     /// Measure the CPU time that each server thread needs per request
@@ -85,7 +88,7 @@ fn main() -> ExitCode {
 
 fn run(options: Options) -> Result<()> {
     let mut workloads: Vec<&Workload> = match options.command {
-        Some(Command::Client) => Vec::new(),
+        Some(Command::Archive | Command::Client) => Vec::new(),
         Some(Command::Threads) => threads::LOADS.iter().collect(),
         Some(Command::Goals) => goals::workloads(),
         None => WORKLOADS.iter().collect(),
@@ -113,6 +116,7 @@ fn run(options: Options) -> Result<()> {
         reference: options.against.clone(),
     };
     let report = match options.command {
+        Some(Command::Archive) => return archive::run(options.rounds, options.scale),
         Some(Command::Client) => return library::run(options.rounds),
         Some(Command::Threads) => threads::table(&plan.measure()?, plan.scale),
         Some(Command::Goals) => goals::run(&plan, options.is_selected(goals::heartbeats::ROW))?,

@@ -4,6 +4,7 @@
 //! The checkers of `tests/model` verify the responses that clients received, as in the chaos tests.
 
 mod access;
+mod archive;
 mod backups;
 mod cluster;
 mod content;
@@ -169,6 +170,9 @@ fn run_with_cluster(
         scenarios::run_on_separate_clusters(tally, &cluster.kubectl, checkout, scope);
     }
     if scope >= TestScope::Backups {
+        tally.case("a lost cluster is restored from its archive, twice", || {
+            archive::lose_and_restore(&cluster.kubectl, 2)
+        });
         backups::run(tally, cluster, node.folder.volumes());
         tally.case("a cluster is restored under its own name", || {
             same_name::run(&cluster.kubectl)

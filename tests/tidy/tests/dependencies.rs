@@ -13,6 +13,8 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ("transport", ""),
     // The client library uses only the network API, no code of the server.
     ("client", "proto transport"),
+    ("bbolt", ""),
+    ("archive", "bbolt client intent"),
     ("wal", ""),
     ("rocksdb", ""),
     ("mvcc", "proto rocksdb"),
@@ -20,7 +22,7 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ("auth", "mvcc proto"),
     ("watch", "mvcc proto threads"),
     ("apply", "mvcc lease auth watch proto threads"),
-    ("snapshot", "apply mvcc lease auth proto"),
+    ("snapshot", "apply bbolt mvcc lease auth proto"),
     (
         "raft",
         "transport wal apply mvcc lease auth watch proto threads",
@@ -31,7 +33,7 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ),
     (
         "server",
-        "api intent raft snapshot transport wal apply mvcc lease auth watch proto threads",
+        "api archive client intent raft snapshot transport wal apply mvcc lease auth watch proto threads",
     ),
 ];
 
@@ -56,7 +58,7 @@ const OPERATOR_CRATES: &[(&str, &str)] = &[
     ),
 ];
 /// The crates of the store that the operator may use. None of them needs RocksDB.
-const STORE_CRATES_OF_OPERATOR: &str = "proto transport client intent";
+const STORE_CRATES_OF_OPERATOR: &str = "proto transport client intent bbolt archive";
 
 fn find<'a>(manifests: &'a [Manifest], folder: &str) -> Result<&'a Manifest> {
     let found = manifests.iter().find(|manifest| manifest.folder == folder);

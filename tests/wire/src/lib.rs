@@ -10,6 +10,7 @@
 //! (random requests), `script` (fixed sequences of requests).
 
 pub mod apiserver;
+pub mod archive;
 pub mod auth;
 pub mod case;
 pub mod certificates;
@@ -131,6 +132,11 @@ pub const SUITES: &[Suite] = &[
         name: "snapshot",
         about: "backups of each server restored by the other, import of a stopped etcd, damaged files",
         cases: snapshot::cases,
+    },
+    Suite {
+        name: "archive",
+        about: "continuous backup of both servers, with faults; restores to revisions and times",
+        cases: archive::cases,
     },
     Suite {
         name: "manual",

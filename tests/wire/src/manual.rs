@@ -52,6 +52,30 @@ async fn operate(options: &Options) -> Result<()> {
         ensure!(machines.run(0, &greeting).await? == "hello\n");
     }
 
+    let [archive, wait_for_base, get_back, write_backup] = page("continuous-backup")?;
+    // The page runs the archiver in the foreground.
+    let archive = format!(
+        "{} >>\"$MACHINE/log\" 2>&1 &\ntrap \"kill $!\" EXIT\n",
+        archive.trim_end()
+    );
+    let settings = "ARCHIVE=archive ENDPOINTS=$CLIENT_URL CERTS=certs/clients/root\n";
+    let order = "etcdctl get orders/1 --print-value-only";
+    let script = [
+        settings,
+        &archive,
+        &wait_for_base,
+        &get_back,
+        &write_backup,
+        order,
+    ]
+    .concat();
+    ensure!(
+        machines
+            .run(0, &as_root(&script))
+            .await?
+            .ends_with("\npaid\n")
+    );
+
     let [save, stop, restore, start, check, save_stopped] = page("backup-restore")?;
     machines.run(0, &as_root(&save)).await?;
     machines

@@ -84,7 +84,7 @@ pub enum Product {
 }
 
 impl Product {
-    fn plan(self, tools: &Tools, size: usize) -> Plan {
+    pub fn plan(self, tools: &Tools, size: usize) -> Plan {
         match self {
             Product::Etcd => Plan::new(&tools.etcd, "etcd", size),
             Product::Mainstay => Plan::new(&tools.mainstay, "mainstay", size),

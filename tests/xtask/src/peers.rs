@@ -91,6 +91,9 @@ pub const NODE: &[&str] = &[
 /// The S3-compatible server for the backup tests of the operator.
 pub const S3: &[&str] = &["versitygw"];
 
+/// What the tests of continuous backup need in addition to [`STORE`].
+pub const ARCHIVE: &[&str] = &["versitygw", "kube-controller-manager"];
+
 /// cert-manager's controllers, for the test of our sample that uses cert-manager.
 pub const CERT_MANAGER: &[&str] = &["cert-manager"];
 

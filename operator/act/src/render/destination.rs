@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::{
     EnvVar, PersistentVolumeClaimVolumeSource, SecretVolumeSource, Volume, VolumeMount,
 };
 use mainstay_operator_api::MainstayClusterSpec;
+use mainstay_operator_api::archive::KeySecret;
 use mainstay_operator_api::backup::{Credentials, Destination};
 
 /// The mount paths in the agent: `BACKUP` for the claim with the backups, `CREDENTIALS` for the Secret of a bucket. The
@@ -67,6 +68,30 @@ pub fn proxy_variables(cluster: &MainstayClusterSpec) -> Vec<EnvVar> {
     let mut variables = cluster.pod_template.env.clone();
     variables.retain(|variable| NAMES.contains(&variable.name.to_uppercase().as_str()));
     variables
+}
+
+/// The volume with the key of an archive, how the agent mounts it, and the variable that names its file.
+pub fn encryption_key(key: &KeySecret) -> (Volume, VolumeMount, EnvVar) {
+    const NAME: &str = "encryption-key";
+    let mount = VolumeMount {
+        name: NAME.to_owned(),
+        mount_path: format!("/{NAME}"),
+        read_only: Some(true),
+        ..VolumeMount::default()
+    };
+    let file = variable(
+        "MAINSTAY_ENCRYPTION_KEY_FILE",
+        format!("/{NAME}/{}", KeySecret::KEY),
+    );
+    (secret(NAME, &key.name), mount, file)
+}
+
+pub fn variable(name: &str, value: String) -> EnvVar {
+    EnvVar {
+        name: name.to_owned(),
+        value: Some(value),
+        value_from: None,
+    }
 }
 
 /// A volume with all keys of a Secret, readable for the pod's group.

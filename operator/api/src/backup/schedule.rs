@@ -6,6 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{BackupPodTemplate, Destination};
+use crate::archive::{ArchiveStatus, ContinuousSpec};
 use crate::name_schema::{LABEL_MAX, NameSchema, name_length};
 
 /// Regular backups of a cluster.
@@ -62,7 +63,7 @@ pub struct MainstayBackupScheduleSpec {
     #[serde(default = "default_keep")]
     #[schemars(range(min = 1, max = 1000))]
     pub keep: u32,
-    /// Start no further backups and no restore drills. If backups become due while this field is `true`, one backup
+    /// Start no further backups and no restore drills, and stop the archiver. If backups become due while this field is `true`, one backup
     /// starts when you set it to `false` again. Default: `false`.
     #[serde(default)]
     pub suspend: bool,
@@ -70,6 +71,9 @@ pub struct MainstayBackupScheduleSpec {
     /// after it was stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_drill: Option<RestoreDrillSpec>,
+    /// Also copy every write to the destination within seconds. Any second or revision can then be restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continuous: Option<ContinuousSpec>,
 }
 
 /// Regular restores of the newest backup into a scratch directory.
@@ -118,8 +122,11 @@ pub struct MainstayBackupScheduleStatus {
     /// When the next restore drill starts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_drill_at: Option<Time>,
+    /// The archive of `spec.continuous`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveStatus>,
     /// `Ready`: true if the last backup that was due is verified. `Restorable`: the result of the last restore
-    /// drill.
+    /// drill. `Archiving`: true while every write reaches the archive.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }

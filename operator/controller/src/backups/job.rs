@@ -129,7 +129,7 @@ pub fn name(owner: &impl ResourceExt, task: &str) -> String {
 }
 
 /// The name of the resource, or a shorter unique one. It is also a label of the pods.
-fn short_name(owner: &impl ResourceExt) -> String {
+pub fn short_name(owner: &impl ResourceExt) -> String {
     let name = owner.name_any();
     if name.len() <= NAME_BYTES {
         return name;

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, LocalObjectReference, PodSpec, PodTemplateSpec, ResourceRequirements,
-    VolumeMount,
+    Affinity, Container, LocalObjectReference, PodAffinity, PodAffinityTerm, PodSpec,
+    PodTemplateSpec, ResourceRequirements, VolumeMount, WeightedPodAffinityTerm,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use mainstay_operator_act::render::{ClusterInfo, Settings, destination, security};
 use mainstay_operator_api::MainstayClusterSpec;
 use mainstay_operator_api::backup::{BackupPodTemplate, Destination};
@@ -17,6 +17,8 @@ use mainstay_operator_api::quantity;
 /// The name of the agent's container. Its termination message contains the result.
 pub const AGENT: &str = "agent";
 
+const CLAIM: &str = "mainstay.dev/archive-claim";
+const LABEL_MAX: usize = 63;
 const EPHEMERAL_STORAGE: &str = "ephemeral-storage";
 
 /// What the pod of an agent is built from.
@@ -125,16 +127,30 @@ impl AgentPod<'_> {
                 runtime_class_name: cluster.pod_template.runtime_class_name.clone(),
                 image_pull_secrets: Some(cluster.image.pull_secrets.clone()),
                 // Members often must not share a node with other members. That rule would leave no node for this pod.
-                affinity: scheduling.affinity.map(|affinity| Affinity {
-                    node_affinity: affinity.node_affinity,
+                affinity: Some(Affinity {
+                    node_affinity: scheduling
+                        .affinity
+                        .and_then(|affinity| affinity.node_affinity),
+                    pod_affinity: self.claim_label().map(near_archiver),
                     ..Affinity::default()
-                }),
+                })
+                .filter(|affinity| *affinity != Affinity::default()),
                 tolerations: Some(scheduling.tolerations),
                 node_selector: Some(scheduling.node_selector),
                 priority_class_name: scheduling.priority_class_name,
                 ..pod
             }),
         }
+    }
+
+    /// The label of an archiver that mounts the claim of the destination.
+    pub fn claim_label(&self) -> Option<(String, String)> {
+        let name = &self.destination.volume.as_ref()?.claim_name;
+        let start = name.get(..LABEL_MAX).unwrap_or(name);
+        Some((
+            CLAIM.to_owned(),
+            start.trim_end_matches(['-', '.']).to_owned(),
+        ))
     }
 
     fn cluster_spec(&self) -> MainstayClusterSpec {
@@ -147,6 +163,26 @@ impl AgentPod<'_> {
                 .clone_from(&self.settings.tolerations);
             spec
         })
+    }
+}
+
+/// An archiver mounts its claim all the time, and most volumes can be mounted on only one node.
+fn near_archiver(label: (String, String)) -> PodAffinity {
+    let pod_affinity_term = PodAffinityTerm {
+        label_selector: Some(LabelSelector {
+            match_labels: Some([label].into()),
+            ..LabelSelector::default()
+        }),
+        topology_key: "kubernetes.io/hostname".to_owned(),
+        ..PodAffinityTerm::default()
+    };
+    let term = WeightedPodAffinityTerm {
+        weight: 100,
+        pod_affinity_term,
+    };
+    PodAffinity {
+        preferred_during_scheduling_ignored_during_execution: Some(vec![term]),
+        ..PodAffinity::default()
     }
 }
 

@@ -1,5 +1,6 @@
 //! Reconciles a schedule: starts the next backup when it is due, and deletes old backups.
 
+mod archiver;
 mod backups;
 mod drill;
 mod health;
@@ -122,7 +123,14 @@ pub async fn reconcile(
     status.message = status.message.or(problem);
     let is_hibernated = suspension == Some(Suspension::Hibernated);
     let (calendar, last_failed) = (calendar.as_ref().ok(), unfinished.last_failed().is_some());
-    let health = health(&schedule, &status, calendar, last_failed, is_hibernated);
+    let mut health = health(&schedule, &status, calendar, last_failed, is_hibernated);
+    let archive = archiver::reconcile(context, &schedule).await;
+    if let Some(archive) = &archive {
+        status.conditions.push(archive.condition(&schedule));
+        status.archive = Some(archive.status.clone());
+        health.archived = archive.restorable_until();
+        health.archive_gap = archive.status.gap_at.as_ref().map(|time| time.0);
+    }
     context.metrics.set_backups(object_name, health);
     write_status(&api, &schedule, status).await?;
     if let Some(job) = &drill.finished_job {
@@ -131,6 +139,7 @@ pub async fn reconcile(
     let delays = [
         requeue_after,
         drill.requeue_after,
+        archive.map(|archive| archive.requeue_after),
         needs_check.then_some(RETRY_INTERVAL),
     ];
     Ok(delays.into_iter().flatten().min())

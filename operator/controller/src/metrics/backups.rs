@@ -17,6 +17,10 @@ pub struct BackupHealth {
     pub drill_failed: Option<bool>,
     /// The number of backups of a former cluster.
     pub former: Option<u32>,
+    /// The last time that can be restored from the archive.
+    pub archived: Option<Timestamp>,
+    /// When the archiver last missed writes.
+    pub archive_gap: Option<Timestamp>,
 }
 
 impl Metrics {
@@ -27,6 +31,8 @@ impl Metrics {
         set(&self.backup_failed, schedule, health.failed);
         set(&self.drill_failed, schedule, health.drill_failed);
         set(&self.backup_former, schedule, health.former);
+        set(&self.archived, schedule, seconds(health.archived));
+        set(&self.archive_gap, schedule, seconds(health.archive_gap));
     }
 
     pub fn set_backup_stuck(&self, backup: &ObjectName, is_stuck: bool) {
@@ -53,7 +59,7 @@ mod tests {
             due: Some("2026-01-02T00:00:00Z".parse().unwrap()),
             failed: Some(true),
             drill_failed: Some(false),
-            former: None,
+            ..BackupHealth::default()
         };
         metrics.set_backups(&schedule, health);
         let row = |name: &str, value: i64| format!("{name}{{namespace=\"n\",name=\"a\"}} {value}");

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::{Api, Resource, ResourceExt};
+use mainstay_operator_api::archive::ARCHIVING;
 use mainstay_operator_api::backup::BackupPhase;
 use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule};
 use serde::de::DeserializeOwned;
@@ -52,6 +53,8 @@ fn of_schedule(schedule: &MainstayBackupSchedule) -> Vec<Problem> {
     let bad = status.conditions.into_iter();
     let bad =
         bad.filter(|condition| condition.status != "True" || condition.reason == "ClusterReplaced");
+    // An archiver that was stopped on purpose has no message.
+    let bad = bad.filter(|condition| condition.type_ != ARCHIVING || !condition.message.is_empty());
     let mut problems: Vec<_> = bad
         .map(|condition| (condition.reason, condition.message))
         .collect();

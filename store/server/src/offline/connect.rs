@@ -1,10 +1,11 @@
-//! Connects the command `snapshot save` to a running member. The flags are those of etcdctl.
+//! Connects the commands `snapshot save` and `archive run` to running members. The flags are those of etcdctl.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
+use mainstay_client::Client;
 use mainstay_proto::etcdserverpb::AuthenticateRequest;
 use mainstay_proto::etcdserverpb::auth_client::AuthClient;
 use mainstay_transport::{ClientFiles, ClientTls, Resolver};
@@ -18,7 +19,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub struct Server {
-    /// The member to connect to.
+    /// The member to connect to. `archive run` takes several, separated by commas.
     #[arg(long, default_value = "127.0.0.1:2379")]
     endpoints: String,
     /// PEM file with the CAs that verify the member's certificate; the CAs of the system by default.
@@ -70,6 +71,18 @@ impl Server {
         Ok((channel, token))
     }
 
+    /// A client of all endpoints.
+    pub fn client(&self) -> Result<Client> {
+        let mut builder = Client::builder().endpoints(self.endpoints.split(',').map(str::trim));
+        if self.files() != ClientFiles::default() {
+            builder = builder.tls(self.files());
+        }
+        if let Some((name, password)) = self.login()? {
+            builder = builder.user(name, password);
+        }
+        Ok(builder.build()?)
+    }
+
     fn url(&self) -> Result<String> {
         let endpoints = &self.endpoints;
         if endpoints.contains(',') {
@@ -93,17 +106,24 @@ impl Server {
         }
     }
 
-    async fn token(&self, channel: &Channel) -> Result<Option<AsciiMetadataValue>> {
+    /// The user's name and password.
+    fn login(&self) -> Result<Option<(&str, &str)>> {
         let Some(Secret(user)) = &self.user else {
             return Ok(None);
         };
-        let (name, password) = match (&self.password, user.split_once(':')) {
+        Ok(Some(match (&self.password, user.split_once(':')) {
             (Some(Secret(password)), _) => (user.as_str(), password.as_str()),
             (None, Some((name, password))) => (name, password),
             (None, None) => bail!(
                 "--user {} needs --password, or user:password",
                 user.as_str()
             ),
+        }))
+    }
+
+    async fn token(&self, channel: &Channel) -> Result<Option<AsciiMetadataValue>> {
+        let Some((name, password)) = self.login()? else {
+            return Ok(None);
         };
         let request = AuthenticateRequest {
             name: name.to_owned(),

@@ -1,6 +1,6 @@
 //! The reader must read what the writer wrote.
 
-use mainstay_snapshot::Error;
+use mainstay_snapshot::bbolt::Error;
 use mainstay_snapshot::bbolt::Writer;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;

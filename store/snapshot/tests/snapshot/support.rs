@@ -41,7 +41,7 @@ pub fn read(bytes: &[u8]) -> Result<Buckets, Error> {
     let mut all = Buckets::new();
     for bucket in scan.buckets()? {
         let mut rows = BTreeMap::new();
-        scan.rows(&bucket, |key, value| {
+        scan.rows::<Error>(&bucket, |key, value| {
             rows.insert(key.to_vec(), value.to_vec());
             Ok(())
         })?;

@@ -6,7 +6,7 @@ use std::hash::Hasher;
 use std::os::unix::fs::FileExt;
 
 use mainstay_proto::{authpb, mvccpb};
-use mainstay_snapshot::Error;
+use mainstay_snapshot::bbolt::Error;
 use mainstay_snapshot::bbolt::{Db, Writer};
 use prost::Message;
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -43,7 +43,7 @@ fn read(file: File) -> Result<Buckets, Error> {
     let (mut buckets, mut row_bytes) = (Buckets::new(), 0);
     for bucket in scan.buckets()? {
         let mut rows = Rows::new();
-        scan.rows(&bucket, |key, value| {
+        scan.rows::<Error>(&bucket, |key, value| {
             row_bytes += (key.len() + value.len()) as u64;
             assert!(row_bytes <= file_bytes, "the rows are larger than the file");
             assert!(rows.last().is_none_or(|(last, _)| last.as_slice() < key));

@@ -89,7 +89,7 @@ fn command(plane: &ControlPlane, line: &str) -> Command {
 }
 
 /// Runs a kubectl command, which must succeed, and returns its standard output.
-async fn kubectl(plane: &ControlPlane, line: &str, input: &str) -> Result<String> {
+pub async fn kubectl(plane: &ControlPlane, line: &str, input: &str) -> Result<String> {
     let mut command = command(plane, line);
     let output = command::run(&mut command, input, COMMAND_WAIT).await?;
     output.into_stdout(command.as_std())

@@ -50,6 +50,9 @@ pub const SUITES: &[Suite] = &[
     parallel("backup", 10, "mainstay-wire snapshot")
         .long("mainstay-wire snapshot --long")
         .without_root(Except("a volume that grows")),
+    parallel("archive", 10, "mainstay-wire archive")
+        .long("mainstay-wire archive --long")
+        .with_peers(peers::ARCHIVE),
     parallel("member", 10, "mainstay-wire member")
         .long("mainstay-wire member --long")
         .without_root(Except("SRV records")),

@@ -42,6 +42,7 @@ pub fn health(
             .iter()
             .find(|condition| condition.type_ == RESTORABLE)
             .map(|condition| condition.status == "False"),
+        ..BackupHealth::default()
     }
 }
 

@@ -1,5 +1,6 @@
 //! The complete example of the manual's page "Connect an application", with its own files and commands.
 
+use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
@@ -20,6 +21,27 @@ pub fn write_archive() -> Result<TempPath> {
     image::program("etcdctl", "1", &paths::peer("etcdctl")?)?.write_temporary()
 }
 
+/// Runs shell commands of the manual in the namespace of the cluster, and returns their output.
+pub fn run_commands(cluster: &Cluster, folder: &Path, script: &str) -> Result<String> {
+    let (kubectl, plugin) = (&cluster.kubectl, paths::debug_program("kubectl-mainstay")?);
+    let programs = kubectl.program.parent().context("kubectl has no folder")?;
+    // kubectl accepts no flags before the name of a plugin.
+    let in_namespace = format!(
+        r#"kubectl() {{
+            if [ "$1" = mainstay ]; then {plugin:?} "${{@:2}}" --namespace={0}; else command kubectl --namespace={0} "$@"; fi
+        }}"#,
+        cluster.namespace
+    );
+    let mut bash = Command::new("bash");
+    bash.args(["-euc", &format!("{in_namespace}\n{script}")])
+        .env("KUBECONFIG", &kubectl.kubeconfig)
+        .env(
+            "PATH",
+            format!("{}:{}", programs.display(), env::var("PATH")?),
+        );
+    command::output(bash.current_dir(folder))
+}
+
 pub fn connect_application(kubectl: &Kubectl) -> Result<()> {
     let page = paths::read("docs/kubernetes/connect.md")?;
     let (files, commands) = (manual::blocks(&page, "yaml"), manual::blocks(&page, "sh"));
@@ -32,19 +54,10 @@ pub fn connect_application(kubectl: &Kubectl) -> Result<()> {
     fs::write(folder.path().join("shop.yaml"), job)?;
     kubectl.apply(&[restricted_namespace(NAMESPACE)])?;
 
-    let programs = kubectl.program.parent().context("kubectl has no folder")?;
-    let mut bash = Command::new("bash");
-    let in_namespace = format!("kubectl() {{ command kubectl --namespace={NAMESPACE} \"$@\"; }}");
-    bash.args(["-euc", &format!("{in_namespace}\n{create}{connect}")])
-        .env("KUBECONFIG", &kubectl.kubeconfig)
-        .env(
-            "PATH",
-            format!("{}:{}", programs.display(), env::var("PATH")?),
-        );
-    let output = command::output(bash.current_dir(folder.path()))?;
+    let cluster = Cluster::in_namespace(kubectl, NAMESPACE, "db");
+    let output = run_commands(&cluster, folder.path(), &format!("{create}{connect}"))?;
     ensure!(output.trim_end().ends_with("\nOK"), "{output}");
 
-    let cluster = Cluster::in_namespace(kubectl, NAMESPACE, "db");
     cluster
         .kubectl
         .run("delete mainstayuser,mainstayrole,job --all --timeout=60s")?;

@@ -1,4 +1,6 @@
 //! The part of bbolt 1.5's file format that etcd uses: buckets of rows, in a B+tree of pages.
+//! [`schema`] has etcd's names in such a file, and [`trailer`] the checksum of a backup. This crate needs
+//! no RocksDB, so the operator can use it.
 //!
 //! The writer streams sorted rows into a new file and builds the tree bottom-up. The reader checks
 //! every bound. No existing crate does both: the Rust port of bbolt maps the file into memory and
@@ -14,12 +16,17 @@
 //! bucket    root page (8), sequence (8); if the root page is 0, a small leaf page follows
 //! ```
 
+mod error;
 mod meta;
 mod node;
 mod page;
 mod reader;
+pub mod revision;
+pub mod schema;
+pub mod trailer;
 mod tree;
 mod writer;
 
+pub use error::Error;
 pub use reader::{Bucket, Db, Scan};
 pub use writer::{BucketWriter, Writer};

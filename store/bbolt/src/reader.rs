@@ -133,7 +133,7 @@ impl Scan<'_> {
     pub fn buckets(&mut self) -> Result<Vec<Bucket>, Error> {
         let mut buckets = Vec::new();
         let root = BucketLocation::Root(self.db.meta.root);
-        self.walk(&root, &mut |row| {
+        self.walk::<Error>(&root, &mut |row| {
             if !row.is_bucket {
                 return Err(Error::damaged("a row is outside of all buckets"));
             }
@@ -151,22 +151,22 @@ impl Scan<'_> {
 
     /// Passes the rows of a bucket to `take`, in the order of their keys. An error of `take` ends
     /// the scan.
-    pub fn rows(
+    pub fn rows<E: From<Error>>(
         &mut self,
         bucket: &Bucket,
-        mut take: impl FnMut(&[u8], &[u8]) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+        mut take: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
         self.walk(&bucket.location, &mut |row| match row.is_bucket {
-            true => Err(Error::damaged("a bucket is inside another bucket")),
+            true => Err(Error::damaged("a bucket is inside another bucket").into()),
             false => take(row.key, row.value),
         })
     }
 
-    fn walk(
+    fn walk<E: From<Error>>(
         &mut self,
         location: &BucketLocation,
-        take: &mut dyn FnMut(page::Row<'_>) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+        take: &mut dyn FnMut(page::Row<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
         let mut order = KeyOrder::default();
         let root = match location {
             BucketLocation::Inline(leaf) => {
@@ -199,25 +199,26 @@ impl Scan<'_> {
                     count: header.count,
                     at: 0,
                 }),
-                BRANCH => return Err(Error::damaged("its tree is too deep")),
+                BRANCH => return Err(Error::damaged("its tree is too deep").into()),
                 _ => {
                     return Err(Error::damaged(format!(
                         "page {id} is neither a leaf nor a branch"
-                    )));
+                    ))
+                    .into());
                 }
             }
         }
     }
 }
 
-fn leaf_rows(
+fn leaf_rows<E: From<Error>>(
     node: &[u8],
     header: Header,
     order: &mut KeyOrder,
-    take: &mut dyn FnMut(page::Row<'_>) -> Result<(), Error>,
-) -> Result<(), Error> {
+    take: &mut dyn FnMut(page::Row<'_>) -> Result<(), E>,
+) -> Result<(), E> {
     if header.kind != LEAF {
-        return Err(Error::damaged("an inline bucket is not a leaf"));
+        return Err(Error::damaged("an inline bucket is not a leaf").into());
     }
     let mut row_bytes = 0;
     for at in 0..header.count {
@@ -225,7 +226,7 @@ fn leaf_rows(
         // Otherwise a small file could have thousands of rows that all point to one large value.
         row_bytes += row.key.len() + row.value.len();
         if row_bytes > node.len() {
-            return Err(Error::damaged("the rows of a page overlap"));
+            return Err(Error::damaged("the rows of a page overlap").into());
         }
         order.check_row(row.key)?;
         take(row)?;

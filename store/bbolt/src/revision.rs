@@ -35,12 +35,23 @@ impl Revision {
         read().ok_or_else(|| Error::damaged("the key of a row is not a revision"))
     }
 
+    pub fn encode(self) -> Vec<u8> {
+        let mut key = self.main.to_be_bytes().to_vec();
+        key.push(SEPARATOR);
+        key.extend_from_slice(&self.sub.to_be_bytes());
+        key.extend(self.tombstone.then_some(TOMBSTONE));
+        key
+    }
+
     /// Encodes a main revision for the bucket `meta`.
     pub fn encode_main(main: i64) -> Vec<u8> {
-        let mut key = main.to_be_bytes().to_vec();
-        key.push(SEPARATOR);
-        key.extend_from_slice(&0_i64.to_be_bytes());
-        key
+        let (sub, tombstone) = (0, false);
+        Revision {
+            main,
+            sub,
+            tombstone,
+        }
+        .encode()
     }
 }
 

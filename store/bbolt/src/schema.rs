@@ -32,3 +32,16 @@ pub const TERM: &[u8] = b"term";
 pub const VERSION: &str = "3.7.0";
 /// The major and minor number of `VERSION`.
 pub const VERSION_MAX: (u64, u64) = (3, 7);
+
+/// The message in a row of the bucket `lease`.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct LeaseRow {
+    #[prost(int64, tag = "1")]
+    pub id: i64,
+    /// Granted TTL in seconds.
+    #[prost(int64, tag = "2")]
+    pub ttl: i64,
+    /// Remaining seconds at a lease checkpoint, if checkpoints are enabled.
+    #[prost(int64, tag = "3")]
+    pub remaining_ttl: i64,
+}

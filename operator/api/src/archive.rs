@@ -1,0 +1,98 @@
+//! Continuous backup: the settings and the state of a schedule's archive, and the target of a restore from it.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::name_schema::NameSchema;
+
+/// The type of a schedule's condition that says whether its archiver works.
+pub const ARCHIVING: &str = "Archiving";
+
+/// The folder of a cluster's archive, below the path or prefix of the destination. It has no uid, so a schedule
+/// that is created again continues the same archive.
+pub fn path(namespace: &str, cluster: &str) -> String {
+    format!("archives/{namespace}/{cluster}")
+}
+
+/// Copies every write of the cluster to the destination within seconds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct ContinuousSpec {
+    /// How far back a restore can go, in hours or days: `36h`, `30d`. Default: `7d`.
+    #[serde(default = "default_retention")]
+    #[schemars(length(max = 5), regex(pattern = "^[1-9][0-9]{0,3}[hd]$"))]
+    pub retention: String,
+    /// Encrypts the archive, but not the schedule's other backups. Without this key, the archive cannot be restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption_key_secret: Option<KeySecret>,
+}
+
+fn default_retention() -> String {
+    "7d".to_owned()
+}
+
+/// A Secret of the same namespace whose entry `key` has at least 32 random characters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct KeySecret {
+    /// Name of the Secret.
+    #[schemars(with = "NameSchema")]
+    pub name: String,
+}
+
+impl KeySecret {
+    pub const KEY: &str = "key";
+}
+
+/// What the archiver has last reported.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ArchiveStatus {
+    /// The folder of the archive, below the path or prefix of the destination.
+    pub path: String,
+    /// The history that is being written. After a gap, a restore or a loss of writes, another one begins.
+    pub timeline: String,
+    /// Why this timeline began.
+    pub reason: String,
+    /// When this timeline began, if the archiver had missed writes before it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gap_at: Option<Time>,
+    /// The first time that can be restored in this timeline.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from: Option<Time>,
+    /// The last time that can be restored. The archive is ahead of this field by up to a minute.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<Time>,
+    /// The last revision that can be restored.
+    pub revision: i64,
+}
+
+/// A state in an archive. Without `time` and `revision`, it is the newest one.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, kube::KubeSchema)]
+#[x_kube(validation = Rule::new("!has(self.time) || !has(self.revision)").message("set either time or revision"))]
+#[serde(rename_all = "camelCase")]
+pub struct ArchiveSource {
+    /// Name of the `MainstayBackupSchedule` in the same namespace that has written the archive. If it no longer
+    /// exists, name the folder of the archive in `restoreFrom.from` instead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<NameSchema>")]
+    pub schedule: Option<String>,
+    /// The state at this time, with a zone: `2026-03-01T14:30:00Z`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 40), extend("format" = "date-time"))]
+    pub time: Option<String>,
+    /// The state after this revision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1))]
+    pub revision: Option<i64>,
+    /// The timeline, if several have the target. The error of the restore lists them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64), regex(pattern = "^[-0-9A-Za-z]+$"))]
+    pub timeline: Option<String>,
+    /// Restore even if users or roles changed after the archive's last full backup. A deleted user may then be back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_older_users: bool,
+    /// The key of an encrypted archive. Default: that of the schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption_key_secret: Option<KeySecret>,
+}

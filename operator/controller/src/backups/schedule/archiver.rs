@@ -1,0 +1,182 @@
+//! Runs the archiver of a schedule with `spec.continuous`, and reports its progress.
+//!
+//! The archiver runs only while its cluster does. So the volume of the archive is free for a restore.
+
+mod deployment;
+mod report;
+
+use std::time::Duration;
+
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{DeleteParams, ListParams};
+use kube::{Api, ResourceExt};
+use mainstay_archive::archiver::Progress;
+use mainstay_operator_act::apply::DesiredObject;
+use mainstay_operator_api::archive::{self, ArchiveStatus, ContinuousSpec};
+use mainstay_operator_api::owner::owns;
+use mainstay_operator_api::{MainstayBackupSchedule, MainstayCluster};
+use mainstay_operator_member::probe_port;
+use mainstay_operator_observe::archive::check_key;
+use mainstay_operator_observe::restore;
+
+use super::super::{Error, job};
+use crate::context::Context;
+pub use report::{Report, State};
+
+/// The time between two questions to a running archiver, and to one that has a problem.
+const INTERVAL: Duration = Duration::from_secs(30);
+const PROBLEM_INTERVAL: Duration = Duration::from_secs(5);
+
+struct Archiver<'a> {
+    context: &'a Context,
+    schedule: &'a MainstayBackupSchedule,
+    namespace: String,
+    api: Api<Deployment>,
+}
+
+/// `None` if the schedule has no archive. A problem of the archiver never stops the other backups.
+pub async fn reconcile(context: &Context, schedule: &MainstayBackupSchedule) -> Option<Report> {
+    let namespace = schedule.namespace().unwrap_or_default();
+    let api = context.api(Some(&namespace));
+    let archiver = Archiver {
+        context,
+        schedule,
+        namespace,
+        api,
+    };
+    let old = schedule
+        .status
+        .as_ref()
+        .and_then(|status| status.archive.clone());
+    let mut status = ArchiveStatus {
+        path: archive::path(&archiver.namespace, &schedule.spec.cluster),
+        ..old.unwrap_or_default()
+    };
+    let state = archiver.reconcile(&mut status).await;
+    let state = state.unwrap_or_else(|error| Some(State::Waiting(error.to_string())))?;
+    let requeue_after = match state {
+        State::Running | State::Suspended | State::Hibernated => INTERVAL,
+        _ => PROBLEM_INTERVAL,
+    };
+    Some(Report {
+        state,
+        status,
+        requeue_after,
+    })
+}
+
+impl Archiver<'_> {
+    async fn reconcile(&self, status: &mut ArchiveStatus) -> Result<Option<State>, Error> {
+        let (spec, name) = (
+            &self.schedule.spec,
+            job::name(self.schedule, deployment::TASK),
+        );
+        let found = self.api.get_opt(&name).await;
+        let found = found.map_err(Error::api("the archiver cannot be read"))?;
+        let uid = self.schedule.uid().unwrap_or_default();
+        if found
+            .as_ref()
+            .is_some_and(|found| !owns(&uid, &found.metadata))
+        {
+            let message = format!(
+                "the Deployment {name} belongs to something else: delete it, or choose another name"
+            );
+            return Ok(spec.continuous.as_ref().map(|_| State::Waiting(message)));
+        }
+        let progress = match &found {
+            Some(found) => self.progress(found).await?,
+            None => Err(State::Starting("the archiver starts".to_owned())),
+        };
+        if let Ok(progress) = &progress {
+            report::update(status, progress);
+        }
+        let Some(continuous) = &spec.continuous else {
+            return self.stop(found.as_ref()).await.map(|()| None);
+        };
+        let clusters = self.context.api::<MainstayCluster>(Some(&self.namespace));
+        let cluster = clusters.get_opt(&spec.cluster).await;
+        let cluster = cluster.map_err(Error::api("the cluster cannot be read"))?;
+        let has_unsaved_writes = progress.as_ref().is_ok_and(Progress::has_unsaved_writes);
+        let state = progress.map_or_else(|state| state, |progress| State::of(&progress));
+        match report::cluster_to_archive(
+            spec,
+            cluster.as_ref(),
+            found.as_ref().and_then(deployment::cluster_uid),
+        ) {
+            Ok(cluster) => Ok(Some(
+                self.start(continuous, cluster).await?.unwrap_or(state),
+            )),
+            // The archiver may have the last copy of these writes.
+            Err(_) if has_unsaved_writes && !spec.suspend => Ok(Some(state)),
+            Err(reason) => self.stop(found.as_ref()).await.map(|()| Some(reason)),
+        }
+    }
+
+    /// Creates or changes the Deployment. Returns a state if something is missing.
+    async fn start(
+        &self,
+        continuous: &ContinuousSpec,
+        cluster: &MainstayCluster,
+    ) -> Result<Option<State>, Error> {
+        let (client, namespace) = (&self.context.client, &self.namespace);
+        let Some(image) = &self.context.settings.operator_image else {
+            return Ok(Some(State::Waiting(
+                "the operator was started without --operator-image".to_owned(),
+            )));
+        };
+        let key = continuous.encryption_key_secret.as_ref();
+        let destination =
+            restore::check_destination(client, namespace, &self.schedule.spec.destination).await;
+        if let Err(message) = destination.and(check_key(client, namespace, key).await) {
+            return Ok(Some(State::Waiting(message)));
+        }
+        let desired =
+            deployment::render(self.context, self.schedule, continuous, cluster, image).await?;
+        let applied = DesiredObject::of(&desired)?.apply(client).await;
+        applied
+            .map(|_| None)
+            .map_err(Error::api("the archiver cannot be written"))
+    }
+
+    async fn stop(&self, found: Option<&Deployment>) -> Result<(), Error> {
+        let Some(found) = found else {
+            return Ok(());
+        };
+        match self
+            .api
+            .delete(&found.name_any(), &DeleteParams::background())
+            .await
+        {
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
+            other => other
+                .map(drop)
+                .map_err(Error::api("the archiver cannot be deleted")),
+        }
+    }
+
+    /// Asks the archiver. If it does not answer, returns why.
+    async fn progress(&self, found: &Deployment) -> Result<Result<Progress, State>, Error> {
+        let pods = self.context.api::<Pod>(Some(&self.namespace));
+        let pods = pods
+            .list(&ListParams::default().labels(&deployment::selector(found)))
+            .await;
+        let pods = pods
+            .map_err(Error::api("the archiver's pod cannot be read"))?
+            .items;
+        let pods = pods
+            .iter()
+            .filter(|pod| pod.metadata.deletion_timestamp.is_none());
+        let address = match report::address(found, pods.max_by_key(|pod| pod.creation_timestamp()))
+        {
+            Ok(address) => (address, deployment::PORT).into(),
+            Err(state) => return Ok(Err(state)),
+        };
+        Ok(match probe_port::get(address, "/").await {
+            Ok((_, body)) => {
+                serde_json::from_slice(&body).map_err(|error| State::Unknown(error.to_string()))
+            }
+            Err(error) => Err(State::Unknown(error.to_string())),
+        })
+    }
+}

@@ -1,0 +1,267 @@
+//! Decides whether an archiver runs, and what the status and the metrics of its schedule say.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use kube::ResourceExt;
+use mainstay_archive::archiver::Progress;
+use mainstay_operator_api::archive::{ARCHIVING, ArchiveStatus};
+use mainstay_operator_api::backup::MainstayBackupScheduleSpec;
+use mainstay_operator_api::{MainstayBackupSchedule, MainstayCluster};
+
+use crate::backups::outcome;
+use crate::backups::pod::AGENT;
+use crate::reconcile_common::condition;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum State {
+    Running,
+    Starting(String),
+    /// Something that the archiver needs is missing.
+    Waiting(String),
+    Failing(String),
+    /// The archiver does not answer the operator.
+    Unknown(String),
+    Suspended,
+    Hibernated,
+}
+
+impl State {
+    pub fn of(progress: &Progress) -> State {
+        let errors = progress
+            .errors
+            .iter()
+            .map(|(what, error)| format!("cannot {what}: {error}"));
+        match Vec::from_iter(errors).join("; ") {
+            errors if !errors.is_empty() => State::Failing(errors),
+            _ if progress.from.is_none() => {
+                State::Starting("the archiver stores its first backup".to_owned())
+            }
+            _ => State::Running,
+        }
+    }
+}
+
+pub struct Report {
+    pub state: State,
+    pub status: ArchiveStatus,
+    pub requeue_after: Duration,
+}
+
+impl Report {
+    pub fn condition(&self, schedule: &MainstayBackupSchedule) -> Condition {
+        let (status, reason, message) = match self.state.clone() {
+            State::Running => ("True", "Running", String::new()),
+            State::Starting(message) => ("False", "Starting", message),
+            State::Waiting(message) => ("False", "Waiting", message),
+            State::Failing(message) => ("False", "Failing", message),
+            State::Unknown(error) => (
+                "Unknown",
+                "Unreachable",
+                format!("the archiver does not answer: {error}"),
+            ),
+            State::Suspended => ("False", "Suspended", String::new()),
+            State::Hibernated => ("False", "ClusterHibernated", String::new()),
+        };
+        let before = schedule.status.iter().flat_map(|status| &status.conditions);
+        let before = before.filter(|known| known.type_ == ARCHIVING);
+        condition(before, schedule, ARCHIVING, (status, reason), message)
+    }
+
+    /// The last time that can be restored, for the alert. It is 0 while the timeline has no base, and
+    /// `None` while no archiver should run.
+    pub fn restorable_until(&self) -> Option<Timestamp> {
+        let until = self
+            .status
+            .until
+            .as_ref()
+            .filter(|_| self.status.from.is_some());
+        let is_stopped = matches!(self.state, State::Suspended | State::Hibernated);
+        (!is_stopped).then(|| until.map_or(Timestamp::UNIX_EPOCH, |until| until.0))
+    }
+}
+
+/// Copies the progress into the status. After its start, an archiver knows only a part of it.
+pub fn update(status: &mut ArchiveStatus, progress: &Progress) {
+    if progress.timeline.is_empty() {
+        return;
+    }
+    if progress.timeline != status.timeline {
+        (status.until, status.revision) = (None, 0);
+    }
+    // Kubernetes stores whole seconds. Both ends are rounded to times that can be restored.
+    let second = |time: Timestamp, more: i64| {
+        Timestamp::from_second(time.as_second() + more)
+            .ok()
+            .map(Time)
+    };
+    status.timeline.clone_from(&progress.timeline);
+    status.reason.clone_from(&progress.reason);
+    status.gap_at = progress.gap_at.map(Time);
+    status.from = progress.from.and_then(|from| second(from, 1));
+    if let Some(until) = progress.until {
+        (status.until, status.revision) = (second(until, 0), progress.revision);
+    }
+}
+
+/// The cluster, if an archiver should run. `archived` is the uid of the cluster that an existing archiver reads.
+pub fn cluster_to_archive<'a>(
+    spec: &MainstayBackupScheduleSpec,
+    cluster: Option<&'a MainstayCluster>,
+    archived: Option<&str>,
+) -> Result<&'a MainstayCluster, State> {
+    let name = &spec.cluster;
+    let Some(cluster) = cluster.filter(|_| !spec.suspend) else {
+        return Err(match spec.suspend {
+            true => State::Suspended,
+            false => State::Waiting(format!("there is no MainstayCluster {name}")),
+        });
+    };
+    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    if conditions.any(|known| known.type_ == "Available" && known.status == "True") {
+        Ok(cluster)
+    } else if cluster.spec.hibernated {
+        Err(State::Hibernated)
+    } else if archived.is_some() && archived == cluster.uid().as_deref() {
+        Ok(cluster)
+    } else {
+        Err(State::Waiting(format!(
+            "MainstayCluster {name} is not available"
+        )))
+    }
+}
+
+/// The address of the archiver's pod, or why it does not run.
+pub fn address(deployment: &Deployment, pod: Option<&Pod>) -> Result<IpAddr, State> {
+    let starting = || State::Starting("the archiver starts".to_owned());
+    let Some((pod, status)) = pod.and_then(|pod| Some((pod, pod.status.as_ref()?))) else {
+        let conditions = deployment
+            .status
+            .iter()
+            .flat_map(|status| status.conditions.iter().flatten());
+        let mut refusals = conditions.filter(|known| known.type_ == "ReplicaFailure");
+        return Err(refusals
+            .find_map(|refusal| refusal.message.clone())
+            .map_or_else(starting, State::Failing));
+    };
+    let mut containers = status.container_statuses.iter().flatten();
+    let agent = containers.find(|container| container.name == AGENT);
+    if agent.is_some_and(|agent| agent.ready) {
+        return status
+            .pod_ip
+            .as_ref()
+            .and_then(|ip| ip.parse().ok())
+            .ok_or_else(starting);
+    }
+    let last_error = agent.and_then(|agent| {
+        agent
+            .last_state
+            .as_ref()?
+            .terminated
+            .as_ref()?
+            .message
+            .clone()
+    });
+    let reason = outcome::failure_reason(pod)
+        .or(last_error)
+        .or_else(|| outcome::waiting_reason(pod));
+    Err(reason.map_or_else(starting, State::Failing))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+
+    fn decide(
+        suspend: bool,
+        cluster: Option<(&str, bool, &str)>,
+        archived: Option<&str>,
+    ) -> Result<(), State> {
+        let spec =
+            json!({"cluster": "db", "schedule": "@daily", "destination": {}, "suspend": suspend});
+        let cluster: Option<MainstayCluster> = cluster.map(|(uid, hibernated, available)| {
+            let available = json!({
+                "type": "Available", "status": available, "reason": "", "message": "",
+                "lastTransitionTime": "2026-01-01T00:00:00Z",
+            });
+            let status = json!({"conditions": [available]});
+            from_value(json!({"metadata": {"uid": uid}, "spec": {"hibernated": hibernated}, "status": status})).unwrap()
+        });
+        cluster_to_archive(&from_value(spec).unwrap(), cluster.as_ref(), archived).map(drop)
+    }
+
+    #[test]
+    fn an_archiver_outlasts_an_outage_but_frees_the_volume_for_a_restore() {
+        assert_eq!(decide(false, Some(("a", false, "True")), None), Ok(()));
+        assert_eq!(
+            decide(false, Some(("a", false, "False")), Some("a")),
+            Ok(())
+        );
+        for (cluster, archived) in [
+            (None, Some("a")),
+            (Some(("b", false, "False")), Some("a")),
+            (Some(("b", false, "False")), None),
+        ] {
+            assert!(
+                matches!(decide(false, cluster, archived), Err(State::Waiting(_))),
+                "{cluster:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_archiver_gets_the_last_writes_before_a_hibernation() {
+        assert_eq!(decide(false, Some(("a", true, "True")), Some("a")), Ok(()));
+        assert_eq!(
+            decide(false, Some(("a", true, "False")), Some("a")),
+            Err(State::Hibernated)
+        );
+        assert_eq!(
+            decide(true, Some(("a", false, "True")), Some("a")),
+            Err(State::Suspended)
+        );
+    }
+
+    #[test]
+    fn a_restart_keeps_the_last_time_but_a_new_timeline_does_not() {
+        let mut report = Report {
+            state: State::Running,
+            status: ArchiveStatus::default(),
+            requeue_after: Duration::ZERO,
+        };
+        let mut after = |progress: Value| {
+            update(&mut report.status, &from_value(progress).unwrap());
+            report.restorable_until().unwrap().as_second()
+        };
+        let (from, until) = ("1970-01-01T00:00:01.5Z", "1970-01-01T00:00:09.5Z");
+        assert_eq!(after(json!({"timeline": "a", "until": until})), 0);
+        assert_eq!(
+            after(json!({"timeline": "a", "from": from, "until": until})),
+            9
+        );
+        assert_eq!(after(json!({})), 9);
+        assert_eq!(after(json!({"timeline": "a", "from": from})), 9);
+        assert_eq!(after(json!({"timeline": "b", "from": from})), 0);
+    }
+
+    #[test]
+    fn the_error_of_a_crashing_archiver_is_reported() {
+        let agent = json!({
+            "name": "agent", "image": "i", "imageID": "", "ready": false, "restartCount": 1,
+            "state": {"waiting": {"reason": "CrashLoopBackOff"}},
+            "lastState": {"terminated": {"exitCode": 1, "message": "a key has 32 characters"}},
+        });
+        let pod = from_value(json!({"status": {"containerStatuses": [agent]}})).unwrap();
+        let found = address(&Deployment::default(), Some(&pod));
+        assert_eq!(
+            found,
+            Err(State::Failing("a key has 32 characters".to_owned()))
+        );
+    }
+}

@@ -1,0 +1,70 @@
+//! `mainstay archive`: continuous backup into a directory. The work is in `store/archive`.
+
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use mainstay_archive::{Archive, Key, archiver, commands};
+use tokio::sync::watch;
+
+use super::connect::Server;
+use crate::signals;
+
+#[derive(Debug, Args)]
+pub struct Location {
+    /// The directory of the archive. It belongs to one cluster.
+    #[arg(long)]
+    dir: PathBuf,
+    /// A file with the key that encrypts the archive: at least 32 random characters.
+    #[arg(long, value_name = "FILE")]
+    encryption_key_file: Option<PathBuf>,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Action {
+    /// Copies every write of a cluster of Mainstay or etcd into the archive, until it is stopped.
+    Run {
+        #[command(flatten)]
+        location: Location,
+        #[command(flatten)]
+        server: Server,
+        #[command(flatten)]
+        settings: archiver::Settings,
+    },
+    #[command(flatten)]
+    Query(commands::Query<Location>),
+}
+
+impl Location {
+    fn open(&self, create: bool) -> Result<Archive> {
+        let key = self.encryption_key_file.as_deref().map(Key::read);
+        Archive::in_directory(&self.dir, create, key.transpose()?)
+    }
+}
+
+pub fn run(action: Action) -> Result<()> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().build()?;
+    let outcome = runtime.block_on(async {
+        match action {
+            Action::Query(query) => query.run(|location| location.open(false)).await,
+            Action::Run {
+                location,
+                server,
+                settings,
+            } => {
+                let log = tracing_subscriber::fmt().with_writer(std::io::stderr);
+                log.with_ansi(std::io::stderr().is_terminal())
+                    .with_target(false)
+                    .init();
+                let (client, mut signals) = (server.client()?, signals::install()?);
+                let (archive, progress) = (location.open(true)?, watch::Sender::default());
+                archiver::run(&archive, &client, &settings, &progress, signals.recv()).await
+            }
+        }
+    });
+    // Do not wait for a base that is still being built.
+    runtime.shutdown_background();
+    outcome
+}

@@ -1,0 +1,69 @@
+//! An S3 server on loopback, which the operator's agent uses as the place of an archive.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::Result;
+use mainstay_harness::background::Background;
+use mainstay_harness::ports::free_port;
+use mainstay_harness::process::wait_async;
+use serde_json::json;
+use tokio::net::TcpStream;
+use tokio::time::sleep;
+
+use super::fixture::WAIT;
+
+const KEY: [(&str, &str); 2] = [("accessKeyID", "tester"), ("secretAccessKey", "secret")];
+
+pub struct Bucket {
+    program: PathBuf,
+    dir: PathBuf,
+    port: u16,
+    server: Option<Background>,
+}
+
+impl Bucket {
+    pub fn new(program: PathBuf, dir: &Path) -> Result<Bucket> {
+        fs::create_dir_all(dir.join("buckets/backups"))?;
+        for (name, value) in KEY {
+            fs::write(dir.join(name), value)?;
+        }
+        Ok(Bucket {
+            program,
+            dir: dir.to_owned(),
+            port: free_port()?,
+            server: None,
+        })
+    }
+
+    /// The flags of `mainstay-operator agent archive`.
+    pub fn flags(&self) -> Vec<String> {
+        let endpoint = format!("http://127.0.0.1:{}", self.port);
+        let s3 = json!({"bucket": "backups", "endpoint": endpoint, "credentialsSecret": {"name": "key"}});
+        vec![
+            format!("--destination={}", json!({"s3": s3})),
+            format!("--credentials={}", self.dir.display()),
+            "--name=archive/db".to_owned(),
+        ]
+    }
+
+    /// Does nothing if the server runs.
+    pub async fn start(&mut self) -> Result<()> {
+        if self.server.is_none() {
+            let mut server = Command::new(&self.program);
+            server.arg(format!("--port=127.0.0.1:{}", self.port));
+            server.args(["--access", KEY[0].1, "--secret", KEY[1].1, "posix"]);
+            server.arg(self.dir.join("buckets"));
+            self.server = Some(Background::start(&mut server, &self.dir.join("s3.log"))?);
+        }
+        let listens = async || Ok(TcpStream::connect(("127.0.0.1", self.port)).await.is_ok());
+        wait_async("the S3 server listens", WAIT, sleep, listens)
+            .await
+            .map(drop)
+    }
+
+    pub fn kill(&mut self) {
+        self.server = None;
+    }
+}

@@ -1,0 +1,194 @@
+//! A cluster with an archive in a directory or a bucket.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use mainstay_client::Client;
+use mainstay_harness::background::Background;
+use mainstay_harness::command::CommandOutput;
+use mainstay_harness::process::wait_async;
+use tokio::process::Command;
+use tokio::time::sleep;
+
+use super::bucket::Bucket;
+use crate::cluster::{Cluster, NewMember};
+use crate::command;
+use crate::options::Options;
+use crate::snapshot::Product;
+use crate::snapshot::tools::Tools;
+
+pub const WAIT: Duration = Duration::from_secs(90);
+
+pub struct Fixture {
+    pub cluster: Cluster,
+    pub client: Client,
+    bucket: Option<Bucket>,
+    tools: Tools,
+    /// The flags of every command.
+    flags: Vec<String>,
+}
+
+fn client(cluster: &Cluster) -> Result<Client> {
+    Ok(Client::builder()
+        .endpoints(cluster.endpoints().split(','))
+        .build()?)
+}
+
+impl Fixture {
+    pub async fn start(options: &Options, product: Product, size: usize) -> Result<Fixture> {
+        let tools = Tools::new(options)?;
+        let cluster = Cluster::start(&product.plan(&tools, size)).await?;
+        let (client, dir) = (client(&cluster)?, cluster.dir().join("archive"));
+        let flags = vec![format!("--dir={}", dir.display())];
+        Ok(Fixture {
+            cluster,
+            client,
+            bucket: None,
+            tools,
+            flags,
+        })
+    }
+
+    /// From now on, the commands are those of the operator's agent.
+    pub async fn use_bucket(&mut self, options: &Options) -> Result<()> {
+        let bucket = Bucket::new(options.program("versitygw")?, self.cluster.dir())?;
+        self.flags = bucket.flags();
+        self.bucket.insert(bucket).start().await
+    }
+
+    pub fn bucket(&mut self) -> Result<&mut Bucket> {
+        self.bucket.as_mut().context("there is no bucket")
+    }
+
+    fn command(&self) -> Result<Command> {
+        if self.bucket.is_none() {
+            return Ok(self.tools.command("archive"));
+        }
+        let mut agent = Command::new(xtask::paths::built("debug", "mainstay-operator")?);
+        agent.args(["agent", "archive"]);
+        Ok(agent)
+    }
+
+    pub fn encrypt(&mut self) -> Result<()> {
+        let file = self.cluster.dir().join("key");
+        fs::write(&file, "a key of more than thirty-two characters\r\n")?;
+        self.flags
+            .push(format!("--encryption-key-file={}", file.display()));
+        Ok(())
+    }
+
+    /// Starts an archiver, and waits until the archive has a base.
+    pub async fn archiver(&self) -> Result<Background> {
+        let mut run = self.command()?;
+        run.args(["run", "--interval=200ms"]);
+        run.args(&self.flags).args(self.cluster.command_flags());
+        let log = self
+            .cluster
+            .dir()
+            .join(format!("archiver-{}.log", rand::random::<u32>()));
+        let archiver = Background::start(run.as_std_mut(), &log)?;
+        let based = self
+            .wait_status("a base", |status| status.contains("  times "))
+            .await;
+        based.map_err(|error| error.context(archiver.log_tail()))?;
+        Ok(archiver)
+    }
+
+    async fn run(&self, arguments: &[&str]) -> Result<CommandOutput> {
+        let mut archive = self.command()?;
+        command::run(
+            archive.args(arguments).args(&self.flags),
+            "",
+            command::LIMIT,
+        )
+        .await
+    }
+
+    pub async fn output(&self, arguments: &[&str]) -> Result<String> {
+        let output = self.run(arguments).await?;
+        ensure!(output.success(), "{arguments:?}: {output:?}");
+        Ok(output.stdout)
+    }
+
+    pub async fn expect_error(&self, arguments: &[&str], expected: &str) -> Result<()> {
+        let output = self.run(arguments).await?;
+        let is_refused =
+            !output.success() && output.stdout.is_empty() && output.stderr.contains(expected);
+        ensure!(
+            is_refused,
+            "{arguments:?}: expected {expected:?}: {output:?}"
+        );
+        Ok(())
+    }
+
+    pub async fn wait_status(&self, what: &str, is_ready: impl Fn(&str) -> bool) -> Result<String> {
+        let mut status = String::new();
+        let waited = wait_async(what, WAIT, sleep, async || {
+            status = self.run(&["status"]).await?.stdout;
+            Ok(is_ready(&status))
+        });
+        waited
+            .await
+            .map_err(|error| error.context(status.clone()))?;
+        Ok(status)
+    }
+
+    /// `revision` must be the newest one.
+    pub async fn wait_archived(&self, revision: i64) -> Result<()> {
+        let end = format!(" to {revision}\n");
+        self.wait_status("the last revision", |status| status.contains(&end))
+            .await
+            .map(drop)
+    }
+
+    /// Waits until the archive knows a time at which the cluster had at least this revision, and returns it.
+    pub async fn wait_marked(&self, revision: i64) -> Result<String> {
+        let (file, mut time) = (self.cluster.dir().join("marked.db"), None);
+        wait_async("a mark", WAIT, sleep, async || {
+            let output = self.output(&["restore", &file.to_string_lossy()]).await?;
+            fs::remove_file(&file)?;
+            let words = output.split(' ').skip_while(|word| *word != "revision");
+            if let [_, found, "at", at, ..] = Vec::from_iter(words)[..] {
+                time = (found.parse::<i64>()? >= revision).then(|| at.to_owned());
+            }
+            Ok(time.is_some())
+        })
+        .await?;
+        Ok(time.unwrap_or_default())
+    }
+
+    /// Replaces the data of the only member with a state from the archive.
+    pub async fn restore_in_place(&mut self, flags: &[&str]) -> Result<()> {
+        let file = self.cluster.dir().join("restored.db");
+        self.output(&[&["restore", &file.to_string_lossy()], flags].concat())
+            .await?;
+        self.cluster.kill_all()?;
+        let old = &self.cluster.members[0];
+        let new = NewMember {
+            name: old.name.clone(),
+            data_dir: self.cluster.data_dir(0),
+            peer_url: old.peer_url(),
+            initial_cluster: format!("{}={}", old.name, old.peer_url()),
+        };
+        fs::remove_dir_all(&new.data_dir)?;
+        self.tools
+            .restore(Product::Mainstay, &file, &new, &[])
+            .await?;
+        fs::remove_file(file)?;
+        self.cluster.start_all().await
+    }
+
+    /// Restores from the archive into a new cluster of one member.
+    pub async fn restore(&self, product: Product, flags: &[&str]) -> Result<(Cluster, Client)> {
+        let file = self.cluster.dir().join("restored.db");
+        self.output(&[&["restore", &file.to_string_lossy()], flags].concat())
+            .await?;
+        let prepare =
+            async |member: &NewMember| self.tools.restore(product, &file, member, &[]).await;
+        let cluster = Cluster::start_prepared(&product.plan(&self.tools, 1), prepare).await?;
+        fs::remove_file(file)?;
+        let client = client(&cluster)?;
+        Ok((cluster, client))
+    }
+}
