@@ -133,13 +133,13 @@ spec:
   "services" (printf "(%s) || %s" (include "operator.serviceSettings" .) (include "operator.changedFields" (list "?commonLabels")))
   "certificates" (include "operator.certificateSettings" .)
   "resources" (list "mainstayclusters")
-  "secrets" (print (include "operator.changedFields" (list "?tls.?secrets" "?image.?pullSecrets" "?auth.?rootSecret")) " || " (include "operator.destinationSecrets" $restored))
+  "secrets" (print (include "operator.changedFields" (list "?tls.?secrets" "?image.?pullSecrets" "?auth.?rootSecret" "?bootstrap.?restoreFrom.?archive.?encryptionKeySecret")) " || " (include "operator.destinationSecrets" $restored))
   "pods" (print (include "operator.changedFields" (concat (list "?image.?repository" "?server.?extraArgs" "?scheduling.?affinity" "?scheduling.?tolerations" "?scheduling.?priorityClassName") $podTemplate)) " || " (include "operator.destinationPods" $restored) " || " (include "operator.changedFields" (list $adopts)) " && object.spec." $adopts ".orValue(false)")
 ) }}
 {{- include "operator.references" (dict
   "root" .
   "resources" (list "mainstaybackups" "mainstaybackupschedules")
-  "secrets" (include "operator.destinationSecrets" "?destination")
+  "secrets" (print (include "operator.destinationSecrets" "?destination") " || " (include "operator.changedFields" (list "?continuous.?encryptionKeySecret")))
   "pods" (print (include "operator.destinationPods" "?destination") " || " (include "operator.changedFields" (list "?podTemplate.?labels" "?podTemplate.?annotations")))
 ) }}
 {{- include "operator.references" (dict

@@ -49,6 +49,16 @@ spec:
           protocol: TCP
         - port: 2381
           protocol: TCP
+    # The progress of archivers.
+    - to:
+        - namespaceSelector: {}
+          podSelector:
+            matchLabels:
+              app.kubernetes.io/name: mainstay-archiver
+              app.kubernetes.io/managed-by: mainstay-operator
+      ports:
+        - port: 2381
+          protocol: TCP
     {{- with .Values.networkPolicy.extraEgress }}
     {{- toYaml . | nindent 4 }}
     {{- end }}

@@ -3,6 +3,7 @@
 //! These are pure functions. Values that come from the running cluster, such as the number of pods, are arguments.
 //! Start with `workload.rs`.
 
+mod archive;
 pub mod args;
 pub mod budget;
 pub mod certificates;

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::archive::ArchiveSource;
 use crate::backup::Destination;
 use crate::name_schema::NameSchema;
 
@@ -21,10 +22,12 @@ pub struct BootstrapSpec {
     pub restore_from: Option<RestoreSource>,
 }
 
-/// The backup to restore. Set either the field `backup` or the field `from`, but not both.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, kube::KubeSchema)]
-#[x_kube(validation = Rule::new("has(self.backup) != has(self.from)")
-    .message("set exactly one of restoreFrom.backup and restoreFrom.from"))]
+/// The backup to restore. Set exactly one of `backup`, `from` and `archive.schedule`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, kube::KubeSchema)]
+#[x_kube(validation = Rule::new("[has(self.backup), has(self.from), has(self.archive) && has(self.archive.schedule)].exists_one(given, given)")
+    .message("set exactly one of restoreFrom.backup and restoreFrom.from, or restoreFrom.archive.schedule"))]
+#[x_kube(validation = Rule::new("!has(self.backup) || !has(self.archive)")
+    .message("a backup has no archive: name a schedule, or the folder of the archive in restoreFrom.from"))]
 #[serde(rename_all = "camelCase")]
 pub struct RestoreSource {
     /// Name of a `MainstayBackup` in the same namespace.
@@ -34,6 +37,9 @@ pub struct RestoreSource {
     /// Location of a snapshot file. Files of `etcdctl snapshot save` work too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<SnapshotRef>,
+    /// A second or a revision of a continuous backup. With this field, `from` is the folder of the archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchiveSource>,
 }
 
 /// Location of a snapshot file.
@@ -45,4 +51,8 @@ pub struct SnapshotRef {
     /// Path of the file in the volume, or its name in the bucket.
     #[schemars(length(min = 1, max = 512))]
     pub path: String,
+    /// Only in the operator's record: `path` is the folder of an archive, and this is the state to restore.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    pub archive: Option<ArchiveSource>,
 }

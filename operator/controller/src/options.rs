@@ -117,6 +117,11 @@ mod tests {
     }
 
     #[test]
+    fn all_commands_are_well_formed() {
+        <Options as clap::CommandFactory>::command().debug_assert();
+    }
+
+    #[test]
     fn tolerations_are_json() {
         let parse = |json: &str| {
             let argument = format!("--job-toleration={json}");

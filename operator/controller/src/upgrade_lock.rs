@@ -105,7 +105,7 @@ impl UpgradeLock {
     pub fn release_namespace(&self, namespace: &str) {
         self.0
             .lock()
-            .take_if(|holder| holder.namespace == namespace);
+            .retain(|(holder, _)| holder.namespace != namespace);
     }
 
     /// Releases the lock, if this cluster holds it.

@@ -7,7 +7,7 @@ use mainstay_operator_api::backup::{BackupPhase, Credentials, Destination, Mains
 use mainstay_operator_api::bootstrap::{RestoreSource, SnapshotRef};
 use mainstay_operator_plan::observed::{Backup, RestoreView};
 
-use crate::problems;
+use crate::{archive, problems};
 
 /// Finds the backup in `spec.bootstrap.restoreFrom`.
 pub(crate) async fn read(client: &Client, cluster: &MainstayCluster) -> RestoreView {
@@ -24,9 +24,13 @@ pub(crate) async fn read(client: &Client, cluster: &MainstayCluster) -> RestoreV
 
 /// The location in the result is a [`SnapshotRef`] as JSON. The error says what is missing and what to do.
 async fn find(client: &Client, namespace: &str, source: &RestoreSource) -> Result<Backup, String> {
-    let (snapshot, revision) = match &source.from {
-        Some(from) => (from.clone(), None),
-        None => {
+    let (snapshot, revision) = match (&source.from, &source.archive) {
+        (from, Some(target)) => (
+            archive::find(client, namespace, from.as_ref(), target).await?,
+            None,
+        ),
+        (Some(from), None) => (from.clone(), None),
+        (None, None) => {
             snapshot_of_backup(
                 client,
                 namespace,
@@ -55,7 +59,14 @@ async fn snapshot_of_backup(
     match (status.phase, status.path) {
         (Some(BackupPhase::Complete), Some(path)) => {
             let at = backup.spec.destination;
-            Ok((SnapshotRef { at, path }, status.revision))
+            Ok((
+                SnapshotRef {
+                    at,
+                    path,
+                    archive: None,
+                },
+                status.revision,
+            ))
         }
         (Some(BackupPhase::Failed), _) => Err(format!(
             "MainstayBackup {name} failed and has no snapshot: set another backup in spec.bootstrap.restoreFrom"

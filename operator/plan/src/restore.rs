@@ -42,7 +42,11 @@ fn source(view: &ClusterView<'_>) -> Option<Value> {
 /// How a cluster is formed from this backup. The revision comes from the clock, so that no two restores issue the same revisions.
 pub(crate) fn bootstrap(view: &ClusterView<'_>, backup: &Backup) -> Bootstrap {
     let revision = backup.revision.unwrap_or(0).max(0);
-    let first = revision_after_restore(revision, view.now().into());
+    let first = match source(view).is_some_and(|source| source.get("archive").is_some()) {
+        // A backup that is made from an archive has a raised revision already.
+        true => revision + 1,
+        false => revision_after_restore(revision, view.now().into()),
+    };
     Bootstrap {
         replicas: 1,
         at: view.now(),

@@ -1,5 +1,6 @@
 //! `kubectl mainstay backup` and `restore`: they create resources for the operator.
 
+mod archive;
 mod replace;
 mod restore;
 mod separate;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Archive, Key, Millis};
 
 pub const FORMAT: u32 = 1;
-const ID_TIME: &str = "%Y%m%dT%H%M%SZ";
+const ID_TIME: &str = "%Y%m%dT%H%M%S";
 const DESCRIPTION: &str = "timeline.json";
 const DESCRIPTION_BYTES_MAX: u64 = 1 << 16;
 
@@ -61,19 +61,17 @@ pub struct Timeline {
 }
 
 impl Timeline {
-    /// A new id, which begins with the time.
+    /// A new id, which begins with the time. So ids sort by age.
     pub fn new_id() -> String {
-        format!(
-            "{}-{:04x}",
-            Timestamp::now().strftime(ID_TIME),
-            rand::random::<u16>()
-        )
+        let now = Timestamp::now();
+        let (time, millis) = (now.strftime(ID_TIME), now.subsec_millisecond());
+        format!("{time}Z-{millis:03}{:04x}", rand::random::<u16>())
     }
 
     /// When the timeline began, if it continues another one after a gap.
     pub fn gap_at(&self) -> Option<Timestamp> {
         self.description.continues.as_ref()?;
-        let start = DateTime::strptime(ID_TIME, self.id.split('-').next()?).ok()?;
+        let start = DateTime::strptime(ID_TIME, self.id.split('Z').next()?).ok()?;
         Offset::UTC.to_timestamp(start).ok()
     }
 

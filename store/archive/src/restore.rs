@@ -17,6 +17,7 @@ use crate::changes::Changes;
 use crate::{Archive, Target, blocking, timestamp};
 
 #[derive(Clone, Debug, Default, Args)]
+#[group(skip)]
 pub struct Restore {
     #[command(flatten)]
     pub target: Target,

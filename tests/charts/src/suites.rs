@@ -12,9 +12,9 @@ use xtask::{peers, server};
 use crate::helm::Helm;
 use crate::kubernetes::Kubernetes;
 use crate::{
-    alerts, backups, chart, flags, generated, images, install, isolation, operator, permissions, platforms,
-    plugin, protection, releases, samples, service_account, tenant, validation, value_sets, values,
-    workflows,
+    alerts, backups, chart, flags, generated, images, install, isolation, operator, permissions,
+    platforms, plugin, protection, releases, samples, service_account, tenant, validation,
+    value_sets, values, workflows,
 };
 
 /// The command-line flags that this program has in addition to the usual flags of a Rust test.

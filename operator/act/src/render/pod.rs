@@ -14,7 +14,9 @@ use mainstay_operator_plan::record;
 
 use super::meta::merge_labels;
 use super::workload::WorkloadState;
-use super::{ClusterInfo, args, destination, replacement, resources, security, strict_cas, workload};
+use super::{
+    ClusterInfo, args, destination, replacement, resources, security, strict_cas, workload,
+};
 use crate::labels::{self, CLIENT_PORT, METRICS_PORT, PEER_PORT};
 
 /// The time that a member gets at shutdown to transfer its leadership and close its log.
@@ -35,13 +37,17 @@ pub fn template(info: &ClusterInfo<'_>, state: &WorkloadState) -> PodTemplateSpe
             .map(|snapshot| destination::labels(&snapshot.at))
             .unwrap_or_default(),
     );
+    let mut pod = replacement::adapt(pod(info, state), state);
+    if let Some(source) = restore.and_then(|snapshot| snapshot.archive.as_ref()) {
+        super::archive::add(&mut pod, source);
+    }
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
             labels: Some(labels),
             annotations: (!annotations.is_empty()).then_some(annotations),
             ..ObjectMeta::default()
         }),
-        spec: Some(replacement::adapt(pod(info, state), state)),
+        spec: Some(pod),
     }
 }
 

@@ -57,6 +57,7 @@ mod tests {
             claim_annotations: None,
             restore: serde_json::from_value(snapshot).unwrap(),
             replacement: Some(7),
+            default_requests: false,
             strict_cas: false,
         };
         let text = json!(pod::template(&info, &state)).to_string();

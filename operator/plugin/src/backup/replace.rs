@@ -30,16 +30,21 @@ pub fn confirm(name: &str, source: &Source) -> Result<()> {
     Ok(())
 }
 
+/// A merge patch keeps the fields of an earlier source, unless they are null.
+fn drop_earlier(patch: &mut Value, earlier: &Value) {
+    if let (Some(patch), Some(earlier)) = (patch.as_object_mut(), earlier.as_object()) {
+        for (key, value) in earlier {
+            drop_earlier(patch.entry(key).or_insert(Value::Null), value);
+        }
+    }
+}
+
 /// Returns when the restore has begun. From then on, the condition `Ready` no longer describes the old data.
 pub async fn request(target: &Target, name: &str, source: &Source) -> Result<()> {
     let api = target.clusters();
     let mut restore_from = serde_json::to_value(&source.restore_from)?;
-    // A merge patch keeps the fields of an earlier source, unless they are null.
     let current = serde_json::to_value(target.cluster(name).await?.spec)?;
-    let earlier = current["bootstrap"]["restoreFrom"].as_object();
-    for key in earlier.into_iter().flat_map(|fields| fields.keys()) {
-        restore_from[key] = restore_from[key].take();
-    }
+    drop_earlier(&mut restore_from, &current["bootstrap"]["restoreFrom"]);
     let spec =
         json!({"paused": false, "hibernated": false, "bootstrap": {"restoreFrom": restore_from}});
     // Flux removes the fields that kubectl has set, but not those of other managers.

@@ -16,6 +16,7 @@ use mainstay_operator_api::{MainstayBackup, MainstayCluster, MainstayClusterSpec
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::archive::{self, ArchiveTarget};
 use super::{create, outcome, replace, separate};
 use crate::Target;
 
@@ -25,8 +26,13 @@ pub struct Restore {
     /// Name of the restored cluster. It can be the name of the cluster that was backed up.
     cluster: String,
     /// The MainstayBackup to restore.
-    #[arg(long)]
-    backup: String,
+    #[arg(long, required_unless_present = "archive")]
+    backup: Option<String>,
+    /// The MainstayBackupSchedule whose continuous backup is restored.
+    #[arg(long, value_name = "SCHEDULE", conflicts_with = "backup")]
+    archive: Option<String>,
+    #[command(flatten)]
+    state: ArchiveTarget,
     /// Existing cluster whose spec is copied. Default: the cluster from which the backup was taken.
     #[arg(long)]
     like: Option<String>,
@@ -60,7 +66,10 @@ pub(super) struct Source {
 }
 
 async fn source(target: &Target, arguments: &Restore) -> Result<Source> {
-    let name = &arguments.backup;
+    let Some(name) = &arguments.backup else {
+        let schedule = arguments.archive.as_deref().unwrap_or_default();
+        return archive::source(target, schedule, &arguments.state).await;
+    };
     let backup: MainstayBackup = target.get(name).await?;
     let status = backup.status.unwrap_or_default();
     match status.phase {
@@ -76,7 +85,7 @@ async fn source(target: &Target, arguments: &Restore) -> Result<Source> {
     Ok(Source {
         restore_from: RestoreSource {
             backup: Some(name.clone()),
-            from: None,
+            ..RestoreSource::default()
         },
         description: format!("the backup {name}"),
         cluster: backup.spec.cluster,

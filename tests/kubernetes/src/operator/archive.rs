@@ -40,6 +40,10 @@ pub fn lose_and_restore(kubectl: &Kubectl, disasters: usize) -> Result<()> {
     let run = |script: &str| run_commands(&cluster, folder.path(), script);
     cluster.kubectl.apply(&[s3::claim("backups")])?;
     cluster.apply_and_wait(3, &json!({}))?;
+    fs::write(
+        folder.path().join("db.yaml"),
+        cluster.kubectl.output("get msc db -o=yaml")?,
+    )?;
     run(start)?;
 
     let etcdctl = Etcdctl::open(&cluster)?;

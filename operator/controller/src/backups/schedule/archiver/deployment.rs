@@ -8,8 +8,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::{Resource, ResourceExt};
 use mainstay_operator_act::labels::{INSTANCE, MANAGED_BY, NAME, OPERATOR};
+use mainstay_operator_act::render::SecretNames;
 use mainstay_operator_act::render::destination::{encryption_key, variable};
-use mainstay_operator_act::tls::SecretNames;
 use mainstay_operator_api::archive::{self, ContinuousSpec};
 use mainstay_operator_api::{MainstayBackupSchedule, MainstayCluster};
 

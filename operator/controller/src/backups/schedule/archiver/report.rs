@@ -11,6 +11,7 @@ use kube::ResourceExt;
 use mainstay_archive::archiver::Progress;
 use mainstay_operator_api::archive::{ARCHIVING, ArchiveStatus};
 use mainstay_operator_api::backup::MainstayBackupScheduleSpec;
+use mainstay_operator_api::status::Phase;
 use mainstay_operator_api::{MainstayBackupSchedule, MainstayCluster};
 
 use crate::backups::outcome;
@@ -122,7 +123,15 @@ pub fn cluster_to_archive<'a>(
         });
     };
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
-    if conditions.any(|known| known.type_ == "Available" && known.status == "True") {
+    if cluster
+        .status
+        .as_ref()
+        .is_some_and(|status| status.phase == Some(Phase::Restoring))
+    {
+        Err(State::Waiting(format!(
+            "MainstayCluster {name} restores a backup"
+        )))
+    } else if conditions.any(|known| known.type_ == "Available" && known.status == "True") {
         Ok(cluster)
     } else if cluster.spec.hibernated {
         Err(State::Hibernated)
