@@ -16,7 +16,9 @@ use crate::record::{OldData, OldDataPhase, Record};
 use crate::restore::restoring;
 use crate::step::Step;
 use crate::view::ClusterView;
-use crate::{auth, bootstrap, objects, restore_space, rollout, volume, volume_copies};
+use crate::{
+    auth, bootstrap, objects, restore_space, rollout, volume, volume_copies, volume_growth,
+};
 
 /// The value of the annotation, if it is for this resource and has not been handled.
 fn request<'a>(view: &ClusterView<'a>) -> Option<&'a String> {
@@ -145,7 +147,9 @@ fn new_record(view: &ClusterView<'_>, backup: &Backup, volumes: BTreeMap<u32, St
 
 /// Continues with the old data if a person removes the annotation before a volume is deleted.
 pub(crate) fn cancel(view: &ClusterView<'_>) -> Option<Decision> {
-    let former = view.record()?.old_data.as_ref()?.record.clone()?;
+    let record = view.record()?;
+    let mut former = record.old_data.as_ref()?.record.clone()?;
+    former.growth.clone_from(&record.growth);
     if view.observed.cluster.annotations.contains_key(REPLACE_DATA) {
         return None;
     }
@@ -231,6 +235,7 @@ fn stop_pods(view: &ClusterView<'_>) -> Option<Decision> {
 fn fetch_backup(view: &ClusterView<'_>) -> Option<Decision> {
     let checking = restoring("verifying the backup; no data has been deleted yet");
     let decision = objects::apply_workload(view)
+        .or_else(|| volume_growth::cancel(view))
         .or_else(|| restore_space::enlarge(view))
         .or_else(|| objects::scale_workload(view))
         .or_else(|| rollout::replace_stuck_pods(view))

@@ -12,7 +12,7 @@ use crate::decision::{Decision, activity};
 use crate::observed::Probe;
 use crate::step::Step;
 use crate::view::ClusterView;
-use crate::volume;
+use crate::{volume, volume_growth};
 
 /// The member that restores a backup. Until the restore is complete, the cluster has no other member.
 fn restoring_member(view: &ClusterView<'_>) -> Option<u32> {
@@ -46,7 +46,7 @@ pub(crate) fn enlarge(view: &ClusterView<'_>) -> Option<Decision> {
         return release_deleted_claim(view, ordinal, workload.replicas);
     }
     let desired = volume::desired_size(&view.observed.spec, view.record());
-    let has_grown = volume.capacity >= volume.request || volume.awaits_pod;
+    let has_grown = volume.capacity >= volume.request.min(desired) || volume.awaits_pod;
     if volume.request >= desired && has_grown {
         return None;
     }
@@ -69,6 +69,9 @@ pub(crate) fn enlarge(view: &ClusterView<'_>) -> Option<Decision> {
     }
     if volume.request < desired {
         let text = format!("enlarging its volume to {}", Bytes(desired));
+        if !volume_growth::has_begun(view, desired) {
+            return resizing(&text).with(volume_growth::begin(view, desired));
+        }
         return resizing(&text).with(Step::GrowVolume {
             ordinal,
             uid: volume.uid.clone(),

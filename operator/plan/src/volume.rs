@@ -258,11 +258,13 @@ pub(crate) fn reached_size(view: &ClusterView<'_>) -> Option<String> {
 fn grow_next_claim(view: &ClusterView<'_>) -> Option<Decision> {
     let desired = desired_size(&view.observed.spec, view.record());
     let mut volumes = growable_volumes(view).into_iter();
-    // A new record does not know of an enlargement that Kubernetes has not finished.
-    let is_unrecorded =
-        |volume: &Volume| volume.capacity < desired && !volume_growth::is_in_progress(view);
-    let (ordinal, volume) =
-        volumes.find(|(_, volume)| volume.request < desired || is_unrecorded(volume))?;
+    // A new record does not know of an enlargement that Kubernetes has not finished. Its size may have been wrong.
+    let needs_step = |volume: &Volume| {
+        let is_too_high = volume.request > desired && volume_growth::why_stalled(view).is_some();
+        volume.request < desired
+            || volume.capacity < desired && (is_too_high || !volume_growth::is_in_progress(view))
+    };
+    let (ordinal, volume) = volumes.find(|(_, volume)| needs_step(volume))?;
     let name = view.observed.cluster.member(ordinal);
     let step = match volume_growth::has_begun(view, desired) {
         true => Step::GrowVolume {

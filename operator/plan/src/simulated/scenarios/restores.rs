@@ -106,8 +106,13 @@ fn a_restore_starts_again_on_a_larger_volume() {
         assert!(message.contains("at least to 16Gi"), "{message}");
         world.spec.storage.size = "16Gi".to_owned();
         let steps = world.settle();
-        let first = ["scale to 0 pods", "grow volume 0", "scale to 1 pods"];
-        assert_eq!(steps[..3], first, "{steps:#?}");
+        let first = [
+            "scale to 0 pods",
+            "record 0:Bootstrapping",
+            "grow volume 0",
+            "scale to 1 pods",
+        ];
+        assert_eq!(steps[..4], first, "{steps:#?}");
         assert_ready(&world);
         // The volumes of the other members have this size from the start.
         assert!(!steps.contains(&"grow volume 1".to_owned()), "{steps:#?}");
