@@ -28,11 +28,14 @@ const DEPRECATED: &str = "Deprecated";
 /// The conditions of a resource that cannot be read, and their status.
 const CONDITIONS: [(&str, &str); 2] = [("Ready", "False"), ("Stalled", "True")];
 
+/// The uid and the generation of a resource.
+type Version = (Option<String>, Option<i64>);
+
 struct State {
     context: Arc<Context>,
     kind: Kind,
-    /// The uid and the generation of each resource whose old spellings have an event.
-    noted: Mutex<HashMap<ObjectName, (Option<String>, Option<i64>)>>,
+    /// The resources whose old spellings have an event.
+    noted: Mutex<HashMap<ObjectName, Version>>,
 }
 
 /// Runs until `stop` resolves.

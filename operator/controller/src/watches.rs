@@ -164,7 +164,11 @@ pub async fn list_readable<K: CachedResource<Scope = NamespaceResourceScope>>(
     Ok(ObjectList {
         types: list.types,
         metadata: list.metadata,
-        items: list.items.into_iter().flat_map(|item| item.0).collect(),
+        items: list
+            .items
+            .into_iter()
+            .filter_map(|item| item.0.ok())
+            .collect(),
     })
 }
 
