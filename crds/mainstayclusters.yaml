@@ -65,7 +65,19 @@ spec:
                   rootSecret:
                     description: |-
                       Secret with the password of the user `root`. If you change the value in the Secret, the operator
-                      changes the password.
+                      changes the password. A plain name instead of the object is deprecated.
+                    maxItems: 0
+                    maxLength: 253
+                    maxProperties: 2
+                    maximum: 0
+                    minItems: 1
+                    minLength: 1
+                    minimum: 1
+                    not:
+                      enum:
+                      - true
+                      - false
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                     properties:
                       key:
                         default: password
@@ -80,13 +92,11 @@ spec:
                         description: Name of the Secret.
                         maxLength: 253
                         minLength: 1
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                         type: string
-                        x-kubernetes-validations:
-                        - message: 'must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit'
-                          rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                     required:
                     - name
-                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                 required:
                 - rootSecret
                 type: object
@@ -107,6 +117,62 @@ spec:
                       it when the cluster has formed. To replace existing data, use `kubectl mainstay restore --replace-data`.
                     nullable: true
                     properties:
+                      archive:
+                        description: A second or a revision of a continuous backup. With this field, `from` is the folder of the archive.
+                        nullable: true
+                        properties:
+                          acceptOlderUsers:
+                            description: Restore even if users or roles changed after the archive's last full backup. A deleted user may then be back.
+                            type: boolean
+                          encryptionKeySecret:
+                            description: 'The key of an encrypted archive. Default: that of the schedule.'
+                            nullable: true
+                            properties:
+                              name:
+                                description: Name of the Secret.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                                x-kubernetes-validations:
+                                - message: 'must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit'
+                                  rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
+                            required:
+                            - name
+                            type: object
+                          revision:
+                            description: The state after this revision.
+                            format: int64
+                            minimum: 1.0
+                            nullable: true
+                            type: integer
+                          schedule:
+                            description: |-
+                              Name of the `MainstayBackupSchedule` in the same namespace that has written the archive. If it no longer
+                              exists, name the folder of the archive in `restoreFrom.from` instead.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: 'must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit'
+                              rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
+                          time:
+                            description: 'The state at this time, with a zone: `2026-03-01T14:30:00Z`.'
+                            format: date-time
+                            maxLength: 40
+                            nullable: true
+                            type: string
+                          timeline:
+                            description: The timeline, if several have the target. The error of the restore lists them.
+                            maxLength: 64
+                            minLength: 1
+                            nullable: true
+                            pattern: ^[-0-9A-Za-z]+$
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either time or revision
+                          rule: '!has(self.time) || !has(self.revision)'
                       backup:
                         description: Name of a `MainstayBackup` in the same namespace.
                         maxLength: 253
@@ -252,20 +318,30 @@ spec:
                                     description: |-
                                       Secret with the keys `accessKeyID` and `secretAccessKey`, `sessionToken` if these are temporary, and `ca.crt`
                                       if the store's CA is private. If left out, the pod uses its own identity: IAM roles for service accounts, EKS
-                                      Pod Identity or the role of the node.
+                                      Pod Identity or the role of the node. A plain name instead of the object is deprecated.
+                                    maxItems: 0
+                                    maxLength: 253
+                                    maxProperties: 1
+                                    maximum: 0
+                                    minItems: 1
+                                    minLength: 1
+                                    minimum: 1
+                                    not:
+                                      enum:
+                                      - true
+                                      - false
                                     nullable: true
+                                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                                     properties:
                                       name:
                                         description: Name of the Secret.
                                         maxLength: 253
                                         minLength: 1
+                                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                                         type: string
-                                        x-kubernetes-validations:
-                                        - message: 'must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit'
-                                          rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                                     required:
                                     - name
-                                    type: object
+                                    x-kubernetes-preserve-unknown-fields: true
                                   endpoint:
                                     description: URL of the store, if it is not Amazon's, without the name of the bucket.
                                     maxLength: 512
@@ -338,9 +414,24 @@ spec:
                         type: object
                     type: object
                     x-kubernetes-validations:
-                    - message: set exactly one of restoreFrom.backup and restoreFrom.from
-                      rule: has(self.backup) != has(self.from)
+                    - message: set exactly one of restoreFrom.backup and restoreFrom.from, or restoreFrom.archive.schedule
+                      rule: '[has(self.backup), has(self.from), has(self.archive) && has(self.archive.schedule)].exists_one(given, given)'
+                    - message: 'a backup has no archive: name a schedule, or the folder of the archive in restoreFrom.from'
+                      rule: '!has(self.backup) || !has(self.archive)'
                 type: object
+              commonLabels:
+                additionalProperties:
+                  maxLength: 63
+                  pattern: ^(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?$
+                  type: string
+                description: |-
+                  Additional labels for the StatefulSet, Services, Secrets, ConfigMap, Certificates and PodDisruptionBudget. A change restarts
+                  no member. If you remove a label here, it stays on existing Secrets. For pods and claims, see `podTemplate` and `storage`.
+                maxProperties: 32
+                type: object
+                x-kubernetes-validations:
+                - message: labels under mainstay.dev/, and app.kubernetes.io/name, instance and managed-by, are reserved for the operator
+                  rule: self.all(k, !k.startsWith('mainstay.dev/')) && !['name', 'instance', 'managed-by'].exists(k, 'app.kubernetes.io/' + k in self)
               compaction:
                 description: Automatic compaction of old revisions. By default only clients compact.
                 nullable: true
@@ -368,8 +459,8 @@ spec:
               deletionProtection:
                 default: false
                 description: |-
-                  Prevent the deletion of the cluster while this is `true`. If the admission policy of the Helm chart is not
-                  installed, a foreground deletion still stops the cluster's pods for a short time. Default: `false`.
+                  Prevent the deletion of the cluster, its namespace, its volumes and the volumes of its backups while this is `true`. If the
+                  admission policies of the Helm chart are not installed, a foreground deletion still stops the cluster's pods for a short time. Default: `false`.
                 type: boolean
               disruptionBudget:
                 default:
@@ -695,12 +786,12 @@ spec:
                       maxLength: 63
                       pattern: ^(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?$
                       type: string
-                    description: Additional labels. The prefixes `mainstay.dev/` and `app.kubernetes.io/` are reserved.
+                    description: Additional labels. The operator's own labels are reserved.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
-                    - message: labels under mainstay.dev/ and app.kubernetes.io/ are reserved for the operator
-                      rule: self.all(k, !k.startsWith('mainstay.dev/') && !k.startsWith('app.kubernetes.io/'))
+                    - message: labels under mainstay.dev/, and app.kubernetes.io/name, instance and managed-by, are reserved for the operator
+                      rule: self.all(k, !k.startsWith('mainstay.dev/')) && !['name', 'instance', 'managed-by'].exists(k, 'app.kubernetes.io/' + k in self)
                   runtimeClassName:
                     description: Runtime class of the pods.
                     maxLength: 253
@@ -863,6 +954,9 @@ spec:
                 nullable: true
                 pattern: ^[1-9][0-9]*(Ki|Mi|Gi|Ti|k|M|G|T)?$
                 type: string
+                x-kubernetes-validations:
+                - message: 'must be at least 64Ki. A number without a unit means bytes: write 10Gi for ten gibibytes'
+                  rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''64Ki'')) >= 0'
               recovery:
                 default:
                   failedMember: Automatic
@@ -921,7 +1015,7 @@ spec:
                 - message: replicas must be between 1 and 9; to stop a cluster and keep its data, set hibernated
                   rule: self >= 1 && self <= 9
               resources:
-                description: CPU and memory of each member.
+                description: 'CPU and memory of each member. Default: requests of 100m and 128Mi, and no limits. With `{}`, the pods request nothing.'
                 nullable: true
                 properties:
                   claims:
@@ -946,14 +1040,34 @@ spec:
                     type: array
                   limits:
                     additionalProperties:
-                      description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
-                      x-kubernetes-int-or-string: true
+                      description: A quantity, such as `0.5`, `500m` or `2Gi`.
+                      maxItems: 0
+                      maxProperties: 0
+                      minItems: 1
+                      minProperties: 1
+                      minimum: 0
+                      not:
+                        enum:
+                        - true
+                        - false
+                      pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                      x-kubernetes-preserve-unknown-fields: true
                     description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                     type: object
                   requests:
                     additionalProperties:
-                      description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
-                      x-kubernetes-int-or-string: true
+                      description: A quantity, such as `0.5`, `500m` or `2Gi`.
+                      maxItems: 0
+                      maxProperties: 0
+                      minItems: 1
+                      minProperties: 1
+                      minimum: 0
+                      not:
+                        enum:
+                        - true
+                        - false
+                      pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                      x-kubernetes-preserve-unknown-fields: true
                     description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                     type: object
                 type: object
@@ -1612,7 +1726,7 @@ spec:
                     - message: extraArgs must have the form --flag=value
                       rule: self.all(a, a.matches('^--[a-z][a-z0-9-]*(=.*)?$'))
                     - message: 'extraArgs must not contain a flag that the operator sets: identity, URLs, TLS, data directory, quota, compaction, logging, and flags that have their own field in spec.server'
-                      rule: self.all(a, !['--name', '--data-dir', '--wal-dir', '--config-file', '--membership-intent-file', '--initial-', '--force-new-cluster', '--listen-', '--advertise-', '--discovery', '--cert-file', '--key-file', '--trusted-ca-file', '--client-', '--peer-', '--auto-tls', '--quota-backend-bytes', '--auto-compaction-', '--heartbeat-interval', '--election-timeout', '--max-request-bytes', '--max-txn-ops', '--log-'].exists(p, a.startsWith(p)))
+                      rule: self.all(a, !['--name', '--data-dir', '--wal-dir', '--config-file', '--membership-intent-file', '--initial-cluster', '--initial-advertise-', '--force-new-cluster', '--listen-', '--advertise-', '--discovery', '--cert-file', '--key-file', '--trusted-ca-file', '--client-cert-', '--client-crl-', '--client-key-', '--peer-', '--auto-tls', '--quota-backend-bytes', '--auto-compaction-', '--heartbeat-interval', '--election-timeout', '--max-request-bytes', '--max-txn-ops', '--log-'].exists(p, a.startsWith(p)))
                   heartbeatMillis:
                     description: |-
                       Interval of the leader's heartbeats, in milliseconds: 10 to 10000. Default: 100. With more than 200, you must also
@@ -1761,19 +1875,25 @@ spec:
                   whenScaled: Delete
                 description: The volume of each member.
                 properties:
+                  class:
+                    description: 'Deprecated: use `storageClassName`.'
+                    maxLength: 253
+                    minLength: 1
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
+                    type: string
                   labels:
                     additionalProperties:
                       maxLength: 63
                       pattern: ^(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?$
                       type: string
                     description: |-
-                      Additional labels for the PersistentVolumeClaims. If you remove one here, it stays on existing claims. The prefixes
-                      `mainstay.dev/` and `app.kubernetes.io/` are reserved.
+                      Additional labels for the PersistentVolumeClaims. If you remove one here, it stays on existing claims. The operator's
+                      own labels are reserved.
                     maxProperties: 32
                     type: object
                     x-kubernetes-validations:
-                    - message: labels under mainstay.dev/ and app.kubernetes.io/ are reserved for the operator
-                      rule: self.all(k, !k.startsWith('mainstay.dev/') && !k.startsWith('app.kubernetes.io/'))
+                    - message: labels under mainstay.dev/, and app.kubernetes.io/name, instance and managed-by, are reserved for the operator
+                      rule: self.all(k, !k.startsWith('mainstay.dev/')) && !['name', 'instance', 'managed-by'].exists(k, 'app.kubernetes.io/' + k in self)
                   maxSize:
                     description: |-
                       Let the volumes grow automatically up to this size. When one of them has less than 20% of its space left, or a
@@ -1782,6 +1902,9 @@ spec:
                     nullable: true
                     pattern: ^[1-9][0-9]*(Ki|Mi|Gi|Ti|k|M|G|T)?$
                     type: string
+                    x-kubernetes-validations:
+                    - message: 'must be at least 1Mi. A number without a unit means bytes: write 10Gi for ten gibibytes'
+                      rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''1Mi'')) >= 0'
                   scratchStorageClassName:
                     description: |-
                       Storage class of the temporary volumes on which backups are verified. By default, a backup job that needs at most 8Gi of
@@ -1801,6 +1924,9 @@ spec:
                     maxLength: 20
                     pattern: ^[1-9][0-9]*(Ki|Mi|Gi|Ti|k|M|G|T)?$
                     type: string
+                    x-kubernetes-validations:
+                    - message: 'must be at least 1Mi. A number without a unit means bytes: write 10Gi for ten gibibytes'
+                      rule: '!isQuantity(self) || quantity(self).compareTo(quantity(''1Mi'')) >= 0'
                   storageClassName:
                     description: |-
                       Storage class of the volumes. Default: the default class of the Kubernetes cluster. This field cannot be changed after
@@ -1830,6 +1956,8 @@ spec:
                 x-kubernetes-validations:
                 - message: storage.maxSize must not be below storage.size
                   rule: '!has(self.maxSize) || quantity(self.maxSize).compareTo(quantity(self.size)) >= 0'
+                - message: 'class is the old name of storageClassName: set only storageClassName'
+                  rule: '!has(self.class) || !has(self.storageClassName) || self.class == self.storageClassName'
               tls:
                 default:
                   caDays: 3650
@@ -1860,10 +1988,9 @@ spec:
                             type: string
                           kind:
                             default: Issuer
-                            description: '`Issuer` or `ClusterIssuer`. Default: `Issuer`.'
-                            enum:
-                            - Issuer
-                            - ClusterIssuer
+                            description: '`Issuer`, `ClusterIssuer`, or the kind of an external issuer, such as `AWSPCAClusterIssuer`. Default: `Issuer`.'
+                            maxLength: 63
+                            pattern: ^[A-Z][A-Za-z0-9]*$
                             type: string
                           name:
                             description: Name of the issuer.
@@ -1876,6 +2003,9 @@ spec:
                         required:
                         - name
                         type: object
+                        x-kubernetes-validations:
+                        - message: the kind of an issuer must be Issuer or ClusterIssuer; for an external issuer, also set its group
+                          rule: self.group != 'cert-manager.io' || self.kind in ['Issuer', 'ClusterIssuer']
                       peerIssuer:
                         description: Issuer of the certificates for connections between members.
                         properties:
@@ -1887,10 +2017,9 @@ spec:
                             type: string
                           kind:
                             default: Issuer
-                            description: '`Issuer` or `ClusterIssuer`. Default: `Issuer`.'
-                            enum:
-                            - Issuer
-                            - ClusterIssuer
+                            description: '`Issuer`, `ClusterIssuer`, or the kind of an external issuer, such as `AWSPCAClusterIssuer`. Default: `Issuer`.'
+                            maxLength: 63
+                            pattern: ^[A-Z][A-Za-z0-9]*$
                             type: string
                           name:
                             description: Name of the issuer.
@@ -1903,6 +2032,9 @@ spec:
                         required:
                         - name
                         type: object
+                        x-kubernetes-validations:
+                        - message: the kind of an issuer must be Issuer or ClusterIssuer; for an external issuer, also set its group
+                          rule: self.group != 'cert-manager.io' || self.kind in ['Issuer', 'ClusterIssuer']
                     required:
                     - clientIssuer
                     - peerIssuer
@@ -2006,7 +2138,8 @@ spec:
             - message: without spec.auth every client with a certificate may read and write all keys. To disable authentication, set auth.enabled to false; then auth can be removed
               rule: has(self.auth) || !has(oldSelf.auth) || !oldSelf.auth.enabled
             - message: 'quota must be below the size of the volumes: a full volume stops its member, but an exceeded quota only blocks writes'
-              rule: '!has(self.quota) || quantity(self.quota).compareTo(quantity(has(self.storage.maxSize) ? self.storage.maxSize : self.storage.size)) < 0'
+              optionalOldSelf: true
+              rule: '(!has(self.quota) || quantity(self.quota).compareTo(quantity(has(self.storage.maxSize) ? self.storage.maxSize : self.storage.size)) < 0) || oldSelf.hasValue() && has(oldSelf.value().quota) && oldSelf.value().quota == self.quota && oldSelf.value().storage == self.storage'
           status:
             default:
               observedGeneration: -1
@@ -2213,13 +2346,15 @@ spec:
         type: object
         x-kubernetes-validations:
         - message: 'the name of a MainstayCluster becomes part of DNS names: at most 40 characters, lower case letters, digits and dashes, beginning with a letter'
-          rule: self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+          optionalOldSelf: true
+          rule: (self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')) || oldSelf.hasValue() && true
         - message: 'storage.storageClassName cannot be changed once the cluster has formed: the volumes exist. Restore a backup into a new cluster instead'
-          rule: '!has(self.status) || !has(self.status.clusterID) || (has(self.spec.storage.storageClassName) ? self.spec.storage.storageClassName : '''') == (has(oldSelf.spec.storage.storageClassName) ? oldSelf.spec.storage.storageClassName : '''')'
+          rule: '!has(self.status) || !has(self.status.clusterID) || (has(self.spec.storage.storageClassName) ? self.spec.storage.storageClassName : has(self.spec.storage.class) ? self.spec.storage.class : '''') == (has(oldSelf.spec.storage.storageClassName) ? oldSelf.spec.storage.storageClassName : has(oldSelf.spec.storage.class) ? oldSelf.spec.storage.class : '''')'
         - message: 'storage.size cannot shrink below status.storageSize: the volumes have that size already'
           rule: '!has(self.status) || !has(self.status.storageSize) || [oldSelf.spec.storage.size, self.status.storageSize].exists(size, quantity(self.spec.storage.size).compareTo(quantity(size)) >= 0)'
         - message: 'tls.secrets must not name a Secret that the operator writes for this cluster, such as <cluster>-server-tls: give your Secrets other names'
-          rule: '!has(self.spec.tls.secrets) || [''ca'', ''peer-ca'', ''server-tls'', ''peer-tls'', ''client-tls'', ''operator-tls''].all(suffix, !((self.metadata.name + ''-'' + suffix) in [self.spec.tls.secrets.server, self.spec.tls.secrets.peer, self.spec.tls.secrets.operator]))'
+          optionalOldSelf: true
+          rule: (!has(self.spec.tls.secrets) || ['ca', 'peer-ca', 'server-tls', 'peer-tls', 'client-tls', 'operator-tls'].all(suffix, !((self.metadata.name + '-' + suffix) in [self.spec.tls.secrets.server, self.spec.tls.secrets.peer, self.spec.tls.secrets.operator]))) || oldSelf.hasValue() && oldSelf.value().spec.tls == self.spec.tls
     served: true
     storage: true
     subresources:

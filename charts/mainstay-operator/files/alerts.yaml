@@ -231,6 +231,22 @@ groups:
         annotations:
           summary: "A certificate of {{ $labels.namespace }}/{{ $labels.name }} expires in {{ $value | humanizeDuration }} and has not been renewed."
           runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayclustercertificateexpiring
+      - alert: MainstayArchiveBehind
+        expr: time() - mainstay_operator_archive_last_timestamp_seconds{job="mainstay-operator"} > 180
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Recent writes are missing in the archive of the schedule {{ $labels.namespace }}/{{ $labels.name }}."
+          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivebehind
+      - alert: MainstayArchiveGap
+        expr: time() - mainstay_operator_archive_gap_timestamp_seconds{job="mainstay-operator"} < 3600
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of the schedule {{ $labels.namespace }}/{{ $labels.name }} has a gap."
+          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivegap
       - alert: MainstayBackupFailed
         expr: mainstay_operator_backup_last_failed{job="mainstay-operator"} == 1
         for: 0m

@@ -30,6 +30,11 @@ request.operation == 'CREATE' ? ({{ range $index, $name := list "client" "leader
 {{- define "operator.certificateSettings" -}}
 object.spec.?tls.?source.orValue('Operator') == 'CertManager' && (request.operation == 'CREATE' || object.spec.?tls != oldObject.spec.?tls)
 {{- end }}
+{{- /* Whether the request to replace the data is new. It has no effect in a new resource, because it contains the uid. */}}
+{{- define "operator.replacesData" -}}
+{{- $value := "metadata.?annotations[?'mainstay.dev/replace-data']" -}}
+request.operation == 'UPDATE' && object.{{ $value }}.hasValue() && object.{{ $value }} != oldObject.{{ $value }}
+{{- end }}
 {{- /* Whether one of these fields is set and new or changed. */}}
 {{- define "operator.changedFields" -}}
 {{- range $index, $path := . }}{{ if $index }} || {{ end }}object.spec.{{ $path }}.hasValue() && (request.operation == 'CREATE' || object.spec.{{ $path }} != oldObject.spec.{{ $path }}){{ end }}
@@ -80,7 +85,7 @@ spec:
     - name: not-the-operator
       expression: "request.userInfo.username != 'system:serviceaccount:{{ .root.Release.Namespace }}:{{ include "operator.serviceAccount" .root }}'"
     - name: spec-changes
-      expression: "request.operation == 'CREATE' || object.spec != oldObject.spec"
+      expression: "request.operation == 'CREATE' || object.spec != oldObject.spec{{ with .claims }} || {{ . }}{{ end }}"
   validations:
     - expression: >-
         !({{ .secrets }}) || {{ include "operator.secretsRight" . }}
@@ -102,6 +107,12 @@ spec:
     - expression: >-
         !({{ . }}) || {{ include "operator.servicesRight" $ }}
       message: "the spec sets or changes the type, labels, annotations or other settings of a Service: for this you need permission to create services in this namespace"
+      reason: Forbidden
+    {{- end }}
+    {{- with .claims }}
+    - expression: >-
+        !({{ . }}) || authorizer.group('').resource('persistentvolumeclaims').namespace(request.namespace).check('delete').allowed()
+      message: "the annotation mainstay.dev/replace-data deletes volumes: for this you need permission to delete persistentvolumeclaims in this namespace"
       reason: Forbidden
     {{- end }}
     {{- with .certificates }}
@@ -133,6 +144,7 @@ spec:
   "services" (printf "(%s) || %s" (include "operator.serviceSettings" .) (include "operator.changedFields" (list "?commonLabels")))
   "certificates" (include "operator.certificateSettings" .)
   "resources" (list "mainstayclusters")
+  "claims" (include "operator.replacesData" .)
   "secrets" (print (include "operator.changedFields" (list "?tls.?secrets" "?image.?pullSecrets" "?auth.?rootSecret" "?bootstrap.?restoreFrom.?archive.?encryptionKeySecret")) " || " (include "operator.destinationSecrets" $restored))
   "pods" (print (include "operator.changedFields" (concat (list "?image.?repository" "?server.?extraArgs" "?scheduling.?affinity" "?scheduling.?tolerations" "?scheduling.?priorityClassName") $podTemplate)) " || " (include "operator.destinationPods" $restored) " || " (include "operator.changedFields" (list $adopts)) " && object.spec." $adopts ".orValue(false)")
 ) }}

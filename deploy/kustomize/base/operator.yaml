@@ -145,6 +145,15 @@ rules:
   - patch
   - delete
 - apiGroups:
+  - apps
+  resources:
+  - deployments
+  verbs:
+  - get
+  - create
+  - patch
+  - delete
+- apiGroups:
   - ''
   resources:
   - services
@@ -586,16 +595,19 @@ spec:
   - name: not-the-operator
     expression: request.userInfo.username != 'system:serviceaccount:mainstay-system:mainstay-operator'
   - name: spec-changes
-    expression: request.operation == 'CREATE' || object.spec != oldObject.spec
+    expression: request.operation == 'CREATE' || object.spec != oldObject.spec || request.operation == 'UPDATE' && object.metadata.?annotations[?'mainstay.dev/replace-data'].hasValue() && object.metadata.?annotations[?'mainstay.dev/replace-data'] != oldObject.metadata.?annotations[?'mainstay.dev/replace-data']
   validations:
-  - expression: '!(object.spec.?tls.?secrets.hasValue() && (request.operation == ''CREATE'' || object.spec.?tls.?secrets != oldObject.spec.?tls.?secrets) || object.spec.?image.?pullSecrets.hasValue() && (request.operation == ''CREATE'' || object.spec.?image.?pullSecrets != oldObject.spec.?image.?pullSecrets) || object.spec.?auth.?rootSecret.hasValue() && (request.operation == ''CREATE'' || object.spec.?auth.?rootSecret != oldObject.spec.?auth.?rootSecret) || (object.spec.?bootstrap.?restoreFrom.?from.?at.hasValue() && (request.operation == ''CREATE'' || object.spec.?bootstrap.?restoreFrom.?from.?at != oldObject.spec.?bootstrap.?restoreFrom.?from.?at)) && (object.spec.?bootstrap.?restoreFrom.?from.?at.?s3.?credentialsSecret.?name.hasValue() || object.spec.?bootstrap.?restoreFrom.?from.?at.?gcs.?credentialsSecret.?name.hasValue() || object.spec.?bootstrap.?restoreFrom.?from.?at.?azure.?credentialsSecret.?name.hasValue())) || authorizer.group('''').resource(''secrets'').namespace(request.namespace).check(''get'').allowed()'
+  - expression: '!(object.spec.?tls.?secrets.hasValue() && (request.operation == ''CREATE'' || object.spec.?tls.?secrets != oldObject.spec.?tls.?secrets) || object.spec.?image.?pullSecrets.hasValue() && (request.operation == ''CREATE'' || object.spec.?image.?pullSecrets != oldObject.spec.?image.?pullSecrets) || object.spec.?auth.?rootSecret.hasValue() && (request.operation == ''CREATE'' || object.spec.?auth.?rootSecret != oldObject.spec.?auth.?rootSecret) || object.spec.?bootstrap.?restoreFrom.?archive.?encryptionKeySecret.hasValue() && (request.operation == ''CREATE'' || object.spec.?bootstrap.?restoreFrom.?archive.?encryptionKeySecret != oldObject.spec.?bootstrap.?restoreFrom.?archive.?encryptionKeySecret) || (object.spec.?bootstrap.?restoreFrom.?from.?at.hasValue() && (request.operation == ''CREATE'' || object.spec.?bootstrap.?restoreFrom.?from.?at != oldObject.spec.?bootstrap.?restoreFrom.?from.?at)) && (object.spec.?bootstrap.?restoreFrom.?from.?at.?s3.?credentialsSecret.orValue(null) != null || object.spec.?bootstrap.?restoreFrom.?from.?at.?gcs.?credentialsSecret.orValue(null) != null || object.spec.?bootstrap.?restoreFrom.?from.?at.?azure.?credentialsSecret.orValue(null) != null)) || authorizer.group('''').resource(''secrets'').namespace(request.namespace).check(''get'').allowed()'
     message: 'the spec refers to a Secret: for this you need permission to get secrets in this namespace'
     reason: Forbidden
-  - expression: '!(object.spec.?image.?repository.hasValue() && (request.operation == ''CREATE'' || object.spec.?image.?repository != oldObject.spec.?image.?repository) || object.spec.?server.?extraArgs.hasValue() && (request.operation == ''CREATE'' || object.spec.?server.?extraArgs != oldObject.spec.?server.?extraArgs) || object.spec.?scheduling.?affinity.hasValue() && (request.operation == ''CREATE'' || object.spec.?scheduling.?affinity != oldObject.spec.?scheduling.?affinity) || object.spec.?scheduling.?tolerations.hasValue() && (request.operation == ''CREATE'' || object.spec.?scheduling.?tolerations != oldObject.spec.?scheduling.?tolerations) || object.spec.?scheduling.?priorityClassName.hasValue() && (request.operation == ''CREATE'' || object.spec.?scheduling.?priorityClassName != oldObject.spec.?scheduling.?priorityClassName) || object.spec.?podTemplate.?labels.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?labels != oldObject.spec.?podTemplate.?labels) || object.spec.?podTemplate.?annotations.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?annotations != oldObject.spec.?podTemplate.?annotations) || object.spec.?podTemplate.?serviceAccountName.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?serviceAccountName != oldObject.spec.?podTemplate.?serviceAccountName) || object.spec.?podTemplate.?automountServiceAccountToken.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?automountServiceAccountToken != oldObject.spec.?podTemplate.?automountServiceAccountToken) || object.spec.?podTemplate.?runtimeClassName.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?runtimeClassName != oldObject.spec.?podTemplate.?runtimeClassName) || object.spec.?podTemplate.?securityContext.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?securityContext != oldObject.spec.?podTemplate.?securityContext) || object.spec.?podTemplate.?containerSecurityContext.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?containerSecurityContext != oldObject.spec.?podTemplate.?containerSecurityContext) || object.spec.?podTemplate.?env.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?env != oldObject.spec.?podTemplate.?env) || (object.spec.?bootstrap.?restoreFrom.?from.?at.hasValue() && (request.operation == ''CREATE'' || object.spec.?bootstrap.?restoreFrom.?from.?at != oldObject.spec.?bootstrap.?restoreFrom.?from.?at)) && (object.spec.?bootstrap.?restoreFrom.?from.?at.?serviceAccountName.hasValue() || !(object.spec.?bootstrap.?restoreFrom.?from.?at.?s3.?credentialsSecret.?name.hasValue() || object.spec.?bootstrap.?restoreFrom.?from.?at.?gcs.?credentialsSecret.?name.hasValue() || object.spec.?bootstrap.?restoreFrom.?from.?at.?azure.?credentialsSecret.?name.hasValue())) || object.spec.?bootstrap.?adoptVolumes.hasValue() && (request.operation == ''CREATE'' || object.spec.?bootstrap.?adoptVolumes != oldObject.spec.?bootstrap.?adoptVolumes) && object.spec.?bootstrap.?adoptVolumes.orValue(false)) || authorizer.group('''').resource(''pods'').namespace(request.namespace).check(''create'').allowed()'
+  - expression: '!(object.spec.?image.?repository.hasValue() && (request.operation == ''CREATE'' || object.spec.?image.?repository != oldObject.spec.?image.?repository) || object.spec.?server.?extraArgs.hasValue() && (request.operation == ''CREATE'' || object.spec.?server.?extraArgs != oldObject.spec.?server.?extraArgs) || object.spec.?scheduling.?affinity.hasValue() && (request.operation == ''CREATE'' || object.spec.?scheduling.?affinity != oldObject.spec.?scheduling.?affinity) || object.spec.?scheduling.?tolerations.hasValue() && (request.operation == ''CREATE'' || object.spec.?scheduling.?tolerations != oldObject.spec.?scheduling.?tolerations) || object.spec.?scheduling.?priorityClassName.hasValue() && (request.operation == ''CREATE'' || object.spec.?scheduling.?priorityClassName != oldObject.spec.?scheduling.?priorityClassName) || object.spec.?podTemplate.?labels.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?labels != oldObject.spec.?podTemplate.?labels) || object.spec.?podTemplate.?annotations.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?annotations != oldObject.spec.?podTemplate.?annotations) || object.spec.?podTemplate.?serviceAccountName.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?serviceAccountName != oldObject.spec.?podTemplate.?serviceAccountName) || object.spec.?podTemplate.?automountServiceAccountToken.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?automountServiceAccountToken != oldObject.spec.?podTemplate.?automountServiceAccountToken) || object.spec.?podTemplate.?runtimeClassName.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?runtimeClassName != oldObject.spec.?podTemplate.?runtimeClassName) || object.spec.?podTemplate.?securityContext.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?securityContext != oldObject.spec.?podTemplate.?securityContext) || object.spec.?podTemplate.?containerSecurityContext.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?containerSecurityContext != oldObject.spec.?podTemplate.?containerSecurityContext) || object.spec.?podTemplate.?env.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?env != oldObject.spec.?podTemplate.?env) || (object.spec.?bootstrap.?restoreFrom.?from.?at.hasValue() && (request.operation == ''CREATE'' || object.spec.?bootstrap.?restoreFrom.?from.?at != oldObject.spec.?bootstrap.?restoreFrom.?from.?at)) && (object.spec.?bootstrap.?restoreFrom.?from.?at.?serviceAccountName.hasValue() || !(object.spec.?bootstrap.?restoreFrom.?from.?at.?s3.?credentialsSecret.orValue(null) != null || object.spec.?bootstrap.?restoreFrom.?from.?at.?gcs.?credentialsSecret.orValue(null) != null || object.spec.?bootstrap.?restoreFrom.?from.?at.?azure.?credentialsSecret.orValue(null) != null)) || object.spec.?bootstrap.?adoptVolumes.hasValue() && (request.operation == ''CREATE'' || object.spec.?bootstrap.?adoptVolumes != oldObject.spec.?bootstrap.?adoptVolumes) && object.spec.?bootstrap.?adoptVolumes.orValue(false)) || authorizer.group('''').resource(''pods'').namespace(request.namespace).check(''create'').allowed()'
     message: 'the spec sets an image, server arguments, a volume, a service account, other pod settings or a bucket without a Secret: for this you need permission to create pods in this namespace'
     reason: Forbidden
-  - expression: '!(request.operation == ''CREATE'' ? (object.spec.?services.?client.?type.orValue(''ClusterIP'') != ''ClusterIP'' || object.spec.?services.?client.?annotations.orValue({}).size() > 0 || object.spec.?services.?leader.?type.orValue(''ClusterIP'') != ''ClusterIP'' || object.spec.?services.?leader.?annotations.orValue({}).size() > 0) : object.spec.?services != oldObject.spec.?services) || authorizer.group('''').resource(''services'').namespace(request.namespace).check(''create'').allowed()'
-    message: 'the spec sets or changes the type, annotations or other settings of a Service: for this you need permission to create services in this namespace'
+  - expression: '!((request.operation == ''CREATE'' ? (object.spec.?services.?client.?type.orValue(''ClusterIP'') != ''ClusterIP'' || object.spec.?services.?client.?annotations.orValue({}).size() > 0 || object.spec.?services.?leader.?type.orValue(''ClusterIP'') != ''ClusterIP'' || object.spec.?services.?leader.?annotations.orValue({}).size() > 0) : object.spec.?services != oldObject.spec.?services) || object.spec.?commonLabels.hasValue() && (request.operation == ''CREATE'' || object.spec.?commonLabels != oldObject.spec.?commonLabels)) || authorizer.group('''').resource(''services'').namespace(request.namespace).check(''create'').allowed()'
+    message: 'the spec sets or changes the type, labels, annotations or other settings of a Service: for this you need permission to create services in this namespace'
+    reason: Forbidden
+  - expression: '!(request.operation == ''UPDATE'' && object.metadata.?annotations[?''mainstay.dev/replace-data''].hasValue() && object.metadata.?annotations[?''mainstay.dev/replace-data''] != oldObject.metadata.?annotations[?''mainstay.dev/replace-data'']) || authorizer.group('''').resource(''persistentvolumeclaims'').namespace(request.namespace).check(''delete'').allowed()'
+    message: 'the annotation mainstay.dev/replace-data deletes volumes: for this you need permission to delete persistentvolumeclaims in this namespace'
     reason: Forbidden
   - expression: '!(object.spec.?tls.?source.orValue(''Operator'') == ''CertManager'' && (request.operation == ''CREATE'' || object.spec.?tls != oldObject.spec.?tls)) || authorizer.group(''cert-manager.io'').resource(''certificates'').namespace(request.namespace).check(''create'').allowed()'
     message: 'the spec requests certificates from cert-manager: for this you need permission to create certificates.cert-manager.io in this namespace'
@@ -631,10 +643,10 @@ spec:
   - name: spec-changes
     expression: request.operation == 'CREATE' || object.spec != oldObject.spec
   validations:
-  - expression: '!((object.spec.?destination.hasValue() && (request.operation == ''CREATE'' || object.spec.?destination != oldObject.spec.?destination)) && (object.spec.?destination.?s3.?credentialsSecret.?name.hasValue() || object.spec.?destination.?gcs.?credentialsSecret.?name.hasValue() || object.spec.?destination.?azure.?credentialsSecret.?name.hasValue())) || authorizer.group('''').resource(''secrets'').namespace(request.namespace).check(''get'').allowed()'
+  - expression: '!((object.spec.?destination.hasValue() && (request.operation == ''CREATE'' || object.spec.?destination != oldObject.spec.?destination)) && (object.spec.?destination.?s3.?credentialsSecret.orValue(null) != null || object.spec.?destination.?gcs.?credentialsSecret.orValue(null) != null || object.spec.?destination.?azure.?credentialsSecret.orValue(null) != null) || object.spec.?continuous.?encryptionKeySecret.hasValue() && (request.operation == ''CREATE'' || object.spec.?continuous.?encryptionKeySecret != oldObject.spec.?continuous.?encryptionKeySecret)) || authorizer.group('''').resource(''secrets'').namespace(request.namespace).check(''get'').allowed()'
     message: 'the spec refers to a Secret: for this you need permission to get secrets in this namespace'
     reason: Forbidden
-  - expression: '!((object.spec.?destination.hasValue() && (request.operation == ''CREATE'' || object.spec.?destination != oldObject.spec.?destination)) && (object.spec.?destination.?serviceAccountName.hasValue() || !(object.spec.?destination.?s3.?credentialsSecret.?name.hasValue() || object.spec.?destination.?gcs.?credentialsSecret.?name.hasValue() || object.spec.?destination.?azure.?credentialsSecret.?name.hasValue())) || object.spec.?podTemplate.?labels.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?labels != oldObject.spec.?podTemplate.?labels) || object.spec.?podTemplate.?annotations.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?annotations != oldObject.spec.?podTemplate.?annotations)) || authorizer.group('''').resource(''pods'').namespace(request.namespace).check(''create'').allowed()'
+  - expression: '!((object.spec.?destination.hasValue() && (request.operation == ''CREATE'' || object.spec.?destination != oldObject.spec.?destination)) && (object.spec.?destination.?serviceAccountName.hasValue() || !(object.spec.?destination.?s3.?credentialsSecret.orValue(null) != null || object.spec.?destination.?gcs.?credentialsSecret.orValue(null) != null || object.spec.?destination.?azure.?credentialsSecret.orValue(null) != null)) || object.spec.?podTemplate.?labels.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?labels != oldObject.spec.?podTemplate.?labels) || object.spec.?podTemplate.?annotations.hasValue() && (request.operation == ''CREATE'' || object.spec.?podTemplate.?annotations != oldObject.spec.?podTemplate.?annotations)) || authorizer.group('''').resource(''pods'').namespace(request.namespace).check(''create'').allowed()'
     message: 'the spec sets an image, server arguments, a volume, a service account, other pod settings or a bucket without a Secret: for this you need permission to create pods in this namespace'
     reason: Forbidden
 ---
@@ -667,7 +679,7 @@ spec:
   - name: spec-changes
     expression: request.operation == 'CREATE' || object.spec != oldObject.spec
   validations:
-  - expression: '!(object.spec.?password.?secret.hasValue() && (request.operation == ''CREATE'' || object.spec.?password.?secret != oldObject.spec.?password.?secret)) || authorizer.group('''').resource(''secrets'').namespace(request.namespace).check(''get'').allowed()'
+  - expression: '!(object.spec.?password.?secret.hasValue() && (request.operation == ''CREATE'' || object.spec.?password.?secret != oldObject.spec.?password.?secret) || object.spec.?password.?secretName.hasValue() && (request.operation == ''CREATE'' || object.spec.?password.?secretName != oldObject.spec.?password.?secretName)) || authorizer.group('''').resource(''secrets'').namespace(request.namespace).check(''get'').allowed()'
     message: 'the spec refers to a Secret: for this you need permission to get secrets in this namespace'
     reason: Forbidden
 ---
@@ -730,8 +742,101 @@ spec:
       resources:
       - mainstayclusters
   validations:
-  - expression: '!oldObject.spec.?deletionProtection.orValue(false)'
-    message: 'this cluster has deletion protection: set spec.deletionProtection to false before you delete it'
+  - expression: '!(oldObject.spec.?deletionProtection.orValue(false))'
+    messageExpression: '''this cluster'' + '' has deletion protection: set spec.deletionProtection to false before you delete it'''
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: mainstay-operator-namespace-deletion
+  labels:
+    app.kubernetes.io/name: mainstay-operator
+    app.kubernetes.io/instance: mainstay-operator
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: mainstay
+    app.kubernetes.io/version: 0.1.0
+spec:
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: mainstay.dev/v1alpha1
+    kind: MainstayCluster
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - ''
+      apiVersions:
+      - '*'
+      operations:
+      - DELETE
+      resources:
+      - namespaces
+  validations:
+  - expression: '!(params.spec.?deletionProtection.orValue(false))'
+    messageExpression: '''the MainstayCluster '' + params.metadata.name + '' has deletion protection: set spec.deletionProtection to false before you delete its namespace'''
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: mainstay-operator-claim-deletion
+  labels:
+    app.kubernetes.io/name: mainstay-operator
+    app.kubernetes.io/instance: mainstay-operator
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: mainstay
+    app.kubernetes.io/version: 0.1.0
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - ''
+      apiVersions:
+      - '*'
+      operations:
+      - DELETE
+      resources:
+      - persistentvolumeclaims
+  matchConditions:
+  - name: not-the-operator
+    expression: request.userInfo.username != 'system:serviceaccount:mainstay-system:mainstay-operator'
+  validations:
+  - expression: '!(oldObject.metadata.?finalizers.orValue([]).filter(name, name.startsWith(''protection.mainstay.dev/'')).size() > 0)'
+    messageExpression: '''the MainstayCluster '' + oldObject.metadata.?finalizers.orValue([]).filter(name, name.startsWith(''protection.mainstay.dev/''))[0].split(''/'')[1] + '' has deletion protection: set spec.deletionProtection to false before you delete a volume with its data or its backups'''
+    reason: Forbidden
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: mainstay-operator-member-claim-deletion
+  labels:
+    app.kubernetes.io/name: mainstay-operator
+    app.kubernetes.io/instance: mainstay-operator
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: mainstay
+    app.kubernetes.io/version: 0.1.0
+spec:
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: mainstay.dev/v1alpha1
+    kind: MainstayCluster
+  matchConstraints:
+    resourceRules:
+    - apiGroups:
+      - ''
+      apiVersions:
+      - '*'
+      operations:
+      - DELETE
+      resources:
+      - persistentvolumeclaims
+  matchConditions:
+  - name: not-the-operator
+    expression: request.userInfo.username != 'system:serviceaccount:mainstay-system:mainstay-operator'
+  validations:
+  - expression: '!(params.spec.?deletionProtection.orValue(false) && [0, 1, 2, 3, 4, 5, 6, 7, 8].exists(n, n < params.spec.replicas && oldObject.metadata.name == ''data-'' + params.metadata.name + ''-'' + string(n)))'
+    messageExpression: '''the MainstayCluster '' + params.metadata.name + '' has deletion protection: set spec.deletionProtection to false before you delete a volume with its data'''
     reason: Forbidden
 ---
 apiVersion: admissionregistration.k8s.io/v1
@@ -806,5 +911,56 @@ metadata:
     app.kubernetes.io/version: 0.1.0
 spec:
   policyName: mainstay-operator-deletion
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: mainstay-operator-namespace-deletion
+  labels:
+    app.kubernetes.io/name: mainstay-operator
+    app.kubernetes.io/instance: mainstay-operator
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: mainstay
+    app.kubernetes.io/version: 0.1.0
+spec:
+  policyName: mainstay-operator-namespace-deletion
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: mainstay-operator-claim-deletion
+  labels:
+    app.kubernetes.io/name: mainstay-operator
+    app.kubernetes.io/instance: mainstay-operator
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: mainstay
+    app.kubernetes.io/version: 0.1.0
+spec:
+  policyName: mainstay-operator-claim-deletion
+  validationActions:
+  - Deny
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: mainstay-operator-member-claim-deletion
+  labels:
+    app.kubernetes.io/name: mainstay-operator
+    app.kubernetes.io/instance: mainstay-operator
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/part-of: mainstay
+    app.kubernetes.io/version: 0.1.0
+spec:
+  policyName: mainstay-operator-member-claim-deletion
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
   validationActions:
   - Deny

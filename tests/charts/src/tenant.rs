@@ -41,6 +41,7 @@ const RESTRICTED: &str = "
     - MainstayBackup: {cluster: db, destination: {s3: {bucket: backups, credentialsSecret: theirs}}}
     - MainstayUser: {cluster: db, password: {secretName: theirs}}
     - MainstayCluster: {auth: {rootSecret: theirs}}
+    - MainstayCluster: {bootstrap: {restoreFrom: {archive: {schedule: nightly, encryptionKeySecret: {name: theirs}}}}}
     - MainstayCluster: {image: {pullSecrets: [{name: theirs}]}}
     - MainstayCluster: {tls: {source: Secrets, secrets: {server: a, peer: b, operator: c}}}
 - get configmaps:
@@ -95,6 +96,7 @@ pub fn check_permissions(server: &Kubernetes) -> Result<()> {
     }
     check_change_of_other_fields(server)?;
     check_key_set_with_user(server)?;
+    check_replacement(server)?;
     for (permission, resources) in restricted.iter().flatten() {
         let (_verb, name) = permission
             .split_once(' ')
@@ -105,6 +107,26 @@ pub fn check_permissions(server: &Kubernetes) -> Result<()> {
     // Delete the resources that the administrator has created. Otherwise the operator of a later case would reconcile them.
     server.kubectl(&["delete", "msc,mks", "--all", "-n", NAMESPACE])?;
     Ok(())
+}
+
+/// The operator would delete the volumes of the cluster, also those that a former cluster has left.
+fn check_replacement(server: &Kubernetes) -> Result<()> {
+    server.apply(NAMESPACE, &[cluster("replaced", json!({}))])?;
+    let request = "mainstay.dev/replace-data=text";
+    let annotate = || {
+        server.kubectl(&[
+            "annotate",
+            "msc/replaced",
+            request,
+            "-n",
+            NAMESPACE,
+            "--as",
+            ACCOUNT,
+        ])
+    };
+    expect_error(annotate(), &["permission to delete persistentvolumeclaims"])?;
+    allow(server, "persistentvolumeclaims")?;
+    annotate().map(drop)
 }
 
 /// The API server rejects the deletion of a protected cluster, even by an administrator.

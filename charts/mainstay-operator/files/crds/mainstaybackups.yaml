@@ -179,20 +179,30 @@ spec:
                         description: |-
                           Secret with the keys `accessKeyID` and `secretAccessKey`, `sessionToken` if these are temporary, and `ca.crt`
                           if the store's CA is private. If left out, the pod uses its own identity: IAM roles for service accounts, EKS
-                          Pod Identity or the role of the node.
+                          Pod Identity or the role of the node. A plain name instead of the object is deprecated.
+                        maxItems: 0
+                        maxLength: 253
+                        maxProperties: 1
+                        maximum: 0
+                        minItems: 1
+                        minLength: 1
+                        minimum: 1
+                        not:
+                          enum:
+                          - true
+                          - false
                         nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                         properties:
                           name:
                             description: Name of the Secret.
                             maxLength: 253
                             minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                             type: string
-                            x-kubernetes-validations:
-                            - message: 'must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit'
-                              rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                         required:
                         - name
-                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       endpoint:
                         description: URL of the store, if it is not Amazon's, without the name of the bucket.
                         maxLength: 512
@@ -299,14 +309,34 @@ spec:
                         type: array
                       limits:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
-                          x-kubernetes-int-or-string: true
+                          description: A quantity, such as `0.5`, `500m` or `2Gi`.
+                          maxItems: 0
+                          maxProperties: 0
+                          minItems: 1
+                          minProperties: 1
+                          minimum: 0
+                          not:
+                            enum:
+                            - true
+                            - false
+                          pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                          x-kubernetes-preserve-unknown-fields: true
                         description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                       requests:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
-                          x-kubernetes-int-or-string: true
+                          description: A quantity, such as `0.5`, `500m` or `2Gi`.
+                          maxItems: 0
+                          maxProperties: 0
+                          minItems: 1
+                          minProperties: 1
+                          minimum: 0
+                          not:
+                            enum:
+                            - true
+                            - false
+                          pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                          x-kubernetes-preserve-unknown-fields: true
                         description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                     type: object
@@ -324,7 +354,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: 'a backup is taken once: its spec cannot be changed'
-              rule: self == oldSelf
+              rule: '((has(self.cluster) ? has(oldSelf.cluster) && self.cluster == oldSelf.cluster : !has(oldSelf.cluster)) && (has(self.destination) ? has(oldSelf.destination) && (has(self.destination.azure) ? has(oldSelf.destination.azure) && self.destination.azure == oldSelf.destination.azure : !has(oldSelf.destination.azure)) && (has(self.destination.gcs) ? has(oldSelf.destination.gcs) && self.destination.gcs == oldSelf.destination.gcs : !has(oldSelf.destination.gcs)) && (has(self.destination.proxy) ? has(oldSelf.destination.proxy) && self.destination.proxy == oldSelf.destination.proxy : !has(oldSelf.destination.proxy)) && (has(self.destination.s3) ? has(oldSelf.destination.s3) && (has(self.destination.s3.addressingStyle) ? has(oldSelf.destination.s3.addressingStyle) && self.destination.s3.addressingStyle == oldSelf.destination.s3.addressingStyle : !has(oldSelf.destination.s3.addressingStyle)) && (has(self.destination.s3.bucket) ? has(oldSelf.destination.s3.bucket) && self.destination.s3.bucket == oldSelf.destination.s3.bucket : !has(oldSelf.destination.s3.bucket)) && (has(self.destination.s3.checksum) ? has(oldSelf.destination.s3.checksum) && self.destination.s3.checksum == oldSelf.destination.s3.checksum : !has(oldSelf.destination.s3.checksum)) && (has(self.destination.s3.endpoint) ? has(oldSelf.destination.s3.endpoint) && self.destination.s3.endpoint == oldSelf.destination.s3.endpoint : !has(oldSelf.destination.s3.endpoint)) && (has(self.destination.s3.prefix) ? has(oldSelf.destination.s3.prefix) && self.destination.s3.prefix == oldSelf.destination.s3.prefix : !has(oldSelf.destination.s3.prefix)) && (has(self.destination.s3.region) ? has(oldSelf.destination.s3.region) && self.destination.s3.region == oldSelf.destination.s3.region : !has(oldSelf.destination.s3.region)) : !has(oldSelf.destination.s3)) && (has(self.destination.serviceAccountName) ? has(oldSelf.destination.serviceAccountName) && self.destination.serviceAccountName == oldSelf.destination.serviceAccountName : !has(oldSelf.destination.serviceAccountName)) && (has(self.destination.volume) ? has(oldSelf.destination.volume) && self.destination.volume == oldSelf.destination.volume : !has(oldSelf.destination.volume)) : !has(oldSelf.destination)) && (has(self.podTemplate) ? has(oldSelf.podTemplate) && self.podTemplate == oldSelf.podTemplate : !has(oldSelf.podTemplate)) && (has(self.whenDeleted) ? has(oldSelf.whenDeleted) && self.whenDeleted == oldSelf.whenDeleted : !has(oldSelf.whenDeleted)))'
           status:
             default:
               observedGeneration: -1
@@ -399,6 +429,7 @@ spec:
                 - Running
                 - Complete
                 - Failed
+                - Verifying
                 nullable: true
                 type: string
               revision:
@@ -454,7 +485,8 @@ spec:
         type: object
         x-kubernetes-validations:
         - message: the name of this resource can have at most 128 characters
-          rule: self.metadata.name.size() <= 128
+          optionalOldSelf: true
+          rule: (self.metadata.name.size() <= 128) || oldSelf.hasValue() && true
     served: true
     storage: true
     subresources:

@@ -52,6 +52,32 @@ spec:
                   rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                 - message: 'cluster cannot be changed: create another schedule'
                   rule: self == oldSelf
+              continuous:
+                description: Also copy every write to the destination within seconds. Any second or revision can then be restored.
+                nullable: true
+                properties:
+                  encryptionKeySecret:
+                    description: Encrypts the archive, but not the schedule's other backups. Without this key, the archive cannot be restored.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the Secret.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: 'must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit'
+                          rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
+                    required:
+                    - name
+                    type: object
+                  retention:
+                    default: 7d
+                    description: 'How far back a restore can go, in hours or days: `36h`, `30d`. Default: `7d`.'
+                    maxLength: 5
+                    pattern: ^[1-9][0-9]{0,3}[hd]$
+                    type: string
+                type: object
               destination:
                 description: Where the snapshots are stored.
                 properties:
@@ -184,20 +210,30 @@ spec:
                         description: |-
                           Secret with the keys `accessKeyID` and `secretAccessKey`, `sessionToken` if these are temporary, and `ca.crt`
                           if the store's CA is private. If left out, the pod uses its own identity: IAM roles for service accounts, EKS
-                          Pod Identity or the role of the node.
+                          Pod Identity or the role of the node. A plain name instead of the object is deprecated.
+                        maxItems: 0
+                        maxLength: 253
+                        maxProperties: 1
+                        maximum: 0
+                        minItems: 1
+                        minLength: 1
+                        minimum: 1
+                        not:
+                          enum:
+                          - true
+                          - false
                         nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                         properties:
                           name:
                             description: Name of the Secret.
                             maxLength: 253
                             minLength: 1
+                            pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                             type: string
-                            x-kubernetes-validations:
-                            - message: 'must be the name of a Kubernetes object: lower case letters, digits, dashes and dots, beginning and ending with a letter or digit'
-                              rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
                         required:
                         - name
-                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
                       endpoint:
                         description: URL of the store, if it is not Amazon's, without the name of the bucket.
                         maxLength: 512
@@ -313,14 +349,34 @@ spec:
                         type: array
                       limits:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
-                          x-kubernetes-int-or-string: true
+                          description: A quantity, such as `0.5`, `500m` or `2Gi`.
+                          maxItems: 0
+                          maxProperties: 0
+                          minItems: 1
+                          minProperties: 1
+                          minimum: 0
+                          not:
+                            enum:
+                            - true
+                            - false
+                          pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                          x-kubernetes-preserve-unknown-fields: true
                         description: 'Limits describes the maximum amount of compute resources allowed. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                       requests:
                         additionalProperties:
-                          description: "Quantity is a fixed-point representation of a number. It provides convenient marshaling/unmarshaling in JSON and YAML, in addition to String() and AsInt64() accessors.\n\nThe serialization format is:\n\n``` <quantity>        ::= <signedNumber><suffix>\n\n\t(Note that <suffix> may be empty, from the \"\" case in <decimalSI>.)\n\n<digit>           ::= 0 | 1 | ... | 9 <digits>          ::= <digit> | <digit><digits> <number>          ::= <digits> | <digits>.<digits> | <digits>. | .<digits> <sign>            ::= \"+\" | \"-\" <signedNumber>    ::= <number> | <sign><number> <suffix>          ::= <binarySI> | <decimalExponent> | <decimalSI> <binarySI>        ::= Ki | Mi | Gi | Ti | Pi | Ei\n\n\t(International System of units; See: http://physics.nist.gov/cuu/Units/binary.html)\n\n<decimalSI>       ::= m | \"\" | k | M | G | T | P | E\n\n\t(Note that 1024 = 1Ki but 1000 = 1k; I didn't choose the capitalization.)\n\n<decimalExponent> ::= \"e\" <signedNumber> | \"E\" <signedNumber> ```\n\nNo matter which of the three exponent forms is used, no quantity may represent a number greater than 2^63-1 in magnitude, nor may it have more than 3 decimal places. Numbers larger or more precise will be capped or rounded up. (E.g.: 0.1m will rounded up to 1m.) This may be extended in the future if we require larger or smaller quantities.\n\nWhen a Quantity is parsed from a string, it will remember the type of suffix it had, and will use the same type again when it is serialized.\n\nBefore serializing, Quantity will be put in \"canonical form\". This means that Exponent/suffix will be adjusted up or down (with a corresponding increase or decrease in Mantissa) such that:\n\n- No precision is lost - No fractional digits will be emitted - The exponent (or suffix) is as large as possible.\n\nThe sign will be omitted unless the number is negative.\n\nExamples:\n\n- 1.5 will be serialized as \"1500m\" - 1.5Gi will be serialized as \"1536Mi\"\n\nNote that the quantity will NEVER be internally represented by a floating point number. That is the whole point of this exercise.\n\nNon-canonical values will still parse as long as they are well formed, but will be re-emitted in their canonical form. (So always use canonical form, or don't diff.)\n\nThis format is intended to make it difficult to use these numbers without writing some sort of special handling code in the hopes that that will cause implementors to also use a fixed point implementation."
-                          x-kubernetes-int-or-string: true
+                          description: A quantity, such as `0.5`, `500m` or `2Gi`.
+                          maxItems: 0
+                          maxProperties: 0
+                          minItems: 1
+                          minProperties: 1
+                          minimum: 0
+                          not:
+                            enum:
+                            - true
+                            - false
+                          pattern: ^\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?$
+                          x-kubernetes-preserve-unknown-fields: true
                         description: 'Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/'
                         type: object
                     type: object
@@ -351,8 +407,11 @@ spec:
               suspend:
                 default: false
                 description: |-
-                  Start no further backups and no restore drills. If backups become due while this field is `true`, one backup
+                  Start no further backups and no restore drills, and stop the archiver. If backups become due while this field is `true`, one backup
                   starts when you set it to `false` again. Default: `false`.
+                type: boolean
+              suspended:
+                description: 'Deprecated: use `suspend`. If one of the two is `true`, it applies.'
                 type: boolean
             required:
             - cluster
@@ -365,6 +424,43 @@ spec:
             description: State of a schedule.
             nullable: true
             properties:
+              archive:
+                description: The archive of `spec.continuous`.
+                nullable: true
+                properties:
+                  from:
+                    description: The first time that can be restored in this timeline.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  gapAt:
+                    description: When this timeline began, if the archiver had missed writes before it.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  path:
+                    default: ''
+                    description: The folder of the archive, below the path or prefix of the destination.
+                    type: string
+                  reason:
+                    default: ''
+                    description: Why this timeline began.
+                    type: string
+                  revision:
+                    default: 0
+                    description: The last revision that can be restored.
+                    format: int64
+                    type: integer
+                  timeline:
+                    default: ''
+                    description: The history that is being written. After a gap, a restore or a loss of writes, another one begins.
+                    type: string
+                  until:
+                    description: The last time that can be restored. The archive is ahead of this field by up to a minute.
+                    format: date-time
+                    nullable: true
+                    type: string
+                type: object
               backups:
                 description: Names of the verified backups, newest first.
                 items:
@@ -373,7 +469,7 @@ spec:
               conditions:
                 description: |-
                   `Ready`: true if the last backup that was due is verified. `Restorable`: the result of the last restore
-                  drill.
+                  drill. `Archiving`: true while every write reaches the archive.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -451,7 +547,8 @@ spec:
         type: object
         x-kubernetes-validations:
         - message: the name of this resource can have at most 63 characters
-          rule: self.metadata.name.size() <= 63
+          optionalOldSelf: true
+          rule: (self.metadata.name.size() <= 63) || oldSelf.hasValue() && true
     served: true
     storage: true
     subresources:

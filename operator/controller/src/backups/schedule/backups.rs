@@ -3,7 +3,6 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::{DeleteParams, ListParams, PostParams, Preconditions};
-use kube::core::DeserializeGuard;
 use kube::{Api, ResourceExt};
 use mainstay_operator_api::backup::MainstayBackupSpec;
 use mainstay_operator_api::storage::Retention;
@@ -12,6 +11,7 @@ use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule, MainstayClus
 use super::retention::is_needed_by;
 use crate::backups::{Error, SCHEDULE, SCHEDULE_GENERATION};
 use crate::context::Context;
+use crate::watches::list_readable;
 
 /// The backups of the schedule that are not being deleted, newest first. A backup that cannot be parsed is left out, so that it
 /// does not stop the schedule.
@@ -19,14 +19,12 @@ pub async fn list(
     context: &Context,
     schedule: &MainstayBackupSchedule,
 ) -> Result<Vec<MainstayBackup>, Error> {
-    let api = context.api::<DeserializeGuard<MainstayBackup>>(schedule.namespace().as_deref());
+    let api = context.api::<MainstayBackup>(schedule.namespace().as_deref());
     let selector = format!("{SCHEDULE}={}", schedule.name_any());
-    let listed = api.list(&ListParams::default().labels(&selector)).await;
-    let listed = listed.map_err(Error::api("the backups cannot be read"))?;
-    let mut existing: Vec<_> = listed
-        .into_iter()
-        .filter_map(|backup| backup.0.ok())
-        .collect();
+    let listed = list_readable(&api, &ListParams::default().labels(&selector)).await;
+    let mut existing = listed
+        .map_err(Error::api("the backups cannot be read"))?
+        .items;
     existing.retain(|backup| {
         backup.metadata.deletion_timestamp.is_none() && backup.spec.cluster == schedule.spec.cluster
     });
@@ -81,13 +79,9 @@ pub async fn delete(context: &Context, backups: Vec<&MainstayBackup>) -> Result<
     let Some(namespace) = backups.first().and_then(|backup| backup.namespace()) else {
         return Ok(());
     };
-    let clusters = context.api::<DeserializeGuard<MainstayCluster>>(Some(&namespace));
-    let clusters = clusters.list(&ListParams::default()).await;
+    let clusters = context.api::<MainstayCluster>(Some(&namespace));
+    let clusters = list_readable(&clusters, &ListParams::default()).await;
     let clusters = clusters.map_err(Error::api("the clusters cannot be read"))?;
-    let clusters: Vec<_> = clusters
-        .into_iter()
-        .filter_map(|cluster| cluster.0.ok())
-        .collect();
     let api: Api<MainstayBackup> = context.api(Some(&namespace));
     for backup in backups {
         if clusters.iter().any(|cluster| is_needed_by(backup, cluster)) {

@@ -2,6 +2,7 @@
 
 use kube::ResourceExt;
 use mainstay_operator_api::backup::BackupPhase;
+use mainstay_operator_api::status::Phase;
 use mainstay_operator_api::{MainstayBackup, MainstayCluster};
 
 /// The complete backups of a schedule, newest first.
@@ -77,10 +78,9 @@ pub fn surplus(existing: &[MainstayBackup], lineage: &Lineage<'_>, keep: u32) ->
 
 /// Whether a new cluster still has to restore this backup.
 pub fn is_needed_by(backup: &MainstayBackup, cluster: &MainstayCluster) -> bool {
-    let has_formed = cluster
-        .status
-        .as_ref()
-        .is_some_and(|status| status.cluster_id.is_some());
+    let has_formed = cluster.status.as_ref().is_some_and(|status| {
+        status.cluster_id.is_some() && status.phase != Some(Phase::Restoring)
+    });
     let bootstrap = cluster.spec.bootstrap.as_ref().filter(|_| !has_formed);
     let Some(source) = bootstrap.and_then(|bootstrap| bootstrap.restore_from.as_ref()) else {
         return false;
