@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use mainstay_operator_api::backup::{Credentials, Destination, S3Checksum};
-use object_store::client::{HttpConnector, ReqwestConnector};
+use object_store::client::HttpConnector;
 use object_store::path::Path as Key;
 use object_store::{ClientOptions, ObjectStore};
 
@@ -62,15 +62,12 @@ impl Bucket {
                 (Access::Pod(&environment), None)
             }
         };
-        let ca = ca.filter(|ca| ca.exists());
-        let options = network::options(destination, ca.as_deref(), &environment)?;
+        let connector = network::Connector {
+            private_ca: ca.filter(|ca| ca.exists()),
+        };
+        let options = network::options(destination, &environment)?;
         let open = |destination: &Destination| {
-            connect(
-                destination,
-                &access,
-                options.clone(),
-                ReqwestConnector::default(),
-            )
+            connect(destination, &access, options.clone(), connector.clone())
         };
         let mut plain = destination.clone();
         let without_checksums = match &mut plain.s3 {

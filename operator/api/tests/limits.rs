@@ -25,6 +25,8 @@ const WITHOUT_LIMIT: &[&str] = &[
 /// String fields with neither a pattern nor the validation rule for object names. Before you add a field here, make sure that
 /// it does not name a Kubernetes object. A field that names an object must use `NameSchema`.
 const WITHOUT_PATTERN: &[&str] = &[
+    // It has the format `date-time`.
+    "time",
     // Keys, users and roles in the store.
     "key",
     "prefix",

@@ -81,6 +81,11 @@ impl ClientTls {
         Ok(ClientTls(Arc::new(config)))
     }
 
+    /// For a library that runs the handshake itself.
+    pub fn config(&self) -> &ClientConfig {
+        &self.0
+    }
+
     /// Runs the handshake. The server's certificate must contain `host`.
     pub async fn connect<S>(&self, stream: S, host: &str) -> Result<TlsStream<S>, HandshakeError>
     where

@@ -1,15 +1,18 @@
 //! The settings of `object_store`'s HTTP client: name resolution, trusted CAs, the proxy and time limits.
 
+use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use mainstay_operator_api::backup::Destination;
-use mainstay_transport::Resolver;
-use object_store::client::{DnsFuture, DnsResolver};
-use object_store::{Certificate, ClientOptions};
+use mainstay_transport::{ClientFiles, ClientTls, Resolver};
+use object_store::client::{DnsFuture, DnsResolver, HttpClient, HttpConnector, ReqwestConnector};
+use object_store::{ClientConfigKey, ClientOptions};
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::{NoProxy, Proxy};
 
 use super::Environment;
 
@@ -21,12 +24,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(120);
 const IDENTITY_HOSTS: &str = "169.254.0.0/16,fd00:ec2::/32,metadata.google.internal";
 const ALL_HOSTS: &str = "*,0.0.0.0/0,::/0";
 
-/// The CAs in the file `ca` replace those of the system, which the image has in `/etc/ssl/certs`.
-pub fn options(
-    destination: &Destination,
-    ca: Option<&Path>,
-    environment: Environment<'_>,
-) -> Result<ClientOptions> {
+pub fn options(destination: &Destination, environment: Environment<'_>) -> Result<ClientOptions> {
     let endpoint = destination.endpoint().unwrap_or_default();
     let is_plain = endpoint.starts_with("http://");
     let mut options = ClientOptions::new()
@@ -35,26 +33,52 @@ pub fn options(
         .with_connect_timeout(CONNECT_TIMEOUT)
         .with_read_timeout(SILENCE_TIMEOUT)
         .with_timeout_disabled();
-    if let Some(path) = ca {
-        options = options.with_no_system_certificates(true);
-        let certificates = read_certificates(path);
-        for certificate in certificates.with_context(|| format!("cannot use {}", path.display()))? {
-            options = options.with_root_certificate(certificate);
-        }
-    }
     if let Some((url, excluded)) = proxy(destination, is_plain, environment) {
         options = options.with_proxy_url(url).with_proxy_excludes(excluded);
     }
     Ok(options)
 }
 
-fn read_certificates(path: &Path) -> Result<Vec<Certificate>> {
-    let certificates = Certificate::from_pem_bundle(&std::fs::read(path)?)?;
-    ensure!(
-        !certificates.is_empty(),
-        "it has no certificate in PEM format"
-    );
-    Ok(certificates)
+/// Makes `object_store`'s own client, which trusts the CAs that the image has in `/etc/ssl/certs`. With a private CA, it makes
+/// the same client with our verifier. Only this one accepts a server's certificate that is its own CA, as `openssl req -x509`
+/// writes it.
+#[derive(Clone, Debug)]
+pub struct Connector {
+    pub private_ca: Option<PathBuf>,
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let Some(ca) = &self.private_ca else {
+            return ReqwestConnector::default().connect(options);
+        };
+        let client = trusting(ca, options).with_context(|| format!("cannot use {}", ca.display()));
+        client
+            .map(HttpClient::new)
+            .map_err(|error| object_store::Error::Generic {
+                store: "HTTP client",
+                source: format!("{error:#}").into(),
+            })
+    }
+}
+
+fn trusting(ca: &Path, options: &ClientOptions) -> Result<reqwest::Client> {
+    let files = ClientFiles {
+        trusted_ca: Some(ca.to_owned()),
+        ..ClientFiles::default()
+    };
+    let mut client = reqwest::Client::builder()
+        .tls_backend_preconfigured(ClientTls::open(&files, &[b"http/1.1"])?.config().clone())
+        .dns_resolver(Names(AssertUnwindSafe(Resolver::system()?)))
+        .connect_timeout(CONNECT_TIMEOUT)
+        .read_timeout(SILENCE_TIMEOUT);
+    if let Some(url) = options.get_config_value(&ClientConfigKey::ProxyUrl) {
+        let excluded = options
+            .get_config_value(&ClientConfigKey::ProxyExcludes)
+            .unwrap_or_default();
+        client = client.proxy(Proxy::all(url)?.no_proxy(NoProxy::from_string(&excluded)));
+    }
+    Ok(client.build()?)
 }
 
 /// The URL of the proxy, and the hosts that are reached without it.
@@ -96,5 +120,15 @@ impl DnsResolver for Names {
     fn resolve(&self, host: &str) -> DnsFuture {
         let (resolver, host) = (self.0.0.clone(), host.to_owned());
         Box::pin(async move { Ok(resolver.lookup(&host).await?) })
+    }
+}
+
+impl Resolve for Names {
+    fn resolve(&self, name: Name) -> Resolving {
+        let found = DnsResolver::resolve(self, name.as_str());
+        // The client takes the port from the URL.
+        Box::pin(async {
+            Ok(Box::new(found.await?.into_iter().map(|ip| SocketAddr::new(ip, 0))) as Addrs)
+        })
     }
 }

@@ -66,7 +66,7 @@ impl Cloud {
 
     /// Stores an object. All requests go to this server. Returns all requests that the server has received.
     pub async fn put(&self, destination: &Destination, access: &Access<'_>) -> Vec<String> {
-        let options = network::options(destination, None, &|_| None).unwrap();
+        let options = network::options(destination, &|_| None).unwrap();
         put(&*connect(destination, access, options, Redirect(self.address)).unwrap()).await;
         self.requests()
     }

@@ -2,6 +2,7 @@
 
 use mainstay_pki::{Authority, Leaf};
 use object_store::ClientConfigKey;
+use object_store::client::ReqwestConnector;
 
 use super::*;
 use crate::destination::Destination as Storage;
@@ -108,7 +109,7 @@ async fn requests_go_through_the_proxy() {
         let mut s3 = destination(s3_at(&format!("http://{}", cloud.address)));
         s3.proxy = field.then(|| url.clone());
         let environment = environment([(variable, &url), ("NO_PROXY", no_proxy)]);
-        let options = crate::bucket::network::options(&s3, None, &environment).unwrap();
+        let options = crate::bucket::network::options(&s3, &environment).unwrap();
         let access = Access::Secret(secret.path());
         put(&*connect(&s3, &access, options, ReqwestConnector::default()).unwrap()).await;
         let counts = (proxy.requests().len(), cloud.requests().len());
@@ -124,7 +125,7 @@ async fn no_proxy_gets_requests_for_the_identity_of_the_pod() {
         ("HTTP_PROXY", "0.0.0.0/0"),
     ] {
         let environment = environment([(variable, "http://proxy.example")]);
-        let options = crate::bucket::network::options(&s3(), None, &environment).unwrap();
+        let options = crate::bucket::network::options(&s3(), &environment).unwrap();
         let hosts = options.get_config_value(&ClientConfigKey::ProxyExcludes);
         assert_has(&hosts.unwrap(), &[excluded]);
     }
@@ -132,7 +133,7 @@ async fn no_proxy_gets_requests_for_the_identity_of_the_pod() {
 
 #[tokio::test]
 async fn silence_has_a_time_limit_and_a_long_download_has_none() {
-    let options = crate::bucket::network::options(&s3(), None, &|_| None).unwrap();
+    let options = crate::bucket::network::options(&s3(), &|_| None).unwrap();
     assert!(
         options
             .get_config_value(&ClientConfigKey::ReadTimeout)
@@ -148,14 +149,24 @@ async fn a_store_with_a_private_ca_is_reached_by_its_name() {
         names: vec!["localhost".to_owned()],
         ..Leaf::default()
     };
-    let cloud = Cloud::start_with_tls(authority.issue(&leaf).unwrap()).await;
-    let s3 = destination(s3_at(&format!(
-        "https://localhost:{}",
-        cloud.address.port()
-    )));
-    let secret = secret(&[KEYS[0], KEYS[1], ("ca.crt", &authority.pem())]);
-    put(&*Bucket::open(&s3, secret.path()).unwrap().unwrap().store).await;
-    assert_has(&cloud.requests()[0], &["PUT /backups/db/a.db "]);
+    // Also a certificate that is its own CA.
+    let mut params = rcgen::CertificateParams::new(leaf.names.clone()).unwrap();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let key = rcgen::KeyPair::generate().unwrap();
+    let own = params.self_signed(&key).unwrap().pem();
+    for (pair, ca) in [
+        (authority.issue(&leaf).unwrap(), authority.pem()),
+        ((own.clone(), key.serialize_pem()), own),
+    ] {
+        let cloud = Cloud::start_with_tls(pair).await;
+        let s3 = destination(s3_at(&format!(
+            "https://localhost:{}",
+            cloud.address.port()
+        )));
+        let secret = secret(&[KEYS[0], KEYS[1], ("ca.crt", &ca)]);
+        put(&*Bucket::open(&s3, secret.path()).unwrap().unwrap().store).await;
+        assert_has(&cloud.requests()[0], &["PUT /backups/db/a.db "]);
+    }
 }
 
 #[tokio::test]

@@ -139,7 +139,16 @@ fn a_job_meets_the_same_policies_as_the_members() {
         assert_eq!(metadata.annotations.unwrap()["inject"], "true");
         assert_eq!(pod.security_context.unwrap().run_as_user, Some(7));
         assert_eq!(pod.runtime_class_name.as_deref(), Some("sandbox"));
-        assert_eq!(json!(pod.affinity), json!({"nodeAffinity": {}}));
+        let affinity = pod.affinity.unwrap();
+        assert!(affinity.node_affinity.is_some() && affinity.pod_anti_affinity.is_none());
+        // The only rule about other pods is the preference for the archiver that mounts the same claim.
+        let near = json!(affinity.pod_affinity);
+        let term = &near["preferredDuringSchedulingIgnoredDuringExecution"][0]["podAffinityTerm"];
+        assert_eq!(
+            term["labelSelector"]["matchLabels"],
+            json!({"mainstay.dev/archive-claim": "c"})
+        );
+        assert!(near["requiredDuringSchedulingIgnoredDuringExecution"].is_null());
         let containers = [pod.init_containers.unwrap_or_default(), pod.containers].concat();
         assert_eq!(
             json!(containers[0].env),
