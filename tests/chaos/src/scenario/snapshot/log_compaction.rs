@@ -10,6 +10,8 @@ use super::{POLL, Run, check_progress};
 use crate::{bulk::SteadyWriters, cluster::HEAL_TIMEOUT};
 
 const KILLS: u32 = 3;
+/// A compaction needs thousands of writes, and each of the steady writers waits for one sync after the other.
+const COMPACTION_LIMIT: Duration = Duration::from_secs(120);
 
 /// After a leader has sent a snapshot, it does not compact its log for this long, so that the receiver can catch up. etcd
 /// does the same (`releaseDelayAfterSnapshot`).
@@ -55,7 +57,7 @@ impl Run {
     async fn wait_next_compaction(&self) -> anyhow::Result<()> {
         let before = self.last_deleted_indexes(&[0, 1, 2]);
         let pause = |_| sleep(POLL);
-        wait_async("a log compaction", HEAL_TIMEOUT, pause, async || {
+        wait_async("a log compaction", COMPACTION_LIMIT, pause, async || {
             Ok(self.last_deleted_indexes(&[0, 1, 2]) != before)
         })
         .await
