@@ -88,17 +88,21 @@ pub(crate) fn cancel(view: &ClusterView<'_>) -> Option<Decision> {
     if growth.bytes <= size || continues {
         return None;
     }
+    let still_grows = volumes.values().any(|volume| volume.capacity < size);
     let lowering = volumes.into_iter().find_map(|(ordinal, volume)| {
         let to = size.max(volume.capacity.saturating_add(ABOVE_CAPACITY));
-        let is_ours = volume.request == growth.bytes && !volume.awaits_pod;
+        // The request is lower than `growth.bytes` if an earlier correction was wrong too.
+        let is_ours = volume.request <= growth.bytes && !volume.awaits_pod;
         let uid = volume.uid.clone();
         (is_ours && to < volume.request).then_some(Step::GrowVolume { ordinal, uid, to })
     });
     // Kubernetes before 1.32 refuses a lower request.
     let lowering = lowering.filter(|_| !volume::is_growth_refused(view));
-    step_without_status(
-        lowering.unwrap_or_else(|| view.update_record(|record| record.growth = previous.cloned())),
-    )
+    step_without_status(lowering.unwrap_or_else(|| match still_grows {
+        // In one step, so that the record always covers the requests of the claims.
+        true => begin(view, size),
+        false => view.update_record(|record| record.growth = previous.cloned()),
+    }))
 }
 
 /// The message for volumes that Kubernetes has not enlarged in time.

@@ -49,6 +49,20 @@ fn a_size_that_no_volume_has_reached_can_be_taken_back() {
 }
 
 #[test]
+fn a_wrong_correction_can_be_taken_back_after_any_step() {
+    for seconds in 0..8 {
+        let mut world = running();
+        world.edit(|spec| Typo::SizeAndQuota.edit(spec));
+        world.run_for(60);
+        world.edit(|spec| Typo::Size.edit(spec));
+        world.run_for(seconds);
+        take_back(&mut world);
+        let mut requests = world.volumes.values().map(|volume| volume.request);
+        assert!(requests.all(|bytes| bytes < 2 << 30), "{seconds}");
+    }
+}
+
+#[test]
 fn a_wrong_size_below_the_limit_for_automatic_growth_can_be_taken_back() {
     let mut world = running();
     world.edit(|spec| spec.storage.max_size = Some("8Ti".to_owned()));
