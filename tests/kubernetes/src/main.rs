@@ -49,6 +49,9 @@ enum Command {
     Operator {
         #[command(flatten)]
         scope: ScopeArguments,
+        /// Of the selected tests, only those whose name contains one of these texts
+        #[arg(long, value_delimiter = ',')]
+        only: Vec<String>,
         #[command(flatten)]
         node: NodeArguments,
     },
@@ -163,9 +166,9 @@ fn run(command: Command) -> Result<bool> {
             programs,
         } => write_release_image(&archive, &name, &programs)?,
         Command::Node(node) => return suite::run(&node.options()?),
-        Command::Operator { scope, node } => {
+        Command::Operator { scope, only, node } => {
             let options = node.options()?;
-            return operator::run(&options, &programs(&options)?, scope.scope());
+            return operator::run(&options, &programs(&options)?, scope.scope(), &only);
         }
         Command::Init { config } => init::run(&config)?,
         Command::Provisioner { folder } => provisioner::run(&Folder::new(folder)?)?,

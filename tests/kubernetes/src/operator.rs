@@ -69,8 +69,13 @@ pub enum TestScope {
     Long,
 }
 
-/// Runs the tests on a new node and stops the node afterwards. Returns true if all cases passed.
-pub fn run(options: &Options, programs: &Programs, scope: TestScope) -> Result<bool> {
+/// Runs the tests on a new node and stops the node afterwards. Returns true if all cases passed. `only` is for [`Tally::only`].
+pub fn run(
+    options: &Options,
+    programs: &Programs,
+    scope: TestScope,
+    only: &[String],
+) -> Result<bool> {
     let next_image = if scope == TestScope::Platform(Platform::Arm64) {
         let server = programs.checkout.join("dist/arm64/mainstay");
         image::emulated_arm64_program("mainstay", NEXT_VERSION, &server)?
@@ -90,13 +95,13 @@ pub fn run(options: &Options, programs: &Programs, scope: TestScope) -> Result<b
     }
     let paths = images.iter().map(|image| image.to_path_buf());
     options.images.extend(paths);
-    let mut tally = Tally::default();
-    if let Some(node) = tally.case("start the node", || Node::up(&options)) {
+    let mut tally = Tally::only(only);
+    if let Some(node) = tally.step("start the node", || Node::up(&options)) {
         let result = run_on(&mut tally, &node, programs, scope);
-        tally.case("no program of the node has exited", || {
+        tally.step("no program of the node has exited", || {
             result.and(node.check())
         });
-        tally.case("stop the node", || node.down());
+        tally.step("stop the node", || node.down());
     }
     Ok(tally.close())
 }
@@ -126,7 +131,7 @@ fn run_on(tally: &mut Tally, node: &Node, programs: &Programs, scope: TestScope)
     if let TestScope::Platform(platform) = scope {
         platform.prepare(&node.kubectl)?;
     }
-    if tally.case("helm install", || release.install()).is_none() {
+    if tally.step("helm install", || release.install()).is_none() {
         return Ok(());
     }
     let cluster = Cluster::new(&node.kubectl, "db");
@@ -155,7 +160,7 @@ fn run_with_cluster(
     release: &Release,
 ) {
     let created = match scope {
-        TestScope::Backups => tally.case("create a cluster with one member", || {
+        TestScope::Backups => tally.step("create a cluster with one member", || {
             cluster.apply_and_wait(1, &json!({})).map(drop)
         }),
         TestScope::Platform(platform) => platform.run(tally, cluster),

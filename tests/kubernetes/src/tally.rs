@@ -15,6 +15,7 @@ pub struct Tally {
     passed: usize,
     failed: usize,
     started: Instant,
+    only: Vec<String>,
 }
 
 impl Default for Tally {
@@ -23,13 +24,28 @@ impl Default for Tally {
             passed: 0,
             failed: 0,
             started: Instant::now(),
+            only: Vec::new(),
         }
     }
 }
 
 impl Tally {
-    /// Runs a test case. Returns its result, or `None` if it failed.
+    /// Runs only the cases whose name contains one of these texts, or all cases if there is no text.
+    pub fn only(texts: &[String]) -> Self {
+        Self {
+            only: texts.to_vec(),
+            ..Self::default()
+        }
+    }
+
+    /// Runs a test case if it is selected. Returns its result, or `None` if it failed or did not run.
     pub fn case<T>(&mut self, name: &str, case: impl FnOnce() -> Result<T>) -> Option<T> {
+        let is_selected = self.only.is_empty() || self.only.iter().any(|text| name.contains(text));
+        is_selected.then(|| self.step(name, case))?
+    }
+
+    /// Like [`Tally::case`], for a case that always runs, because other cases need it.
+    pub fn step<T>(&mut self, name: &str, case: impl FnOnce() -> Result<T>) -> Option<T> {
         let started = Instant::now();
         match case() {
             Ok(value) => {

@@ -17,7 +17,7 @@ use crate::tally::Tally;
 /// Runs all test cases in a new cluster. The last case deletes this cluster.
 pub fn run(tally: &mut Tally, kubectl: &Kubectl) {
     let cluster = Cluster::new(kubectl, "guarded");
-    let created = tally.case("create a cluster and enable authentication", || {
+    let created = tally.step("create a cluster and enable authentication", || {
         let took = cluster.apply_and_wait(1, &json!({}))?;
         times::record(
             "from the creation of a cluster until its member is ready",

@@ -44,7 +44,7 @@ struct BackupTest {
 /// Runs all test cases and deletes everything that they create.
 pub fn run(tally: &mut Tally, cluster: &Cluster, volumes: PathBuf) {
     let kubectl = &cluster.kubectl;
-    let content = tally.case("create a backup schedule", || {
+    let content = tally.step("create a backup schedule", || {
         content::fill(cluster)?;
         let content = Content::read(cluster)?;
         kubectl.apply(&[s3::claim(CLAIM), schedule()])?;
@@ -57,7 +57,7 @@ pub fn run(tally: &mut Tally, cluster: &Cluster, volumes: PathBuf) {
         volumes,
     };
     tally.cases(&test, CASES);
-    tally.case("delete all backups", || {
+    tally.step("delete all backups", || {
         kubectl.run("delete mbs,mbk --all --timeout=120s")?;
         kubectl.run(&format!("delete pvc {CLAIM} --timeout=60s"))?;
         s3::stop(kubectl)

@@ -65,12 +65,12 @@ pub fn run_core(tally: &mut Tally, cluster: &Cluster, scope: TestScope) -> Optio
 
 /// Creates a cluster with three members and starts the clients.
 fn create_with_load(tally: &mut Tally, cluster: &Cluster) -> Option<Load> {
-    tally.case("create a cluster with three members", || {
+    tally.step("create a cluster with three members", || {
         let took = cluster.apply_and_wait(3, &json!({}))?;
         times::record("create a cluster, until 3/3 are ready", took);
         members::check_one_leader(cluster)
     })?;
-    tally.case("clients write through the Service", || {
+    tally.step("clients write through the Service", || {
         let load = Load::start(cluster)?;
         load.wait_write()?;
         Ok(load)
@@ -99,7 +99,7 @@ fn run_under_load(tally: &mut Tally, cluster: &Cluster, scope: TestScope, mut lo
     case("rolling update", members::rolling_update);
     case("rotation of certificates", certificates::rotate_leaves);
     case("rotation of CAs", certificates::rotate_authorities);
-    tally.case("the client history is linearizable", || check_clients(load));
+    tally.step("the client history is linearizable", || check_clients(load));
 }
 
 /// Runs a scenario while the clients work, then checks that they can write.
