@@ -338,6 +338,30 @@ tests:
               summary: n/forgotten has been paused for a day. The operator does not repair it or renew its certificates.
               runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayclusterpaused
 
+  - name: what the operator cannot read causes alerts
+    interval: 1m
+    input_series:
+      - series: mainstay_operator_resource_unreadable{job="mainstay-operator", kind="MainstayBackupSchedule", namespace="n", name="odd"}
+        values: 1x20
+      - series: mainstay_operator_namespace_readable{job="mainstay-operator", namespace="gone"}
+        values: 0x20
+      - series: mainstay_operator_namespace_readable{job="mainstay-operator", namespace="back"}
+        values: 0x10 1x10
+    alert_rule_test:
+      - alertname: MainstayResourceUnreadable
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay-operator, kind: MainstayBackupSchedule, namespace: n, name: odd}
+            exp_annotations:
+              summary: The operator cannot read MainstayBackupSchedule n/odd, and ignores it.
+              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayresourceunreadable
+      - alertname: MainstayNamespaceUnreadable
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay-operator, namespace: gone}
+            exp_annotations:
+              summary: The operator cannot list the clusters of the namespace gone.
+              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaynamespaceunreadable
   - name: unmet declarations and repeated drift cause alerts
     interval: 1m
     input_series:

@@ -279,6 +279,22 @@ groups:
         annotations:
           summary: "The newest backup of the schedule {{ $labels.namespace }}/{{ $labels.name }} failed its restore drill."
           runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayrestoredrillfailed
+      - alert: MainstayResourceUnreadable
+        expr: mainstay_operator_resource_unreadable{job="mainstay-operator"} == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The operator cannot read {{ $labels.kind }} {{ $labels.namespace }}/{{ $labels.name }}, and ignores it."
+          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayresourceunreadable
+      - alert: MainstayNamespaceUnreadable
+        expr: mainstay_operator_namespace_readable{job="mainstay-operator"} == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The operator cannot list the clusters of the namespace {{ $labels.namespace }}."
+          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaynamespaceunreadable
       - alert: MainstayDeclarationUnmet
         expr: mainstay_operator_declared_ready{job="mainstay-operator"} == 0
         for: 15m
