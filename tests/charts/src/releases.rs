@@ -25,7 +25,7 @@ MainstayCluster/classed:
 MainstayCluster/restored:
   - {bootstrap: {restoreFrom: {from: {path: a.db, at: {s3: {bucket: old, credentialsSecret: db-bucket}}}}}}
   - {bootstrap: {restoreFrom: {from: {path: a.db, at: {s3: {bucket: old, credentialsSecret: {name: db-bucket}}}}}}}
-  - {bootstrap: {restoreFrom: {from: {at: {s3: {bucket: other}}}}}}
+  - {bootstrap: {restoreFrom: {from: {at: {s3: {credentialsSecret: ../other}}}}}}
 MainstayBackup/bucket:
   - {cluster: classed, destination: {s3: {bucket: old, credentialsSecret: db-bucket}}}
   - {cluster: classed, destination: {s3: {bucket: old, credentialsSecret: {name: db-bucket}}}}
