@@ -77,6 +77,19 @@ impl Progress {
     }
 }
 
+/// A forgotten key must not put the secrets of the cluster into the archive as plain text.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the archive is encrypted: give a key. To archive without one, use another directory or prefix"
+)]
+struct KeyMissing;
+
+/// Whether only a person can remove the cause.
+fn is_final(error: &anyhow::Error) -> bool {
+    let from_cluster = error.downcast_ref();
+    error.is::<KeyMissing>() || from_cluster.is_some_and(mainstay_client::Error::is_denied)
+}
+
 /// What the parts share.
 struct Archiver<'a> {
     archive: &'a Archive,
@@ -151,7 +164,7 @@ impl Archiver<'_> {
         }
     }
 
-    /// Repeats the work until it succeeds, or the cluster denies access.
+    /// Repeats the work until it succeeds, or its error [`is_final`].
     async fn retry<T, F: Future<Output = Result<T>>>(
         &self,
         what: &str,
@@ -166,11 +179,7 @@ impl Archiver<'_> {
             let outcome = work().await;
             self.report(what, outcome.as_ref().err());
             match outcome {
-                Err(error)
-                    if !error
-                        .downcast_ref()
-                        .is_some_and(mainstay_client::Error::is_denied) =>
-                {
+                Err(error) if !is_final(&error) => {
                     tokio::time::sleep(waits.next().unwrap_or_default()).await;
                 }
                 outcome => return outcome,

@@ -5,15 +5,16 @@ use std::io::Write;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 
+use crate::target::{NO_BASE, NO_TIMELINE};
 use crate::{Archive, Restore, Target, history, timestamp};
 
 /// `L` has the flags that say where the archive is.
 #[derive(Debug, Subcommand)]
 pub enum Query<L: Args> {
-    /// Shows which revisions and times can be restored. Fails if a segment is missing.
+    /// Shows which revisions and times can be restored. Fails if a file is missing or the key is wrong.
     Status {
         #[command(flatten)]
         location: L,
@@ -45,7 +46,7 @@ pub enum Query<L: Args> {
         /// Lists all keys that begin with this one.
         #[arg(long)]
         prefix: bool,
-        /// The timeline; by default the newest.
+        /// The timeline, if there are several. `status` lists them.
         #[arg(long, value_name = "ID")]
         timeline: Option<String>,
     },
@@ -98,7 +99,10 @@ impl<L: Args> Query<L> {
                     move |other: &[u8]| other == key || (prefix && other.starts_with(&key));
                 let changes =
                     history::history(&open(location)?, timeline, is_chosen, &scratch).await?;
-                ensure!(!changes.is_empty(), "the timeline has no such key");
+                ensure!(
+                    !changes.is_empty(),
+                    "the timeline has no such key; see also --prefix and --timeline"
+                );
                 writeln!(
                     out,
                     "{:<16} {:<24} {:<20} KEY",
@@ -124,9 +128,12 @@ impl<L: Args> Query<L> {
     }
 }
 
-async fn status(archive: &Archive, out: &mut impl Write) -> Result<()> {
-    let (timelines, mut complete) = (archive.timelines().await?, Ok(()));
-    ensure!(!timelines.is_empty(), "the archive is empty");
+/// Reads only the names of bases and segments.
+pub(crate) async fn status(archive: &Archive, out: &mut impl Write) -> Result<()> {
+    let timelines = archive.timelines().await?;
+    let newest = timelines.iter().max_by_key(|timeline| timeline.last_time());
+    let newest = newest.context(NO_TIMELINE)?;
+    let mut complete = Ok(());
     for timeline in &timelines {
         let about = &timeline.description;
         writeln!(out, "timeline {}", timeline.id)?;
@@ -165,6 +172,10 @@ async fn status(archive: &Archive, out: &mut impl Write) -> Result<()> {
             .max()
             .unwrap_or(first);
         complete = complete.and(timeline.deltas_between(first, archived).map(drop));
+    }
+    ensure!(!newest.bases.is_empty(), "timeline {} {NO_BASE}", newest.id);
+    if archive.key.is_some() {
+        archive.check_key(newest)?;
     }
     complete
 }

@@ -11,6 +11,9 @@ use crate::{Archive, Millis, timestamp};
 /// A time that is further than this after its mark may have missed many writes.
 const MARK_AGE_MAX: Millis = 5_000;
 
+pub(crate) const NO_TIMELINE: &str = "this directory has no timeline: it is not that of an archive, or the archiver has never reached its cluster";
+pub(crate) const NO_BASE: &str = "has no base: the backup is not complete yet, or was deleted";
+
 /// Without a revision or a time, this is the newest state in the archive.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Target {
@@ -18,11 +21,16 @@ pub struct Target {
     #[arg(long, conflicts_with = "time", value_parser = clap::value_parser!(i64).range(1..))]
     pub revision: Option<i64>,
     /// The state at this time, with a zone: `2026-03-01T14:30:00Z` or `2026-03-01T15:30:00+01:00`.
-    #[arg(long)]
+    #[arg(long, value_parser = time)]
     pub time: Option<Timestamp>,
     /// The timeline, if several have the target. `status` lists them.
     #[arg(long, value_name = "ID")]
     pub timeline: Option<String>,
+}
+
+fn time(text: &str) -> Result<Timestamp> {
+    let time = text.parse().ok();
+    time.context("expected a date, a time and a zone, such as 2026-03-01T14:30:00Z")
 }
 
 pub(crate) struct Found<'a> {
@@ -58,10 +66,8 @@ impl Target {
             .iter()
             .filter(|timeline| !timeline.bases.is_empty())
             .collect();
-        ensure!(
-            !usable.is_empty(),
-            "the archive is empty, or its first base is not complete yet"
-        );
+        ensure!(!timelines.is_empty(), NO_TIMELINE);
+        ensure!(!usable.is_empty(), "the archive {NO_BASE}");
         let all = ranges(&usable);
         if let Some(id) = &self.timeline {
             usable.retain(|timeline| timeline.id == *id);
@@ -90,7 +96,10 @@ impl Target {
         match usable[..] {
             [timeline] => Ok(timeline),
             [] => bail!("the target is not in the archive, which has {all}"),
-            _ => bail!("several timelines fit; name one of {}", ranges(&usable)),
+            _ => bail!(
+                "several timelines fit; name one with the option `timeline`: {}",
+                ranges(&usable)
+            ),
         }
     }
 
@@ -141,7 +150,7 @@ async fn mark_at(archive: &Archive, timeline: &Timeline, time: Millis) -> Result
                 |mark: Mark| format!("revision {} at {}", mark.revision, timestamp(mark.time));
             let nearest: Vec<String> = before.into_iter().chain(after).map(show).collect();
             bail!(
-                "the archive does not know the revision at {}: the archiver did not run, or a segment is damaged. \
+                "the archive does not know the revision at {}: the archiver did not run or was starting, or a segment is damaged. \
                  The nearest targets are [{}]; revisions between them can be restored by number",
                 timestamp(time),
                 nearest.join(", ")

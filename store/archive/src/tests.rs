@@ -9,7 +9,7 @@ use object_store::memory::InMemory;
 
 use crate::catalogue::{Base, Delta, Description, FORMAT, Timeline};
 use crate::segment::{Mark, Revision, Segment};
-use crate::{Archive, Key, Restore, Restored, Target, history};
+use crate::{Archive, Key, Restore, Restored, Target, commands, history};
 
 struct Sample {
     archive: Archive,
@@ -274,6 +274,32 @@ async fn a_cluster_that_was_created_again_does_not_hide_its_predecessor() {
         ..Target::default()
     };
     assert_eq!(sample.get(&named).await.unwrap(), "v9");
+}
+
+#[tokio::test]
+async fn status_fails_for_a_wrong_key_and_for_a_missing_file() {
+    let key = |letter: u8| Some(Key::new(&[letter; 32]).unwrap());
+    let mut sample = Sample::new(key(b'a')).await;
+    let status = async |archive: &Archive| {
+        let outcome = commands::status(archive, &mut Vec::new()).await;
+        outcome.map_or_else(|error| error.to_string(), |()| "complete".to_owned())
+    };
+    for (key, word) in [
+        (key(b'b'), "wrong key"),
+        (None, "complete"),
+        (key(b'a'), "complete"),
+    ] {
+        sample.archive.key = key;
+        assert!(status(&sample.archive).await.starts_with(word), "{word}");
+    }
+    let timeline = sample.archive.timelines().await.unwrap().remove(0);
+    for (name, word) in [
+        (timeline.delta_name(&timeline.deltas[1]), "is missing"),
+        (timeline.base_name(&timeline.bases[0]), "has no base"),
+    ] {
+        sample.archive.delete(&name).await.unwrap();
+        assert!(status(&sample.archive).await.contains(word), "{word}");
+    }
 }
 
 #[tokio::test]

@@ -80,7 +80,7 @@ async fn undo_delete(options: &Options, product: Product) -> Result<()> {
         );
         issued = restored.put("new", "").await?.revision;
     }
-    Ok(())
+    fixture.expect_key_needed().await
 }
 
 async fn start_timelines(options: &Options) -> Result<()> {
@@ -123,6 +123,13 @@ async fn start_timelines(options: &Options) -> Result<()> {
         .nth(1);
     let second = format!("--timeline={}", second.context("no second timeline")?);
     ensure!(fixture.output(&["get", "k", &second]).await? == "last");
+
+    // The id is the same again, and the old revisions are compacted. But this is no gap, after which a timeline would expire.
+    fixture.restore_in_place(&[&second]).await?;
+    let is_restored = |status: &str| status.contains("the cluster was restored");
+    fixture
+        .wait_status("a fourth timeline", is_restored)
+        .await?;
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use mainstay_bbolt::trailer;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Archiver, Seen};
+use super::{Archiver, Seen, is_final};
 use crate::backup::Backup;
 use crate::catalogue::{Base, Timeline};
 use crate::files::temporary;
@@ -48,13 +48,7 @@ impl Archiver<'_> {
                             Instant::now() + users.map_or(RETRY_PAUSE, |_| BACKUP_INTERVAL);
                         (users, next_check) = (Some(base.users), Instant::now());
                     }
-                    Err(error)
-                        if error
-                            .downcast_ref()
-                            .is_some_and(mainstay_client::Error::is_denied) =>
-                    {
-                        return error;
-                    }
+                    Err(error) if is_final(&error) => return error,
                     Err(_) => next_backup = Instant::now() + RETRY_PAUSE,
                 }
             }

@@ -3,9 +3,12 @@
 use anyhow::Result;
 use mainstay_client::{FeedError, Revision};
 
-use super::Archiver;
+use super::{Archiver, KeyMissing};
 use crate::Key;
 use crate::catalogue::{Description, FORMAT, Timeline};
+
+/// A restore raises the revision by at least this much. No archiver misses so many writes.
+const RAISED_BY_RESTORE: i64 = 1_000_000_000;
 
 pub struct Start {
     pub timeline: Timeline,
@@ -40,14 +43,20 @@ impl Archiver<'_> {
                 .create(revision, cluster, "the first one".to_owned(), None)
                 .await;
         };
-        let is_same_cluster = newest.description.cluster == cluster;
+        if newest.description.key_id.is_some() && self.archive.key.is_none() {
+            return Err(KeyMissing.into());
+        }
         let (reason, continues) = match end {
+            _ if newest.description.cluster != cluster => {
+                ("the cluster has another id".to_owned(), None)
+            }
+            _ if revision - newest.last_revision() >= RAISED_BY_RESTORE => {
+                ("the cluster was restored".to_owned(), None)
+            }
             Some((id, error)) => {
-                let is_gap =
-                    is_same_cluster && *id == newest.id && matches!(error, FeedError::Compacted(_));
+                let is_gap = *id == newest.id && matches!(error, FeedError::Compacted(_));
                 (error.to_string(), is_gap.then_some(newest.id))
             }
-            None if !is_same_cluster => ("the cluster has another id".to_owned(), None),
             None if self.archive.check_key(&newest).is_err() => {
                 ("the key has changed".to_owned(), None)
             }

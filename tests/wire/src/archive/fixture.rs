@@ -70,6 +70,14 @@ impl Fixture {
         Ok(agent)
     }
 
+    /// Runs an archiver without the key of [`Fixture::encrypt`].
+    pub async fn expect_key_needed(&mut self) -> Result<()> {
+        self.flags.pop();
+        let flags = self.cluster.command_flags();
+        let run = ["run"].into_iter().chain(flags.iter().map(String::as_str));
+        self.expect_error(&Vec::from_iter(run), "give a key").await
+    }
+
     pub fn encrypt(&mut self) -> Result<()> {
         let file = self.cluster.dir().join("key");
         fs::write(&file, "a key of more than thirty-two characters\r\n")?;
