@@ -78,6 +78,7 @@ pub const ETCD: &[&str] = &["etcd", "etcdctl", "etcdutl", "benchmark"];
 /// The programs of a Kubernetes node, and helm.
 pub const NODE: &[&str] = &[
     "etcd",
+    "etcdctl",
     "kube-apiserver",
     "kubectl",
     "kube-controller-manager",
