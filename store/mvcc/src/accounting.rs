@@ -65,6 +65,14 @@ impl Accounting {
         self.freed = self.freed.max(compactable_bytes);
     }
 
+    /// The bytes that were written and the bytes that were freed since the totals were `earlier`.
+    pub fn since(&self, earlier: &Accounting) -> (u64, u64) {
+        (
+            self.written.saturating_sub(earlier.written),
+            self.freed.saturating_sub(earlier.freed),
+        )
+    }
+
     pub fn logical_bytes(&self) -> i64 {
         i64::try_from(self.written.saturating_sub(self.freed)).unwrap_or(i64::MAX)
     }

@@ -309,12 +309,15 @@ impl Writer {
     /// Remembers the state that was written and published. Counts the puts, deletes and txns of the commit.
     pub(crate) fn end_write(&mut self, state: State, (puts, deletes, txns): (u64, u64, u64)) {
         let previous_compact = self.state.compact;
+        let (written, freed) = state.accounting.since(&self.state.accounting);
         self.state = state;
         self.failed = false;
         let inner = self.inner();
-        inner.compactor.count_records(puts + deletes);
+        inner.compactor.count_records(puts + deletes, written);
         if state.compact > previous_compact {
-            inner.compactor.submit(state.compact, previous_compact);
+            inner
+                .compactor
+                .submit(state.compact, previous_compact, freed);
         }
         inner.counters.count_writes(puts, deletes, txns);
     }

@@ -53,7 +53,7 @@ pub(crate) fn check_format(db: &Db) -> Result<(), Error> {
 
 /// Other errors, such as a missing permission, say nothing about the data. RocksDB reports each
 /// table that it cannot open as corruption, so only the text tells the cause.
-fn is_damage(error: &mainstay_rocksdb::Error) -> bool {
+pub(crate) fn is_damage(error: &mainstay_rocksdb::Error) -> bool {
     let text = error.as_ref();
     if text.contains("IO error") {
         text.contains("No such file or directory")
@@ -203,7 +203,6 @@ mod tests {
                 .map(|(path, bytes)| crate::SnapshotFile {
                     name: path.file_name().unwrap().to_str().unwrap().to_owned(),
                     size: bytes.len() as u64,
-                    crc32c: crc32c::crc32c(&bytes),
                 });
         let info = crate::SnapshotInfo {
             applied: APPLIED,

@@ -1,15 +1,5 @@
-//! Removes compacted records in the background.
-//!
-//! A compaction takes effect when its batch is committed; this module only frees the space. It reads the
-//! records since the previous compact revision once. Each record links to the record that it supersedes,
-//! so no search is needed. The cost depends on what was written since the last compaction, not on the
-//! size of the store. Every step may be repeated: after a crash, removal resumes from the progress row.
-//!
-//! Tombstones that are newer than the index checkpoint must not be removed. So after a new checkpoint,
-//! this module reads the records since the previous checkpoint again, and removes the compacted tombstones.
-//!
-//! Every record of the compact revision itself stays until the next compaction, tombstones
-//! included, so that a watch from that revision still sees them.
+//! The background thread of a store, and its queue. The thread removes compacted records (`removal.rs`), writes
+//! checkpoints of the index, and rewrites files that have much garbage (`reclaim.rs`), in this order of priority.
 
 use std::{
     collections::VecDeque,
@@ -18,32 +8,31 @@ use std::{
     sync::atomic::{AtomicBool, AtomicI64, Ordering},
 };
 
-use mainstay_rocksdb::WriteBatch;
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::{
-    Error, HashKv,
-    db::Db,
-    hash,
+    Error, HashKv, Options, hash,
     index::{checkpoint, checkpoint_schedule::CheckpointSchedule},
-    record::Record,
-    revision::{NEVER_COMPACTED, Revision},
-    schema::{self, record_key},
-    store::{CompactionObserver, Inner},
+    reclaim::{self, Removed},
+    removal::{Progress, progress, remove},
+    revision::Revision,
+    schema::record_key,
+    store::Inner,
 };
 
-/// Number of records that one step reads. A step removes at most twice as many. A writer waits for at
-/// most one step.
-const STEP_RECORDS: usize = 512;
-/// Index entries that are changed each time the index lock is taken.
-const INDEX_CHANGES_PER_LOCK: usize = 64;
 /// Maximum number of compactions in the queue. When it is full, a new compaction replaces the newest one.
 const JOBS_MAX: usize = 64;
 /// Number of compaction hashes kept for HashKV, as in etcd.
 const HASHES_MAX: usize = 10;
-/// A compaction computes etcd's hash of its revision only in a store with at most this many keys.
+/// A compaction computes etcd's hash of its revision only in a store with at most this many keys and bytes.
 /// Computing the hash reads the whole store, so in a larger store it would cost much more than the compaction.
+/// [`Options::hash_large_compactions`] lifts the limit on bytes.
 const HASHED_KEYS_MAX: u64 = 1_000_000;
+const HASHED_BYTES_MAX: u64 = 64 << 20;
+/// Deleted keys leave the index only after a checkpoint. So a compaction requests one if at least this many keys,
+/// and this share of all keys, are deleted.
+const DELETED_KEYS_MIN: u64 = 1024;
+const DELETED_KEYS_DIVISOR: u64 = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Job {
@@ -53,15 +42,6 @@ struct Job {
     /// An earlier process started this compaction, so some records that its hash needs may already
     /// be removed.
     resumed: bool,
-}
-
-/// How far removal has progressed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Progress {
-    /// Records that were superseded up to this main revision are removed.
-    pub superseded_through: i64,
-    /// Tombstones below this main revision are removed.
-    pub tombstones_below: i64,
 }
 
 #[derive(Debug, Default)]
@@ -74,13 +54,42 @@ struct Work {
     checkpoints_requested: u64,
     /// Number of these requests that are completed. One checkpoint can complete several requests.
     checkpoints_written: u64,
+    /// What compactions have removed since the last rewrite of the files began.
+    removed: Removed,
+    rewrite: Rewrite,
+    /// Called when no rewrite is running or due.
+    rewrite_waiters: Waiters,
+    /// Only checkpoints are still written.
+    closing: bool,
     stop: bool,
     failed: bool,
     waiters: Waiters,
 }
 
+/// The state of the rewrite of files that frees their garbage.
+#[derive(Debug, Default)]
+enum Rewrite {
+    #[default]
+    NotDue,
+    MayBeDue,
+    /// It continues at this key. With `again`, a compaction has finished since it began.
+    Running {
+        from: Vec<u8>,
+        again: bool,
+    },
+}
+
+impl Rewrite {
+    fn request_check(&mut self) {
+        match self {
+            Rewrite::Running { again, .. } => *again = true,
+            _ => *self = Rewrite::MayBeDue,
+        }
+    }
+}
+
 /// Called when everything that a compaction frees is removed. If the store closes first, the callback is dropped.
-type CompactionCallback = Box<dyn FnOnce(Result<(), Error>) + Send>;
+pub(crate) type CompactionCallback = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
 /// Callbacks with the compact revision that each waits for.
 #[derive(Default)]
@@ -98,13 +107,13 @@ pub(crate) struct Compactor {
     work: Mutex<Work>,
     changed: Condvar,
     /// No record is removed while a thread holds this lock for reading.
-    removal_lock: RwLock<()>,
+    pub removal_lock: RwLock<()>,
     failed: AtomicBool,
     /// The directory of the database whose index is checkpointed; `None` if checkpoints are off.
     database: Option<PathBuf>,
     /// Revision of the newest durable index checkpoint. Tombstones after it must not be removed.
-    checkpoint_revision: AtomicI64,
-    checkpoint_schedule: CheckpointSchedule,
+    pub checkpoint_revision: AtomicI64,
+    pub checkpoint_schedule: CheckpointSchedule,
 }
 
 /// The revision that means "no checkpoint".
@@ -131,8 +140,8 @@ impl Compactor {
 
     /// Counts the records of a commit, or those that were replayed when the store was opened.
     /// Requests an index checkpoint if one is due.
-    pub fn count_records(&self, records: u64) {
-        if self.database.is_some() && self.checkpoint_schedule.becomes_due(records) {
+    pub fn count_records(&self, records: u64, bytes: u64) {
+        if self.database.is_some() && self.checkpoint_schedule.becomes_due(records, bytes) {
             self.request_checkpoint();
         }
     }
@@ -144,8 +153,9 @@ impl Compactor {
         work.checkpoints_requested
     }
 
-    pub fn submit(&self, revision: i64, previous_compact: i64) {
+    pub fn submit(&self, revision: i64, previous_compact: i64, freed_bytes: u64) {
         let mut work = self.work.lock();
+        work.removed.bytes += freed_bytes;
         let full = work.jobs.len() >= JOBS_MAX;
         match work.jobs.back_mut() {
             Some(last) if full => last.revision = revision,
@@ -173,7 +183,10 @@ impl Compactor {
         let waiters = {
             let mut work = self.work.lock();
             work.stop = true;
-            std::mem::take(&mut work.waiters)
+            (
+                std::mem::take(&mut work.waiters),
+                std::mem::take(&mut work.rewrite_waiters),
+            )
         };
         drop(waiters);
         self.changed.notify_all();
@@ -183,8 +196,21 @@ impl Compactor {
         self.failed.load(Ordering::Acquire)
     }
 
-    fn stopped(&self) -> bool {
-        self.work.lock().stop
+    /// Whether the removal of records must end.
+    pub fn stopped(&self) -> bool {
+        let work = self.work.lock();
+        work.stop || work.closing
+    }
+
+    pub fn when_reclaimed(&self, callback: CompactionCallback) {
+        let mut work = self.work.lock();
+        if work.failed || work.stop {
+            drop(work);
+            return callback(Err(Error::Failed));
+        }
+        work.rewrite_waiters.0.push((0, callback));
+        work.rewrite.request_check();
+        self.changed.notify_all();
     }
 
     /// No record is removed while the guard exists, even if compactions are committed.
@@ -207,11 +233,16 @@ impl Compactor {
             if work.stop {
                 return None;
             }
-            if let Some(job) = work.jobs.pop_front() {
+            if !work.closing
+                && let Some(job) = work.jobs.pop_front()
+            {
                 return Some(Task::Compact(job));
             }
             if work.checkpoints_written < work.checkpoints_requested {
                 return Some(Task::Checkpoint(work.checkpoints_requested));
+            }
+            if !work.closing && !matches!(work.rewrite, Rewrite::NotDue) {
+                return Some(Task::Rewrite);
             }
             self.changed.wait(&mut work);
         }
@@ -244,10 +275,13 @@ pub(crate) fn when_done(inner: &Inner, revision: i64, callback: CompactionCallba
 fn take_finished(work: &mut Work) -> Vec<CompactionCallback> {
     let (done, failed) = (work.done, work.failed);
     let waiters = &mut work.waiters.0;
-    waiters
+    let mut finished: Vec<_> = waiters
         .extract_if(.., |(revision, _)| failed || *revision <= done)
-        .map(|(_, callback)| callback)
-        .collect()
+        .collect();
+    if failed || (work.jobs.is_empty() && matches!(work.rewrite, Rewrite::NotDue)) {
+        finished.append(&mut work.rewrite_waiters.0);
+    }
+    finished.into_iter().map(|(_, callback)| callback).collect()
 }
 
 /// Blocks until everything that a compaction to `revision` frees is removed.
@@ -280,29 +314,46 @@ pub(crate) fn checkpoint_index(inner: &Inner) -> Result<(), Error> {
     Ok(())
 }
 
+pub(crate) fn prepare_to_close(inner: &Inner) -> Result<(), Error> {
+    inner.compactor.work.lock().closing = true;
+    inner.db.flush()?;
+    let keys = inner.shared.read().index.tree.len();
+    match inner.compactor.checkpoint_schedule.is_useful_at_close(keys) {
+        true => checkpoint_index(inner),
+        false => Ok(()),
+    }
+}
+
 enum Task {
     Compact(Job),
     /// Writes an index checkpoint, which completes the requests up to this number.
     Checkpoint(u64),
+    Rewrite,
 }
 
 /// The background thread. A failure stops it and makes the writer refuse further writes.
-pub(crate) fn run(inner: &Inner, on_compaction: &CompactionObserver) {
+pub(crate) fn run(inner: &Inner, options: &Options) {
     while let Some(task) = inner.compactor.next_task() {
+        let removed_before = inner.counters.compacted();
         let result = match &task {
             Task::Compact(job) => {
-                (on_compaction.0)(true);
-                let result = compact(inner, *job);
-                (on_compaction.0)(false);
+                (options.on_compaction.0)(true);
+                let result = compact(inner, *job, options.hash_large_compactions);
+                (options.on_compaction.0)(false);
                 result
             }
             Task::Checkpoint(_) => write_checkpoint(inner),
+            Task::Rewrite => rewrite(inner).map(|()| true),
         };
         let mut work = inner.compactor.work.lock();
+        work.removed.records += inner.counters.compacted() - removed_before;
         match (result, task) {
-            (Ok(true), Task::Compact(job)) => work.done = work.done.max(job.revision),
+            (Ok(true), Task::Compact(job)) => {
+                work.done = work.done.max(job.revision);
+                work.rewrite.request_check();
+            }
             (Ok(_), Task::Checkpoint(request_number)) => work.checkpoints_written = request_number,
-            (Ok(false), _) => {}
+            (Ok(_), _) => {}
             (Err(error), _) => {
                 tracing::error!(%error, "the store's background work failed");
                 work.failed = true;
@@ -343,140 +394,57 @@ fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
 }
 
 /// Returns whether the compaction finished; false if the store is closing.
-fn compact(inner: &Inner, job: Job) -> Result<bool, Error> {
-    let keys = inner.shared.read().index.tree.len();
-    if keys <= HASHED_KEYS_MAX && !job.resumed {
+fn compact(inner: &Inner, job: Job, hash_large: bool) -> Result<bool, Error> {
+    let (keys, live_keys) = {
+        let tree = &inner.shared.read().index.tree;
+        (tree.len(), tree.live_count())
+    };
+    let is_small = hash_large || inner.logical_bytes() <= HASHED_BYTES_MAX;
+    if keys <= HASHED_KEYS_MAX && is_small && !job.resumed {
         inner.compactor.keep_hash(hash::of_compaction(
             inner,
             job.revision,
             job.previous_compact,
         )?);
     }
+    let compactor = &inner.compactor;
+    if keys - live_keys >= DELETED_KEYS_MIN.max(keys / DELETED_KEYS_DIVISOR)
+        && compactor.checkpoint_revision.load(Ordering::Acquire) < job.revision
+    {
+        compactor.request_checkpoint();
+    }
     remove(inner, job.revision)
 }
 
-/// Removes the records that a compaction to `target` frees. Keeps the tombstones that are newer than
-/// the index checkpoint. Returns false if the store is closing.
-fn remove(inner: &Inner, target: i64) -> Result<bool, Error> {
-    let mut progress = progress(&inner.db)?;
-    let checkpoint_revision = inner.compactor.checkpoint_revision.load(Ordering::Acquire);
-    let tombstones_below = target.min(checkpoint_revision.saturating_add(1));
-    if progress.superseded_through >= target && progress.tombstones_below >= tombstones_below {
-        return Ok(true);
-    }
-    let goal = Progress {
-        superseded_through: target,
-        tombstones_below,
+/// Decides whether a rewrite is due, or does its next step.
+fn rewrite(inner: &Inner) -> Result<(), Error> {
+    let mut work = inner.compactor.work.lock();
+    let (removed, running) = (
+        work.removed,
+        matches!(work.rewrite, Rewrite::Running { .. }),
+    );
+    let from = match &work.rewrite {
+        Rewrite::Running { from, .. } => from.clone(),
+        _ => Vec::new(),
     };
-    // Read older records again only if more of their tombstones may be removed now.
-    let mut first = progress.superseded_through;
-    if progress.tombstones_below < tombstones_below {
-        first = first.min(progress.tombstones_below);
-    }
-    let mut next = Revision::new(first.max(0), 0);
-    loop {
-        if inner.compactor.stopped() {
-            return Ok(false);
-        }
-        match step(inner, &mut progress, goal, next)? {
-            Some(next_start) => next = next_start,
-            None => return Ok(true),
-        }
-    }
-}
-
-enum Removal {
-    /// A superseded record, by key and revision.
-    Version(Vec<u8>, Revision),
-    Tombstone(Record),
-}
-
-/// Does one step, beginning at `from`. Returns where the next step begins, or `None` at the end.
-fn step(
-    inner: &Inner,
-    progress: &mut Progress,
-    goal: Progress,
-    from: Revision,
-) -> Result<Option<Revision>, Error> {
-    let mut batch = WriteBatch::default();
-    let (mut removals, mut last, mut records_read) = (Vec::new(), None, 0);
-    for record in inner
-        .db
-        .records_uncached(from, Revision::last_of(goal.superseded_through))
-        .take(STEP_RECORDS)
-    {
-        let record = record?;
-        (last, records_read) = (Some(record.revision), records_read + 1);
-        if record.revision.main > progress.superseded_through
-            && record.follows_value()
-            && let Some(prev) = record.prev
-        {
-            batch.delete(record_key(prev));
-            // A copy of the key, because a slice of the record would keep its value in memory.
-            removals.push(Removal::Version(record.key.to_vec(), prev));
-        }
-        if record.tombstone && record.revision.main < goal.tombstones_below {
-            batch.delete(record_key(record.revision));
-            removals.push(Removal::Tombstone(record));
-        }
-    }
-    let next = last
-        .filter(|_| records_read == STEP_RECORDS)
-        .map(|r| Revision::new(r.main, r.sub + 1));
-    // This step may have ended in the middle of a main revision, so only the earlier revisions are complete.
-    let reached = next.map_or(goal.superseded_through, |next| next.main - 1);
-    let new_progress = Progress {
-        superseded_through: progress.superseded_through.max(reached),
-        tombstones_below: progress
-            .tombstones_below
-            .max(goal.tombstones_below.min(reached + 1)),
+    drop(work);
+    let next = if running {
+        let end = record_key(Revision::last_of(inner.compact_revision().max(0)));
+        inner.db.rewrite(&from, &end)?
+    } else {
+        let is_due = reclaim::is_due(removed, inner.db.row_counts()?, inner.logical_bytes());
+        is_due.then_some(from)
     };
-    batch.put(schema::PROGRESS, new_progress.encode());
-    let _guard = inner.compactor.removal_lock.write();
-    inner.db.write(batch)?;
-    inner.counters.count_compacted(removals.len() as u64);
-    for chunk in removals.chunks(INDEX_CHANGES_PER_LOCK) {
-        let index = &mut inner.shared.write().index;
-        for removal in chunk {
-            match removal {
-                Removal::Version(key, revision) => index.forget_version(key, *revision),
-                Removal::Tombstone(record) => index.forget_tombstone(&record.key, record.revision),
-            }
-        }
+    work = inner.compactor.work.lock();
+    if !running && next.is_some() {
+        work.removed.bytes -= removed.bytes;
+        work.removed.records -= removed.records;
     }
-    *progress = new_progress;
-    Ok(next)
-}
-
-impl Progress {
-    pub fn encode(&self) -> Vec<u8> {
-        [
-            self.superseded_through.to_le_bytes(),
-            self.tombstones_below.to_le_bytes(),
-        ]
-        .concat()
-    }
-
-    /// A store that was never compacted has no row.
-    pub fn decode(row: Option<&[u8]>) -> Result<Progress, Error> {
-        let Some(row) = row else {
-            return Ok(Progress {
-                superseded_through: NEVER_COMPACTED,
-                tombstones_below: NEVER_COMPACTED,
-            });
-        };
-        let wrong_length = || Error::corrupt("the progress row has the wrong length");
-        let (superseded_through, tombstones_below) =
-            row.split_first_chunk::<8>().ok_or_else(wrong_length)?;
-        let tombstones_below = <[u8; 8]>::try_from(tombstones_below).map_err(|_| wrong_length())?;
-        Ok(Progress {
-            superseded_through: i64::from_le_bytes(*superseded_through),
-            tombstones_below: i64::from_le_bytes(tombstones_below),
-        })
-    }
-}
-
-/// Reads the progress row.
-pub(crate) fn progress(db: &Db) -> Result<Progress, Error> {
-    Progress::decode(db.get(schema::PROGRESS)?.as_deref())
+    let again = matches!(work.rewrite, Rewrite::Running { again: true, .. });
+    work.rewrite = match next {
+        Some(from) => Rewrite::Running { from, again },
+        None if again => Rewrite::MayBeDue,
+        None => Rewrite::NotDue,
+    };
+    Ok(())
 }

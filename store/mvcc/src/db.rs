@@ -2,17 +2,18 @@
 
 mod copy;
 mod record_reader;
+mod space;
+mod tuning;
 
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use mainstay_rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, Direction, FlushOptions,
-    IngestExternalFileOptions, IteratorMode, LogLevel, Options as RocksOptions, ReadOptions,
-    ReadTier, SstFileWriter, WriteBatch, WriteOptions, properties,
+    DB, Direction, FlushOptions, IngestExternalFileOptions, IteratorMode, Options as RocksOptions,
+    ReadOptions, ReadTier, SstFileWriter, WriteBatch, WriteOptions,
 };
 
-pub(crate) use self::record_reader::RecordReader;
+pub(crate) use self::{record_reader::RecordReader, space::RowCounts};
 use crate::{
     Error, Options, links,
     record::Record,
@@ -20,26 +21,10 @@ use crate::{
     schema::{self, record_key, record_revision},
 };
 
-/// Maximum number of memtables. RocksDB stops all writes while this many wait for their flush.
-const WRITE_BUFFERS: i32 = 4;
-/// Threads that RocksDB uses for flushes and compactions.
-const BACKGROUND_JOBS: i32 = 2;
-/// A block is the unit of a disk read. Records are a few hundred bytes and are often read one by
-/// one.
-const BLOCK_BYTES: usize = 8 * 1024;
-/// Files that RocksDB keeps open.
-const OPEN_FILES_MAX: i32 = 1024;
-/// RocksDB compacts a file that has many deletions, so the disk space of removed revisions is freed automatically.
-/// It checks each window of successive rows, and compacts if the deletions in one window reach `DELETIONS_TRIGGER`.
-const DELETIONS_WINDOW: usize = 8192;
-const DELETIONS_TRIGGER: usize = 4096;
-const DELETIONS_RATIO: f64 = 0.4;
 /// Read-ahead when a whole database is read, in bytes.
 const READAHEAD_BYTES: usize = 2 * 1024 * 1024;
 /// Name of a table file that is still being written, in the directory of the database.
 const TABLE_NEW: &str = "table.new";
-/// Number of info logs that RocksDB keeps.
-const INFO_LOGS: usize = 2;
 
 /// Key and value as stored.
 type Row = (Box<[u8]>, Box<[u8]>);
@@ -58,7 +43,7 @@ pub(crate) struct Db {
 
 impl Db {
     pub fn open(dir: &Path, options: &Options) -> Result<Db, Error> {
-        let options = rocks_options(options);
+        let options = tuning::rocks_options(options);
         let rocks = DB::open(&options, dir)?;
         let mut write_options = WriteOptions::default();
         write_options.disable_wal(true);
@@ -110,13 +95,16 @@ impl Db {
         Db::open_read_only(dir)
     }
 
-    /// Reads every block; RocksDB verifies their checksums.
-    pub fn verify_checksums(&self) -> Result<(), Error> {
+    /// Reads every block with keys in `from..end`, or in `from..`; RocksDB verifies their checksums.
+    pub fn verify_checksums(&self, from: &[u8], end: Option<&[u8]>) -> Result<(), Error> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         options.set_readahead_size(READAHEAD_BYTES);
+        if let Some(end) = end {
+            options.set_iterate_upper_bound(end);
+        }
         let mut rows = self.rocks.raw_iterator_opt(options);
-        rows.seek_to_first();
+        rows.seek(from);
         while rows.valid() {
             rows.next();
         }
@@ -133,11 +121,6 @@ impl Db {
     /// Whether a row can be read without waiting for the disk.
     pub fn is_cached(&self, key: &[u8]) -> bool {
         self.rocks.get_pinned_opt(key, &self.memory_only).is_ok()
-    }
-
-    fn int_property(&self, name: &properties::PropName) -> u64 {
-        let value = self.rocks.property_int_value(name);
-        value.ok().flatten().unwrap_or(0)
     }
 
     /// Reads only flushed data, not the memtables.
@@ -272,12 +255,6 @@ impl Db {
         self.rocks.cancel_all_background_work(false);
     }
 
-    /// Size of files and memtables in bytes.
-    pub fn bytes(&self) -> u64 {
-        self.int_property(properties::TOTAL_SST_FILES_SIZE)
-            + self.int_property(properties::SIZE_ALL_MEM_TABLES)
-    }
-
     /// A snapshot of the current state. Later writes do not change it.
     pub fn snapshot(&self) -> mainstay_rocksdb::Snapshot<'_> {
         self.rocks.snapshot()
@@ -299,33 +276,6 @@ impl Table<'_> {
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         Ok(self.writer.put(key, value)?)
     }
-}
-
-fn rocks_options(options: &Options) -> RocksOptions {
-    let mut rocks = RocksOptions::default();
-    rocks.create_if_missing(true);
-    rocks.set_write_buffer_size(options.write_buffer_bytes);
-    rocks.set_max_write_buffer_number(WRITE_BUFFERS);
-    rocks.set_max_background_jobs(BACKGROUND_JOBS);
-    rocks.set_max_open_files(OPEN_FILES_MAX);
-    rocks.set_allow_concurrent_memtable_write(false);
-    rocks.set_enable_write_thread_adaptive_yield(false);
-    rocks.set_compression_type(DBCompressionType::Lz4);
-    rocks.set_bytes_per_sync(1024 * 1024);
-    rocks.set_stats_dump_period_sec(0);
-    rocks.set_log_level(LogLevel::Warn);
-    rocks.set_keep_log_file_num(INFO_LOGS);
-    rocks.add_compact_on_deletion_collector_factory(
-        DELETIONS_WINDOW,
-        DELETIONS_TRIGGER,
-        DELETIONS_RATIO,
-    );
-    let mut table = BlockBasedOptions::default();
-    table.set_block_size(BLOCK_BYTES);
-    table.set_block_cache(&Cache::new_lru_cache(options.block_cache_bytes));
-    table.set_format_version(5);
-    rocks.set_block_based_table_factory(&table);
-    rocks
 }
 
 /// The first key after all keys that begin with `prefix`; `None` if there is no such key.

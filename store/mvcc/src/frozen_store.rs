@@ -6,9 +6,9 @@ use mainstay_rocksdb::{Direction, IteratorMode, ReadOptions, Snapshot};
 use crate::{
     Error, Store,
     backend_row::BackendRow,
-    compaction::{self, Progress},
     db::{Db, after_prefix},
     record::Record,
+    removal::Progress,
     revision::Revision,
     schema::{self, record_key, record_revision},
     state::State,
@@ -27,15 +27,10 @@ pub struct FrozenStore<'a> {
 }
 
 impl Store {
-    /// Freezes the store at the latest commit. Blocks while a compaction is removing records, so do
-    /// not call it on a thread that other tasks need.
+    /// Freezes the store at the latest commit. If a compaction is still removing records, this reads the
+    /// rest of them, so do not call it on a thread that other tasks need.
     pub fn freeze(&self) -> Result<FrozenStore<'_>, Error> {
-        let inner = self.inner();
-        let compact = inner.compact_revision();
-        if compact > 0 {
-            compaction::wait(inner, compact)?;
-        }
-        FrozenStore::of(&inner.db)
+        FrozenStore::of(&self.inner().db)
     }
 }
 
@@ -193,8 +188,9 @@ mod tests {
         let mut batch = writer.begin();
         batch.compact(7).unwrap();
         batch.commit(Bytes::new()).unwrap();
-        let before_removal = keys(&FrozenStore::of(&store.inner().db).unwrap());
+        let before_removal = keys(&store.freeze().unwrap());
         drop(guard);
+        store.wait_compacted(7).unwrap();
         let frozen = store.freeze().unwrap();
         assert_eq!(before_removal, keys(&frozen));
         // Three records remain: the value that exists at the compact revision, the tombstone of that

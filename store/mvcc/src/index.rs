@@ -22,8 +22,13 @@ use versions::{ReadStart, Versions};
 
 use crate::{range::Bounds, record::Record, revision::Revision};
 
+/// The memory of a key in addition to its text: its state and its position in the leaf.
+const KEY_OVERHEAD_BYTES: u64 = (size_of::<Latest>() + size_of::<u32>()) as u64;
+
 #[derive(Debug, Default)]
 pub(crate) struct Index {
+    /// The sum of the lengths of the keys in `tree`.
+    key_bytes: u64,
     pub tree: Tree,
     pub versions: Versions,
 }
@@ -33,23 +38,35 @@ impl Index {
         self.tree.get(key)
     }
 
+    /// The estimated memory in bytes, without the lists of versions.
+    pub fn bytes(&self) -> u64 {
+        let used = self.key_bytes + self.tree.len() * KEY_OVERHEAD_BYTES;
+        // Leaves have room for a few more keys, and the allocator rounds sizes up.
+        used + used / 4
+    }
+
     /// Adds a record of a key. Does nothing if the index already has this record or a newer one, so
     /// records can be replayed over a checkpoint that already contains some of them.
     pub fn add(&mut self, key: &[u8], latest: Latest) {
         let mut record_count = None;
-        self.tree.set(key, |before| match before {
+        let before = self.tree.set(key, |before| match before {
             Some(known) if known.revision() >= latest.revision() => *known,
             before => {
                 let count = before
                     .map_or(0, |known| known.record_count)
                     .saturating_add(1);
                 record_count = Some(count);
+                let deleted = before.filter(|_| latest.is_tombstone());
                 Latest {
                     record_count: count,
+                    value_len: deleted.map_or(latest.value_len, |known| known.value_len),
                     ..latest
                 }
             }
         });
+        if before.is_none() {
+            self.key_bytes += key.len() as u64;
+        }
         if let Some(record_count) = record_count {
             let version = Version {
                 revision: latest.revision(),
@@ -81,6 +98,7 @@ impl Index {
             Latest {
                 main: revision.main,
                 sub: revision.sub,
+                value_len: known.value_len,
                 record_count,
                 ..Latest::default()
             }
@@ -107,6 +125,7 @@ impl Index {
         match self.tree.get(key) {
             Some(latest) if latest.is_tombstone() && latest.revision() == revision => {
                 self.tree.remove(key);
+                self.key_bytes -= key.len() as u64;
                 self.versions.forget(key, revision);
             }
             _ => self.forget_version(key, revision),

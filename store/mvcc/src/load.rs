@@ -7,11 +7,11 @@ use mainstay_rocksdb::WriteBatch;
 use crate::{
     Error, Options,
     accounting::Accounting,
-    compaction::Progress,
     db::Db,
     directory,
     index::{Latest, tree::Tree},
     record::Record,
+    removal::Progress,
     revision::{EMPTY_STORE, NEVER_COMPACTED, Revision},
     schema,
     state::State,

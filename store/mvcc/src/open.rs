@@ -11,7 +11,7 @@ use std::{
 
 use crate::{
     Error, Options, Store, Writer,
-    compaction::{self, Compactor, Progress},
+    compaction::{self, Compactor},
     db::Db,
     directory,
     index::{
@@ -19,6 +19,7 @@ use crate::{
         checkpoint::{self, Checkpoint},
     },
     long_delete,
+    removal::{self, Progress},
     revision::{EMPTY_STORE, Revision},
     schema,
     state::State,
@@ -39,7 +40,7 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
         None => State::default(),
     };
     long_delete::remove_unfinished(&db, &state)?;
-    let progress = compaction::progress(&db)?;
+    let progress = removal::progress(&db)?;
     let checkpoint = match options.checkpoint {
         true => read_checkpoint(&database, &db, &state, progress)?,
         false => None,
@@ -50,7 +51,8 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
         // file needs.
         remove_checkpoint(&database)?;
     }
-    let (index, record_count) = replay(&db, &state, checkpoint)?;
+    let checkpoint_keys = checkpoint.as_ref().map_or(0, |it| it.index.tree.len());
+    let (index, record_count, record_bytes) = replay(&db, &state, checkpoint)?;
     let shared = Shared {
         index,
         revision: state.revision,
@@ -63,7 +65,8 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
         options.checkpoint.then(|| database.clone()),
         checkpoint_revision,
     );
-    compactor.count_records(record_count);
+    compactor.checkpoint_schedule.finish(checkpoint_keys);
+    compactor.count_records(record_count, record_bytes);
     let inner = Arc::new(Inner::new(db, shared, compactor, logical_bytes));
     if state.compact > progress.superseded_through {
         // The previous process ended before it had removed all compacted records.
@@ -71,13 +74,13 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
             .compactor
             .resume(state.compact, progress.superseded_through);
     }
-    let (thread_inner, on_compaction) = (inner.clone(), options.on_compaction);
+    let (thread_inner, thread_options) = (inner.clone(), options.clone());
     // This channel carries no messages. It closes when the last handle of the store is dropped.
     let (in_use, last_handle_dropped) = channel();
     let thread = std::thread::Builder::new()
         .name("mvcc-background".into())
         .spawn(move || {
-            compaction::run(&thread_inner, &on_compaction);
+            compaction::run(&thread_inner, &thread_options);
             close(thread_inner, &last_handle_dropped, &database);
         })?;
     let handle = Arc::new(Handle {
@@ -146,17 +149,22 @@ fn remove_checkpoint(database: &Path) -> Result<(), Error> {
 }
 
 /// Builds the index from the checkpoint and the records after it, or from all records. Also returns
-/// the number of records that it has read.
-fn replay(db: &Db, state: &State, checkpoint: Option<Checkpoint>) -> Result<(Index, u64), Error> {
+/// the number of records that it has read, and their bytes.
+fn replay(
+    db: &Db,
+    state: &State,
+    checkpoint: Option<Checkpoint>,
+) -> Result<(Index, u64, u64), Error> {
     let (mut index, from) = match checkpoint {
         Some(checkpoint) => (checkpoint.index, checkpoint.from),
         None => (Index::default(), EMPTY_STORE - 1),
     };
-    let (mut last, mut record_count) = (from.max(EMPTY_STORE), 0);
-    for record in db.records(Revision::new(from + 1, 0), Revision::last_of(i64::MAX)) {
+    let (mut last, mut record_count, mut record_bytes) = (from.max(EMPTY_STORE), 0, 0);
+    for record in db.records_uncached(Revision::new(from + 1, 0), Revision::last_of(i64::MAX)) {
         let record = record?;
         last = record.revision.main;
         record_count += 1;
+        record_bytes += (record.key.len() + record.value.len()) as u64;
         index.add(&record.key, Latest::of(&record));
     }
     // In a restored etcd backup, compaction may have removed the last record.
@@ -173,5 +181,5 @@ fn replay(db: &Db, state: &State, checkpoint: Option<Checkpoint>) -> Result<(Ind
         revision = last,
         "index loaded"
     );
-    Ok((index, record_count))
+    Ok((index, record_count, record_bytes))
 }

@@ -3,7 +3,6 @@
 use std::{
     fmt,
     fs::{self, File},
-    io::Read,
     path::{Path, PathBuf},
 };
 
@@ -11,24 +10,20 @@ use bytes::Bytes;
 
 use crate::{
     Error, Options, Store, Writer,
-    check::check_format,
+    check::{check_format, is_damage},
     db::Db,
     directory,
     open::open_database,
-    schema::{APPLIED, STATE},
+    schema::{APPLIED, RECORDS, STATE},
     state::State,
     store::Inner,
 };
-
-/// Bytes read at a time when the checksum of a file is computed.
-const READ_BYTES: usize = 256 * 1024;
 
 /// A file of a snapshot; the name is without a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotFile {
     pub name: String,
     pub size: u64,
-    pub crc32c: u32,
 }
 
 /// Description of a snapshot.
@@ -40,14 +35,13 @@ pub struct SnapshotInfo {
     pub files: Vec<SnapshotFile>,
 }
 
-/// Flushes the store and links or copies its files into `dir`. Reads all files to compute their checksums.
-/// Also verifies them, so that the sender finds damage before the receiver does. This work takes time, so
-/// do not call this function on a thread that other tasks need.
+/// Flushes the store and links or copies its files into `dir`. It does not read the records: the receiver
+/// finds their damage. Do not call this function on a thread that other tasks need.
 ///
-/// Errors: `Corrupt` if this store is damaged.
+/// Errors: `Corrupt` if the copy cannot be opened.
 pub(crate) fn snapshot_to(inner: &Inner, dir: &Path) -> Result<SnapshotInfo, Error> {
     inner.db.copy_to(dir)?;
-    let copy = open_verified(dir)?;
+    let copy = Db::open_read_only(dir).map_err(damaged)?;
     copy.remove_unused_tables()?;
     let applied = copy.get(APPLIED)?.unwrap_or_default();
     let state = match copy.get(STATE)? {
@@ -67,8 +61,8 @@ pub(crate) fn snapshot_to(inner: &Inner, dir: &Path) -> Result<SnapshotInfo, Err
             fs::remove_file(entry.path())?;
             continue;
         }
-        let (size, crc32c) = size_and_checksum(&entry.path())?;
-        files.push(SnapshotFile { name, size, crc32c });
+        let size = entry.metadata()?.len();
+        files.push(SnapshotFile { name, size });
     }
     files.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(SnapshotInfo {
@@ -89,7 +83,7 @@ pub struct ReceivedSnapshot {
 impl ReceivedSnapshot {
     /// Verifies the files in `received`, moves this directory into `options.dir`, and opens the new
     /// store there. The current store is not changed, even if the files are
-    /// damaged. This function reads all files, so do not call it on a thread that other tasks need.
+    /// damaged. This function reads all files once, so do not call it on a thread that other tasks need.
     ///
     /// Errors: `Corrupt` if a file is missing, is not listed or differs from `info`, or if the
     /// sender's own files were damaged.
@@ -99,13 +93,22 @@ impl ReceivedSnapshot {
         info: &SnapshotInfo,
     ) -> Result<ReceivedSnapshot, Error> {
         verify_files(received, info)?;
-        // The checksums above also match if the sender's files were already damaged.
-        check_format(&open_verified(received)?)?;
+        // The sender's files may be damaged. Loading the index reads all records, so only the other rows
+        // are read here.
+        let copy = Db::open_read_only(received).map_err(damaged)?;
+        let before_records = copy.verify_checksums(&[], Some(&[RECORDS]));
+        let after_records = copy.verify_checksums(&[RECORDS + 1], None);
+        before_records.and(after_records).map_err(damaged)?;
+        check_format(&copy)?;
+        drop(copy);
         directory::sync_dir(received)?;
         let dir = options.dir.clone();
         let number = directory::adopt(&dir, received)?;
         let database = directory::database_path(&dir, number);
-        let opened = open_database(options, database.clone());
+        let opened = open_database(options, database.clone()).map_err(|error| match &error {
+            Error::Rocks(cause) if is_damage(cause) => damaged(error),
+            _ => error,
+        });
         let opened = opened.inspect_err(|_| directory::remove(&database))?;
         let received = ReceivedSnapshot {
             dir,
@@ -158,14 +161,16 @@ impl fmt::Debug for ReceivedSnapshot {
     }
 }
 
-/// Opens a copy read-only and reads all of it to find damage.
-fn open_verified(dir: &Path) -> Result<Db, Error> {
-    let read = || {
-        let db = Db::open_read_only(dir)?;
-        db.verify_checksums()?;
-        Ok(db)
-    };
-    read().map_err(|error: Error| Error::corrupt(format!("the snapshot is damaged: {error}")))
+/// Reads all files that [`Store::snapshot_to`] has put into `dir`.
+///
+/// Errors: `Corrupt` if they are damaged.
+pub fn verify_snapshot(dir: &Path) -> Result<(), Error> {
+    let copy = Db::open_read_only(dir).map_err(damaged)?;
+    copy.verify_checksums(&[], None).map_err(damaged)
+}
+
+fn damaged(error: Error) -> Error {
+    Error::corrupt(format!("the snapshot is damaged: {error}"))
 }
 
 /// Compares the files with the sender's description, and makes them durable.
@@ -189,16 +194,15 @@ fn verify_files(received: &Path, info: &SnapshotInfo) -> Result<(), Error> {
                 file.name
             )));
         }
-        let path = received.join(&file.name);
-        let found = size_and_checksum(&path)?;
-        if found != (file.size, file.crc32c) {
+        let opened = File::open(received.join(&file.name))?;
+        let size = opened.metadata()?.len();
+        if size != file.size {
             return Err(Error::corrupt(format!(
-                "file {:?} of the snapshot: expected size and checksum {:?}, found {found:?}",
-                file.name,
-                (file.size, file.crc32c),
+                "the file {:?} of the snapshot has {size} bytes instead of {}",
+                file.name, file.size
             )));
         }
-        File::open(&path)?.sync_all()?;
+        opened.sync_all()?;
     }
     Ok(())
 }
@@ -207,18 +211,4 @@ fn verify_files(received: &Path, info: &SnapshotInfo) -> Result<(), Error> {
 /// opens the copy do not belong to it.
 fn is_snapshot_file(name: &str) -> bool {
     name == "CURRENT" || name.starts_with("MANIFEST-") || name.ends_with(".sst")
-}
-
-fn size_and_checksum(path: &Path) -> Result<(u64, u32), Error> {
-    let mut file = File::open(path)?;
-    let mut buffer = vec![0; READ_BYTES];
-    let (mut size, mut crc) = (0, 0);
-    loop {
-        let read = file.read(&mut buffer)?;
-        let Some(bytes) = buffer.get(..read).filter(|bytes| !bytes.is_empty()) else {
-            return Ok((size, crc));
-        };
-        size += read as u64;
-        crc = crc32c::crc32c_append(crc, bytes);
-    }
 }

@@ -57,6 +57,10 @@ impl Counters {
         self.compacted.fetch_add(records, Ordering::Relaxed);
     }
 
+    pub fn compacted(&self) -> u64 {
+        self.compacted.load(Ordering::Relaxed)
+    }
+
     pub fn stats(&self, keys: i64, revision: i64, compact_revision: i64) -> Stats {
         Stats {
             keys,
@@ -67,7 +71,7 @@ impl Counters {
             put_bytes_total: self.put_bytes.load(Ordering::Relaxed),
             deletes_total: self.deletes.load(Ordering::Relaxed),
             txns_total: self.txns.load(Ordering::Relaxed),
-            compaction_keys_total: self.compacted.load(Ordering::Relaxed),
+            compaction_keys_total: self.compacted(),
         }
     }
 }

@@ -1,9 +1,8 @@
 //! The store for readers, and the state that readers and the writer share.
 
 use std::{
-    fmt,
     ops::ControlFlow,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
@@ -17,11 +16,12 @@ use mainstay_proto::etcdserverpb::RangeRequest;
 use parking_lot::{RwLock, RwLockWriteGuard};
 
 use crate::{
-    Change, Error, HashKv, PinnedRead, RangeResult, Size, SnapshotInfo, Stats, Writer,
+    Change, Error, HashKv, Options, PinnedRead, RangeResult, Size, SnapshotInfo, Stats, Writer,
     compaction::{self, Compactor},
     db::Db,
     hash, history,
     index::Index,
+    parallel::Helpers,
     pending::PendingWrite,
     range::{self, Bounds},
     reader::Reader,
@@ -31,63 +31,10 @@ use crate::{
     stats::Counters,
 };
 
-/// Default size of the block cache in bytes.
-const BLOCK_CACHE_BYTES: usize = 64 * 1024 * 1024;
-/// Default size of a memtable in bytes.
-const WRITE_BUFFER_BYTES: usize = 32 * 1024 * 1024;
 /// Maximum attempts to read at the latest revision. The read is retried if that revision was compacted
 /// during the read. That happens only if new writes and a compaction are committed within one read, so a
 /// second retry is rare.
 const RETRIES_MAX: usize = 16;
-
-/// Options for opening a store.
-#[derive(Debug, Clone)]
-pub struct Options {
-    /// Directory of the store; created if missing. Nothing else may be in it.
-    pub dir: PathBuf,
-    /// Whether checkpoints of the index are written to disk, so that the next start is fast.
-    pub checkpoint: bool,
-    /// Bytes of RocksDB's cache of uncompressed blocks.
-    pub block_cache_bytes: usize,
-    /// Size of a memtable in bytes. RocksDB flushes a full one.
-    pub write_buffer_bytes: usize,
-    pub on_compaction: CompactionObserver,
-    /// A planted fault for the chaos tests: the applied position is written after the effects of
-    /// its entries, not with them.
-    #[cfg(feature = "planted-faults")]
-    pub fault_split_applied: bool,
-}
-
-/// Called with true when the store begins to remove compacted records, and with false when it has
-/// finished. The observer can measure the time between the two calls; this crate does not use a clock.
-#[derive(Clone)]
-pub struct CompactionObserver(pub Arc<dyn Fn(bool) + Send + Sync>);
-
-impl Default for CompactionObserver {
-    fn default() -> Self {
-        CompactionObserver(Arc::new(|_| {}))
-    }
-}
-
-impl fmt::Debug for CompactionObserver {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("CompactionObserver")
-    }
-}
-
-impl Options {
-    pub fn new(dir: impl Into<PathBuf>) -> Options {
-        Options {
-            dir: dir.into(),
-            checkpoint: true,
-            block_cache_bytes: BLOCK_CACHE_BYTES,
-            write_buffer_bytes: WRITE_BUFFER_BYTES,
-            on_compaction: CompactionObserver::default(),
-            #[cfg(feature = "planted-faults")]
-            fault_split_applied: false,
-        }
-    }
-}
 
 /// The latest state of an existing key, without its value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -128,6 +75,7 @@ pub(crate) struct Inner {
     pub shared: RwLock<Shared>,
     pub compactor: Compactor,
     pub counters: Counters,
+    pub helpers: Helpers,
     /// Number of keys and records that were read for hashes.
     pub hash_progress: AtomicU64,
     revision: AtomicI64,
@@ -145,6 +93,7 @@ impl Inner {
             compact: AtomicI64::new(shared.compact),
             logical_bytes: AtomicI64::new(logical_bytes),
             counters: Counters::default(),
+            helpers: Helpers::default(),
             hash_progress: AtomicU64::new(0),
             retired: AtomicBool::new(false),
             compactor,
@@ -159,6 +108,10 @@ impl Inner {
 
     pub fn compact_revision(&self) -> i64 {
         self.compact.load(Ordering::Acquire)
+    }
+
+    pub fn logical_bytes(&self) -> u64 {
+        u64::try_from(self.logical_bytes.load(Ordering::Acquire)).unwrap_or(0)
     }
 
     pub fn retired(&self) -> bool {
@@ -329,6 +282,21 @@ impl Store {
         }
     }
 
+    /// The memory of the index of keys in bytes, estimated from the number and the length of the keys.
+    pub fn index_bytes(&self) -> u64 {
+        self.inner().shared.read().index.bytes()
+    }
+
+    /// Bytes of files that RocksDB has yet to merge.
+    pub fn pending_merge_bytes(&self) -> u64 {
+        self.inner().db.pending_merge_bytes()
+    }
+
+    /// Whether RocksDB slows down or stops writes, because the disk does not keep up.
+    pub fn is_stalled(&self) -> bool {
+        self.inner().db.is_stalled()
+    }
+
     /// The applied position of the last commit, flushed or not.
     pub fn applied(&self) -> Result<Option<Bytes>, Error> {
         self.inner().db.get(schema::APPLIED)
@@ -417,6 +385,18 @@ impl Store {
     /// Blocks until it is durable. Does nothing if checkpoints are off.
     pub fn checkpoint_index(&self) -> Result<(), Error> {
         compaction::checkpoint_index(self.inner())
+    }
+
+    /// Ends the removal of compacted records, flushes, and writes an index checkpoint if that makes the next
+    /// start faster. The next start continues the removal.
+    pub fn prepare_to_close(&self) -> Result<(), Error> {
+        compaction::prepare_to_close(self.inner())
+    }
+
+    /// Calls `callback` when the compactions so far have given their disk space back. Garbage that is small in
+    /// comparison with the store stays. See [`Store::when_compacted`] for the rules of the callback.
+    pub fn when_reclaimed(&self, callback: impl FnOnce(Result<(), Error>) + Send + 'static) {
+        self.inner().compactor.when_reclaimed(Box::new(callback));
     }
 
     /// Calls `callback` when the compaction to `revision` has finished removing records. If that has

@@ -42,7 +42,7 @@ pub struct Harness {
 fn open_store(dir: &Path) -> (Store, Writer) {
     let options = mainstay_mvcc::Options {
         checkpoint: false,
-        block_cache_bytes: 1 << 20,
+        cache: mainstay_mvcc::BlockCache::new(1 << 20),
         write_buffer_bytes: 4 << 20,
         ..mainstay_mvcc::Options::new(dir.join("store"))
     };

@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use mainstay_rocksdb::{DBRawIterator, ReadOptions};
 
-use super::{BLOCK_BYTES, Db};
+use super::{Db, tuning::BLOCK_BYTES};
 use crate::{Error, record::Record, revision::Revision, schema::record_key};
 
 /// Two records are near each other if their main revisions differ by at most this number. It is also

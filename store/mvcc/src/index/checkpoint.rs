@@ -5,7 +5,7 @@
 //! the records after that revision, so these records must still exist then. Two rules ensure this:
 //!
 //! - The store is flushed before the checkpoint file gets its final name.
-//! - No tombstone after that revision is removed before the next checkpoint (`compaction.rs`).
+//! - No tombstone after that revision is removed before the next checkpoint (`removal.rs`).
 
 use std::{
     fs::{self, File},
@@ -189,6 +189,7 @@ pub(crate) fn read(
         ));
     }
     let (mut tree, mut versions, mut last) = (TreeBuilder::default(), Versions::default(), None);
+    let mut key_bytes = 0;
     loop {
         let block = take_block(&mut file)?;
         if block.is_empty() {
@@ -198,14 +199,15 @@ pub(crate) fn read(
         let mut key = Vec::new();
         while !input.is_empty() {
             let (latest, list) = decode(&mut input, &mut key)?;
-            if last.as_ref().is_some_and(|last| *last >= key) {
+            if last.as_ref().is_some_and(|last: &Vec<u8>| *last >= key) {
                 return Err(Error::corrupt(
                     "the keys of the index checkpoint are out of order",
                 ));
             }
-            last = Some(key.clone());
+            last.get_or_insert_with(Vec::new).clone_from(&key);
             if !(latest.is_tombstone() && latest.main < removed_below) {
                 tree.push(&key, latest);
+                key_bytes += key.len() as u64;
                 versions.restore(&key, list);
             }
         }
@@ -213,6 +215,7 @@ pub(crate) fn read(
     let to = take_fixed_i64(&mut take_block(&mut file)?.as_slice())?;
     Ok(Some(Checkpoint {
         index: Index {
+            key_bytes,
             tree: tree.finish(),
             versions,
         },

@@ -17,6 +17,7 @@ pub(crate) struct Latest {
     pub version: i64,
     pub lease: i64,
     pub sub: u32,
+    /// For a tombstone in the index, the length of the deleted value, if it is known.
     pub value_len: u32,
     /// Approximate number of records of this key that are not removed yet. Decides whether the key
     /// gets a list of versions.

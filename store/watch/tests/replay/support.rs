@@ -37,7 +37,7 @@ impl Harness {
         let dir = tempfile::tempdir().expect("a directory");
         let store_options = mainstay_mvcc::Options {
             checkpoint: false,
-            block_cache_bytes: 1 << 20,
+            cache: mainstay_mvcc::BlockCache::new(1 << 20),
             write_buffer_bytes: 4 << 20,
             ..mainstay_mvcc::Options::new(dir.path().join("store"))
         };

@@ -1,0 +1,53 @@
+//! The options of RocksDB.
+
+use mainstay_rocksdb::{BlockBasedOptions, DBCompressionType, LogLevel, Options as RocksOptions};
+
+use crate::Options;
+
+/// Maximum number of memtables. RocksDB stops all writes while this many wait for their flush.
+const WRITE_BUFFERS: i32 = 4;
+/// A block is the unit of a disk read and of compression. A list reads its records one by one, so
+/// small blocks are faster. The dictionary lets them compress well.
+pub(super) const BLOCK_BYTES: usize = 4 << 10;
+/// The size of a table file. RocksDB keeps this much in memory while it chooses a dictionary, and a
+/// snapshot that was interrupted sends at most one file again.
+const TABLE_BYTES: u64 = 32 << 20;
+/// Each table of the lowest level has samples of its own blocks as a dictionary. So similar values
+/// compress as well as if they were in one block.
+const DICTIONARY_BYTES: i32 = 64 << 10;
+const ZSTD_LEVEL: i32 = 1;
+/// RocksDB's default for the size of zlib's window. zstd ignores it.
+const WINDOW_BITS: i32 = -14;
+/// The block index of each open table is in memory. Only one of this many entries has a whole key.
+const INDEX_RESTART_INTERVAL: i32 = 8;
+/// Files that RocksDB keeps open.
+const OPEN_FILES_MAX: i32 = 2048;
+/// Number of info logs that RocksDB keeps.
+const INFO_LOGS: usize = 2;
+
+pub(super) fn rocks_options(options: &Options) -> RocksOptions {
+    let mut rocks = RocksOptions::default();
+    rocks.create_if_missing(true);
+    rocks.set_write_buffer_size(options.write_buffer_bytes);
+    rocks.set_max_write_buffer_number(WRITE_BUFFERS);
+    rocks.set_max_background_jobs(i32::try_from(options.background_threads).unwrap_or(i32::MAX));
+    rocks.set_max_open_files(OPEN_FILES_MAX);
+    rocks.set_allow_concurrent_memtable_write(false);
+    rocks.set_enable_write_thread_adaptive_yield(false);
+    rocks.set_target_file_size_base(TABLE_BYTES);
+    // The upper levels have a tenth of the data and are rewritten often, so they use the faster method.
+    rocks.set_compression_type(DBCompressionType::Lz4);
+    rocks.set_bottommost_compression_type(DBCompressionType::Zstd);
+    rocks.set_bottommost_compression_options(WINDOW_BITS, ZSTD_LEVEL, 0, DICTIONARY_BYTES, true);
+    rocks.set_bytes_per_sync(1024 * 1024);
+    rocks.set_stats_dump_period_sec(0);
+    rocks.set_log_level(LogLevel::Warn);
+    rocks.set_keep_log_file_num(INFO_LOGS);
+    let mut table = BlockBasedOptions::default();
+    table.set_block_size(BLOCK_BYTES);
+    table.set_block_cache(&options.cache.0);
+    table.set_index_block_restart_interval(INDEX_RESTART_INTERVAL);
+    table.set_format_version(5);
+    rocks.set_block_based_table_factory(&table);
+    rocks
+}

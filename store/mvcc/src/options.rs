@@ -1,0 +1,81 @@
+//! The options of a store.
+
+use std::{fmt, path::PathBuf, sync::Arc};
+
+use mainstay_rocksdb::Cache;
+
+/// Default size of the block cache in bytes.
+pub const CACHE_BYTES: usize = 64 << 20;
+/// Default size of a memtable in bytes.
+pub const WRITE_BUFFER_BYTES: usize = 32 << 20;
+
+/// Options for opening a store.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// Directory of the store; created if missing. Nothing else may be in it.
+    pub dir: PathBuf,
+    /// Whether checkpoints of the index are written to disk, so that the next start is fast.
+    pub checkpoint: bool,
+    pub cache: BlockCache,
+    /// Size of a memtable in bytes. RocksDB flushes a full one.
+    pub write_buffer_bytes: usize,
+    /// Threads that RocksDB uses for flushes and compactions; at least two.
+    pub background_threads: usize,
+    /// Whether the compactions of a large store also compute etcd's hash, which reads the whole store.
+    pub hash_large_compactions: bool,
+    pub on_compaction: CompactionObserver,
+    /// A planted fault for the chaos tests: the applied position is written after the effects of
+    /// its entries, not with them.
+    #[cfg(feature = "planted-faults")]
+    pub fault_split_applied: bool,
+}
+
+impl Options {
+    pub fn new(dir: impl Into<PathBuf>) -> Options {
+        Options {
+            dir: dir.into(),
+            checkpoint: true,
+            cache: BlockCache::new(CACHE_BYTES),
+            write_buffer_bytes: WRITE_BUFFER_BYTES,
+            background_threads: 2,
+            hash_large_compactions: false,
+            on_compaction: CompactionObserver::default(),
+            #[cfg(feature = "planted-faults")]
+            fault_split_applied: false,
+        }
+    }
+}
+
+/// RocksDB's cache of uncompressed blocks. Clones share the memory, so a member that has two stores open
+/// while it installs a snapshot needs no second cache.
+#[derive(Clone)]
+pub struct BlockCache(pub(crate) Cache);
+
+impl BlockCache {
+    pub fn new(bytes: usize) -> BlockCache {
+        BlockCache(Cache::new_lru_cache(bytes))
+    }
+}
+
+impl fmt::Debug for BlockCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("BlockCache")
+    }
+}
+
+/// Called with true when the store begins to remove compacted records, and with false when it has
+/// finished. The observer can measure the time between the two calls; this crate does not use a clock.
+#[derive(Clone)]
+pub struct CompactionObserver(pub Arc<dyn Fn(bool) + Send + Sync>);
+
+impl Default for CompactionObserver {
+    fn default() -> Self {
+        CompactionObserver(Arc::new(|_| {}))
+    }
+}
+
+impl fmt::Debug for CompactionObserver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("CompactionObserver")
+    }
+}
