@@ -2,13 +2,21 @@
 //! returns a window of consecutive revisions, which all streams share. A window has no previous
 //! records (`unread_prev.rs`).
 
-use std::{collections::VecDeque, ops::ControlFlow, sync::Arc};
+use std::{
+    collections::VecDeque,
+    ops::ControlFlow,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 
 use mainstay_mvcc::Store;
 
 use crate::{
     event::{self, Revision},
     matcher::{Matcher, Scope},
+    positions::Positions,
     sync::{parking_lot::Mutex, run_in_own_task, spawn_blocking},
 };
 
@@ -69,6 +77,9 @@ impl From<mainstay_mvcc::Error> for Error {
 pub(crate) struct History {
     cache: Mutex<VecDeque<Arc<Window>>>,
     read_lock: tokio::sync::Mutex<()>,
+    pub positions: Arc<Positions>,
+    /// The bytes of all windows that were read.
+    pub bytes_total: AtomicU64,
 }
 
 impl History {
@@ -90,7 +101,9 @@ impl History {
                 return Ok(window);
             }
             let window = Arc::new(load(&store, from, to)?);
+            history.bytes_total.fetch_add(window.bytes as u64, Relaxed);
             history.keep(window.clone());
+            history.positions.window_read.notify_waiters();
             Ok(window)
         };
         self.in_turn(read).await
@@ -124,7 +137,7 @@ impl History {
         self.cache.lock().clear();
     }
 
-    fn cached(&self, from: i64) -> Option<Arc<Window>> {
+    pub(crate) fn cached(&self, from: i64) -> Option<Arc<Window>> {
         let holds = |window: &&Arc<Window>| window.from <= from && from <= window.to;
         self.cache.lock().iter().find(holds).cloned()
     }

@@ -199,7 +199,8 @@ impl Hub {
 
     pub fn stats(&self) -> Stats {
         let streams = self.0.registry.lock().streams.len();
-        self.0.counters.stats(streams)
+        let history_bytes = self.0.history.bytes_total.load(Ordering::Relaxed);
+        self.0.counters.stats(streams, history_bytes)
     }
 }
 

@@ -21,6 +21,7 @@ mod mailbox;
 mod matcher;
 mod options;
 mod pending_revisions;
+mod positions;
 mod prev_keys;
 mod response;
 mod ring;
@@ -32,7 +33,9 @@ mod watcher;
 
 pub use control::{StreamControl, StreamEnded};
 pub use hub::Hub;
-pub use options::{CancelReasons, HeaderIds, HeaderSource, Options};
+pub use options::{
+    CancelReasons, HeaderIds, HeaderSource, Options, PENDING_BYTES_MAX, RING_BYTES_MAX,
+};
 pub use response::Frame;
 pub use stats::Stats;
 pub use stream::Stream;

@@ -18,6 +18,8 @@ pub struct Stats {
     pub pending_events: u64,
     /// Bytes of events that clients have not received yet.
     pub pending_bytes: u64,
+    /// Bytes of events that were read from the store for watches that were behind.
+    pub history_bytes_total: u64,
 }
 
 /// A number that is only used for counting; no thread waits for it to change.
@@ -33,7 +35,7 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    pub(crate) fn stats(&self, streams: usize) -> Stats {
+    pub(crate) fn stats(&self, streams: usize, history_bytes_total: u64) -> Stats {
         let gauge = |gauge: &Gauge| u64::try_from(gauge.load(Ordering::Relaxed)).unwrap_or(0);
         Stats {
             streams: streams as u64,
@@ -42,6 +44,7 @@ impl Counters {
             events_total: self.events_total.load(Ordering::Relaxed),
             pending_events: gauge(&self.pending_events),
             pending_bytes: self.pending_bytes.bytes() as u64,
+            history_bytes_total,
         }
     }
 }

@@ -21,6 +21,7 @@ use crate::{
     hub::Inner,
     mailbox::Mailbox,
     pending_revisions::PendingRevisions,
+    positions::Position,
     response::{Encoder, NO_WATCH, Outgoing, empty_response},
     stats::{PendingBytesGuard, add},
     watcher::{LIVE, Watcher},
@@ -52,6 +53,8 @@ pub struct Stream {
     /// Watches that are behind, grouped by the next revision that they need.
     slow_groups: BTreeMap<i64, Group>,
     next_group_id: u64,
+    /// Set while slow watches read the history of the store.
+    position: Option<Position>,
     /// Collected responses, in the order in which they must be sent.
     out: VecDeque<Outgoing>,
     /// The bytes of `out`, counted as pending.
@@ -90,6 +93,7 @@ impl Stream {
             pending_revisions: PendingRevisions::new(published_revision),
             slow_groups: BTreeMap::new(),
             next_group_id: LIVE + 1,
+            position: None,
             out: VecDeque::new(),
             pending_bytes,
             encoder,

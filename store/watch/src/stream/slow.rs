@@ -11,6 +11,7 @@ use crate::{
     group::Group,
     history::{Error, window_end},
     matcher::Scope,
+    positions::Position,
     response::{Outgoing, empty_response},
     stats::add,
     watcher::LIVE,
@@ -26,6 +27,7 @@ impl Stream {
     /// Reads the next revisions for the group of watches that is furthest behind.
     pub(super) async fn catch_up(&mut self) {
         let Some(&next) = self.slow_groups.keys().next() else {
+            self.position = None;
             return;
         };
         if next > self.hub.published() {
@@ -50,7 +52,7 @@ impl Stream {
         }
     }
 
-    async fn read(&self, next: i64) -> Result<ReadRevisions, Error> {
+    async fn read(&mut self, next: i64) -> Result<ReadRevisions, Error> {
         let to = window_end(next).min(self.hub.published());
         let bytes_max = self.hub.collect_bytes_max();
         let revisions = self.hub.with_ring(|ring| match ring.serves(next) {
@@ -61,9 +63,17 @@ impl Stream {
             let to = last.main;
             return Ok(ReadRevisions { revisions, to });
         }
-        let store = self.hub.store();
         let history = &self.hub.history;
+        let begin = || Position::new(history.positions.clone(), self.mailbox.stream);
+        let position = self.position.get_or_insert_with(begin);
+        position.move_to(next);
+        let is_cached = || history.cached(next).is_some();
+        position
+            .wait_for_turn(self.hub.published(), is_cached)
+            .await;
+        let store = self.hub.store();
         let window = history.window(store.clone(), next, to).await?;
+        position.got_window(window.to);
         if window.too_large == Some(next) {
             let revisions = history.selected(store, next, self.scopes(next)).await?;
             return Ok(ReadRevisions {

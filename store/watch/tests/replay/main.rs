@@ -8,5 +8,6 @@ mod pause;
 #[cfg(feature = "planted-faults")]
 mod planted_fault;
 mod prev_kv;
+mod resume;
 mod rules;
 mod support;
