@@ -80,6 +80,7 @@ impl ProbeResponder for BootstrapState {
             bootstrapped: self.applied_state.attributes(from).is_some(),
             versions: Some(Versions::OWN.encode()),
             health: None,
+            resumes_snapshots: true,
         }
     }
 }

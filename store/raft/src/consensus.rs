@@ -102,6 +102,7 @@ impl Consensus {
             source: Source {
                 store: parts.store,
                 scratch: settings.scratch_dir.clone(),
+                transfers: Arc::default(),
             },
             observer: parts.observer,
         };

@@ -29,6 +29,7 @@ mod codec;
 mod consensus;
 mod corruption;
 pub mod describe;
+mod file_system;
 mod force_new;
 mod former_leader;
 #[doc(hidden)]
@@ -73,6 +74,7 @@ mod versions;
 pub use bootstrap::BootstrapError;
 pub use changes::ClusterChanges;
 pub use corruption::{CorruptionChecker, HashComparison, HashError, MemberHash};
+pub use file_system::FileSystem;
 pub use identity::{Identity, IdentityError, InitialCluster};
 pub use imported_log::ImportedLog;
 pub use join::{JoinError, join};

@@ -2,6 +2,8 @@
 //! effects to disk. The newest entries are kept longer, because slow followers may still need them.
 //! But no follower keeps the log above its size limit: such a follower gets a snapshot.
 
+mod limits;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +13,10 @@ use mainstay_wal::Wal;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
+pub use self::limits::Limits;
+use self::limits::LogSize;
 use crate::applied;
+use crate::file_system::FileSystem;
 use crate::peers::Peers;
 use crate::snapshot::pins::LogPins;
 use crate::types::{LogId, Raft};
@@ -23,19 +28,6 @@ const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The log keeps the entries for a follower that has answered within this time.
 const FOLLOWER_SILENCE_MAX: Duration = Duration::from_secs(2);
-
-#[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    /// Maximum number of applied entries that are not in RocksDB's files yet. Above it, a flush is forced.
-    /// This limits how many entries a restart must apply again.
-    pub unflushed_entries_max: u64,
-    /// Entries to keep before the applied index for slow followers (etcd's
-    /// `--snapshot-catchup-entries`). Followers that are further behind get a snapshot.
-    pub catchup_entries: u64,
-    /// Maximum size of the log. A limit on the number of entries is not enough, because a few large
-    /// entries could fill the disk. While a larger snapshot is being sent, its size is the limit.
-    pub log_bytes_max: u64,
-}
 
 pub struct LogCompaction {
     pub raft: Raft,
@@ -52,7 +44,7 @@ struct Stopped;
 impl LogCompaction {
     pub async fn run(self) {
         let (mut requested, mut logged) = (0, self.purged());
-        let mut checked_at = Instant::now();
+        let (mut checked_at, mut size) = (Instant::now(), self.size().await);
         loop {
             sleep(SIZE_CHECK_INTERVAL).await;
             // openraft postpones a purge while it is sending one of the entries.
@@ -61,30 +53,47 @@ impl LogCompaction {
                 tracing::info!(upto = purged, "compacted the raft log");
                 logged = purged;
             }
-            let must_purge_upto = self.must_purge_upto();
+            let must_purge_upto = self.must_purge_upto(size);
             if must_purge_upto > requested || checked_at.elapsed() >= CHECK_INTERVAL {
                 checked_at = Instant::now();
-                match self.compact(must_purge_upto, requested).await {
+                match self.compact(must_purge_upto, requested, size).await {
                     Ok(upto) => requested = upto,
                     Err(Stopped) => return,
                 }
+                size = self.size().await;
             }
             self.pins.end_streams_before(must_purge_upto.min(requested));
         }
     }
 
+    async fn size(&self) -> LogSize {
+        let (store, wal) = (self.applied_state.store(), self.wal.clone());
+        let measure = move || {
+            let store_bytes = u64::try_from(store.size().files_bytes).unwrap_or(0);
+            (store_bytes, FileSystem::of(wal.dir()).ok())
+        };
+        let measured = tokio::task::spawn_blocking(measure).await;
+        let (store_bytes, disk) = measured.unwrap_or_default();
+        self.limits.log_size(store_bytes, disk)
+    }
+
     /// Entries up to this index must be removed, because the log is too large.
-    fn must_purge_upto(&self) -> u64 {
-        let limit = self.limits.log_bytes_max;
+    fn must_purge_upto(&self, size: LogSize) -> u64 {
+        let limit = size.bytes_max;
         let upto = |bytes| self.wal.purge_point_for_size(bytes).unwrap_or(0);
-        let for_snapshots = self.pins.lowest(|bytes| upto(bytes.max(limit)));
+        let for_snapshots = self.pins.lowest(|bytes| upto(size.for_snapshot(bytes)));
         let upto = upto(limit).min(for_snapshots.unwrap_or(u64::MAX));
         upto.min(self.applied_state.applied_index())
     }
 
     /// Asks raft to remove what is no longer needed. `requested` and the result are the last index
     /// that raft was asked to remove.
-    async fn compact(&self, must_purge_upto: u64, requested: u64) -> Result<u64, Stopped> {
+    async fn compact(
+        &self,
+        must_purge_upto: u64,
+        requested: u64,
+        size: LogSize,
+    ) -> Result<u64, Stopped> {
         // A snapshot from the leader may have replaced the store.
         let store = self.applied_state.store();
         let applied = self.applied_state.applied_index();
@@ -104,7 +113,10 @@ impl LogCompaction {
             }
             flushed = flushed_index(&store).await.unwrap_or(flushed);
         }
-        let needed = [self.pins.lowest(|_| 0), self.slowest_follower()];
+        let needed = [
+            self.pins.lowest(|_| 0),
+            self.slowest_follower(size.waits_for_absent),
+        ];
         let unneeded = applied.saturating_sub(self.limits.catchup_entries);
         let unneeded = needed.into_iter().flatten().fold(unneeded, u64::min);
         let upto = unneeded.max(must_purge_upto).min(flushed);
@@ -121,16 +133,22 @@ impl LogCompaction {
         Ok(requested)
     }
 
-    /// The last entry of the slowest follower that still answers and can catch up from the log.
-    fn slowest_follower(&self) -> Option<u64> {
+    /// The last entry of the slowest follower that can catch up from the log. A follower that does not answer counts
+    /// only with `include_absent`.
+    fn slowest_follower(&self, include_absent: bool) -> Option<u64> {
         let (now, metrics) = (Instant::now(), self.raft.data_metrics());
         let metrics = metrics.borrow_watched();
         let followers = metrics.replication.iter().flatten();
-        let followers = followers.filter(|(id, matched)| {
-            let contacts = self.peers.link(**id).contacts();
-            **matched >= metrics.purged && contacts.has_answered_within(FOLLOWER_SILENCE_MAX, now)
+        let positions = followers.filter_map(|(id, matched)| {
+            // A new leader does not know the position of a member that has stopped, such as the previous leader.
+            if include_absent && matched.is_none() {
+                return Some(index(&metrics.purged));
+            }
+            let contacts = self.peers.link(*id).contacts();
+            let counts = include_absent || contacts.has_answered_within(FOLLOWER_SILENCE_MAX, now);
+            (counts && *matched >= metrics.purged).then(|| index(matched))
         });
-        followers.map(|(_, matched)| index(matched)).min()
+        positions.min()
     }
 
     /// openraft removes entries only up to its last snapshot. In this crate, that snapshot is just a

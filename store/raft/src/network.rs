@@ -129,12 +129,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let target = self.client.target().clone();
-        let traffic = self.client.traffic().clone();
-        let pins = self.pins.clone();
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = send_snapshot(target, traffic, &pins, vote, snapshot) => match sent {
+            sent = send_snapshot(&self.client, &self.pins, vote, snapshot) => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => {
                     tracing::warn!(%error, "cannot send the snapshot");

@@ -52,6 +52,8 @@ pub struct Traffic {
     pub(crate) link: Arc<Link>,
     /// Snapshots that are being sent to the member or installed there.
     pub snapshots: AtomicU64,
+    /// The bytes of a snapshot that are yet to be sent to the member.
+    pub snapshot_remaining_bytes: AtomicU64,
     /// Round-trip times of requests: sum in microseconds, and count.
     pub round_trip_micros: AtomicU64,
     pub round_trips: AtomicU64,

@@ -4,15 +4,21 @@
 //! can be removed from the log. The files are linked or copied when a snapshot is sent. By then they
 //! may contain more entries than openraft asked for, so the sender also sends the real position.
 
+mod frames;
+mod linked;
 pub mod pins;
+mod progress;
 pub mod receive;
+mod received_files;
 mod scratch_dir;
 pub mod send;
 #[cfg(test)]
 mod tests;
+pub mod transfers;
 
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use mainstay_mvcc::{ReceivedSnapshot, Store};
 use openraft::storage::RaftSnapshotBuilder;
@@ -32,6 +38,7 @@ pub enum SnapshotData {
 pub struct Source {
     pub store: Store,
     pub scratch: PathBuf,
+    pub transfers: Arc<transfers::Transfers>,
 }
 
 /// Reports the position of the last entry in RocksDB's files. The builder flushes the store only if nothing
@@ -57,8 +64,19 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     }
 }
 
+/// The snapshot for a follower. It has an older position while a transfer may continue (`transfers.rs`).
+pub async fn for_follower(source: &Source) -> Result<Option<Snapshot>, io::Error> {
+    match source.transfers.oldest_meta() {
+        Some(meta) => {
+            let snapshot = SnapshotData::Local(source.clone());
+            Ok(Some(Snapshot { meta, snapshot }))
+        }
+        None => current(source).await,
+    }
+}
+
 /// The snapshot that RocksDB's files currently contain.
-pub async fn current(source: &Source) -> Result<Option<Snapshot>, io::Error> {
+async fn current(source: &Source) -> Result<Option<Snapshot>, io::Error> {
     let store = source.store.clone();
     let flushed = tokio::task::spawn_blocking(move || store.flushed_applied()).await?;
     let Some(blob) = flushed.map_err(io::Error::other)? else {

@@ -23,7 +23,7 @@ use crate::observer::Observer;
 use crate::peer::dial::Dialler;
 use crate::peer::listen::{PeerListener, accept};
 use crate::peer::serve::PeerServer;
-use crate::snapshot::receive::ReceiveOptions;
+use crate::snapshot::receive::Receiver;
 use crate::stored_data;
 use crate::tasks::Tasks;
 
@@ -120,11 +120,11 @@ pub async fn start(settings: Settings, mut parts: Parts) -> Result<Node, StartEr
         cluster: identity.cluster,
         own_id: identity.member,
         handler: handler.clone(),
-        snapshots: ReceiveOptions {
-            scratch: settings.scratch_dir.clone(),
-            store: settings.store.clone(),
+        snapshots: Receiver::new(
+            settings.scratch_dir.clone(),
+            settings.store.clone(),
             observer,
-        },
+        ),
         stop: stop.clone(),
     });
     consensus.spawn(&settings, &tasks);

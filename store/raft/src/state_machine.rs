@@ -94,6 +94,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let index = meta.last_log_id.map(|id| id.index);
         tracing::info!(index, "installing a snapshot");
         self.observer.installing(true);
+        self.source.transfers.clear();
         let old_store = self.source.store.clone();
         let installed = self.apply_thread.run(move |applier| {
             let (store, writer) = received.install().map_err(io::Error::other)?;
@@ -108,6 +109,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        snapshot::current(&self.source).await
+        snapshot::for_follower(&self.source).await
     }
 }

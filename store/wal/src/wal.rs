@@ -21,6 +21,7 @@ use crate::{
 pub struct Wal(Arc<Handle>);
 
 struct Handle {
+    dir: std::path::PathBuf,
     shared: Arc<Shared>,
     writer: Mutex<Option<JoinHandle<()>>>,
 }
@@ -86,7 +87,17 @@ impl Wal {
             batches: 0,
         };
         let writer = Mutex::new(Some(spawn(&options, "wal", move || writer.run())?));
-        Ok(Self(Arc::new(Handle { shared, writer })))
+        let dir = options.dir;
+        Ok(Self(Arc::new(Handle {
+            dir,
+            shared,
+            writer,
+        })))
+    }
+
+    /// The directory of the segments.
+    pub fn dir(&self) -> &std::path::Path {
+        &self.0.dir
     }
 
     /// The current state, with the changes that are still in the queue.

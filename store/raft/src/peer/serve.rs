@@ -43,8 +43,7 @@ pub struct PeerServer {
     pub cluster: u64,
     pub own_id: u64,
     pub handler: Arc<Handler>,
-    /// How snapshots are received.
-    pub snapshots: receive::ReceiveOptions,
+    pub snapshots: Arc<receive::Receiver>,
     pub stop: CancellationToken,
 }
 
@@ -130,9 +129,13 @@ async fn serve_connection<R, W>(
         ConnectionKind::Append => serve_appends(&server, reader, writer).await,
         ConnectionKind::Snapshot if server.handler.is_raft_enabled() => {
             let raft = &server.handler.raft;
-            let served = receive::serve(raft, &server.snapshots, &mut reader, &mut writer).await;
+            let install = |vote, snapshot| receive::install(raft, vote, snapshot);
+            let served = server
+                .snapshots
+                .serve(&mut reader, &mut writer, install)
+                .await;
             if let Err(error) = served {
-                tracing::warn!(from, %error, "a snapshot connection failed");
+                tracing::warn!(from, %error, "cannot use a received snapshot");
             }
         }
         ConnectionKind::Snapshot | ConnectionKind::MemberList | ConnectionKind::Removed => {}

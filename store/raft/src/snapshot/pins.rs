@@ -13,9 +13,6 @@ use tokio::time::Instant;
 /// After a snapshot was sent, the entries that follow it stay in the log for this long, so that the
 /// receiver can catch up, as in etcd.
 const RELEASE_DELAY: Duration = Duration::from_secs(30);
-/// After this time the log is compacted even if the snapshot is still being sent. Otherwise the disk
-/// could fill up.
-const PIN_DURATION_MAX: Duration = Duration::from_secs(3600);
 
 #[derive(Default)]
 pub struct LogPins {
@@ -33,7 +30,8 @@ struct Inner {
 struct PinnedIndex {
     index: u64,
     snapshot_bytes: u64,
-    keep_until: Instant,
+    /// Set when the pin is dropped.
+    keep_until: Option<Instant>,
 }
 
 /// Keeps the log entries after an index. When this value is dropped, they stay for another [`RELEASE_DELAY`].
@@ -47,11 +45,10 @@ impl LogPins {
         let mut inner = self.inner.lock();
         let number = inner.next_number;
         inner.next_number += 1;
-        let keep_until = Instant::now() + PIN_DURATION_MAX;
         let pinned = PinnedIndex {
             index,
             snapshot_bytes: 0,
-            keep_until,
+            keep_until: None,
         };
         inner.pinned.insert(number, pinned);
         LogPin {
@@ -72,7 +69,7 @@ impl LogPins {
         let is_useful = |pin: &PinnedIndex| pin.index >= too_old(pin.snapshot_bytes);
         inner
             .pinned
-            .retain(|_, pin| pin.keep_until > now && is_useful(pin));
+            .retain(|_, pin| pin.keep_until.is_none_or(|end| end > now) && is_useful(pin));
         inner.pinned.values().map(|pin| pin.index).min()
     }
 
@@ -89,6 +86,11 @@ impl LogPins {
 }
 
 impl LogPin {
+    /// False after the log has outgrown the snapshot.
+    pub fn is_held(&self) -> bool {
+        self.pins.inner.lock().pinned.contains_key(&self.number)
+    }
+
     /// The log may grow to this size for the receiver. A larger log would take longer to send than
     /// a new snapshot.
     pub fn set_snapshot_bytes(&self, bytes: u64) {
@@ -101,7 +103,7 @@ impl LogPin {
 impl Drop for LogPin {
     fn drop(&mut self) {
         if let Some(pin) = self.pins.inner.lock().pinned.get_mut(&self.number) {
-            pin.keep_until = pin.keep_until.min(Instant::now() + RELEASE_DELAY);
+            pin.keep_until = Some(Instant::now() + RELEASE_DELAY);
         }
     }
 }
@@ -121,9 +123,10 @@ mod tests {
         assert_eq!(pins.lowest(|_| 0), Some(7));
         let later = Instant::now() + RELEASE_DELAY;
         assert_eq!(pins.lowest_at(later, |_| 0), Some(9));
-        assert_eq!(pins.lowest_at(later + PIN_DURATION_MAX, |_| 0), None);
+        let much_later = later + 1000 * RELEASE_DELAY;
+        assert_eq!(pins.lowest_at(much_later, |_| 0), Some(9));
         drop(second);
-        assert_eq!(pins.lowest(|_| 0), None);
+        assert_eq!(pins.lowest_at(much_later, |_| 0), None);
     }
 
     #[test]

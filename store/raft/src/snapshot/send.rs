@@ -1,56 +1,44 @@
-//! Sends a snapshot: first the list of files, then the chunks in order. The receiver sends one
-//! response.
+//! Sends a snapshot (`frames.rs`). The sender reads each file once.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::sync::atomic::Ordering::Relaxed;
 
-use bytes::{Bytes, BytesMut};
-use mainstay_mvcc::SnapshotInfo;
 use mainstay_proto::peer;
 use prost::Message;
-use tokio::io::{AsyncReadExt, AsyncWrite};
-use tokio::time::timeout;
+use tokio::io::{AsyncRead, AsyncWrite};
 
+use super::frames::{self, OLD_SILENCE_MAX, SILENCE_MAX};
+use super::linked::{Chunks, LinkedSnapshot};
 use super::pins::LogPins;
-use super::scratch_dir::ScratchDir;
+use super::progress::{Progress, total_bytes};
+use super::transfers::{Attempt, Transfer};
 use super::{SnapshotData, Source};
 use crate::applied;
 use crate::codec;
-use crate::peer::dial::{Connection, Target, dial};
-use crate::peer::frame::{ConnectionKind, MessageKind, put_frame, read_frame, send};
+use crate::peer::client::PeerClient;
+use crate::peer::dial::dial;
+use crate::peer::frame::{ConnectionKind, MessageKind};
 use crate::peer::{PeerError, SharedTraffic};
-use crate::types::{Snapshot, Vote};
+use crate::types::{Snapshot, SnapshotMeta, Vote};
 
-/// Bytes of a file per frame. Sending a snapshot of any size needs only this much memory plus the
-/// socket buffers.
-const CHUNK_BYTES: usize = 1 << 20;
-
-/// Timeout for writing one frame to the receiver.
-const CHUNK_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout of the response. The receiver verifies, opens and installs the files first.
-const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
+const PROBE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
     #[error(transparent)]
     Peer(#[from] PeerError),
-    #[error("snapshot files: {0}")]
+    #[error("snapshot files or connection: {0}")]
     Io(#[from] std::io::Error),
+    #[error("invalid response to the snapshot: {0}")]
+    Decode(#[from] prost::DecodeError),
     #[error("cannot create the snapshot: {0}")]
     Store(#[from] mainstay_mvcc::Error),
     #[error("the receiver refused the snapshot: {0}")]
     Refused(String),
-    #[error("the receiver stopped responding")]
-    Silent,
+    #[error("the receiver found damage in the snapshot: {0}")]
+    Damaged(String),
     #[error("a received snapshot cannot be sent")]
     NotLocal,
-}
-
-/// A directory with links to the files of this member's store, or copies, and their description.
-pub(super) struct LinkedSnapshot {
-    pub links: ScratchDir,
-    pub info: SnapshotInfo,
 }
 
 /// While this value exists, the append stream to the receiver of the snapshot tolerates missing responses.
@@ -59,21 +47,21 @@ struct SnapshotInProgress(SharedTraffic);
 
 impl SnapshotInProgress {
     fn new(traffic: &SharedTraffic) -> SnapshotInProgress {
-        traffic.snapshots.fetch_add(1, Ordering::Relaxed);
+        traffic.snapshots.fetch_add(1, Relaxed);
         SnapshotInProgress(traffic.clone())
     }
 }
 
 impl Drop for SnapshotInProgress {
     fn drop(&mut self) {
-        self.0.snapshots.fetch_sub(1, Ordering::Relaxed);
+        self.0.snapshots.fetch_sub(1, Relaxed);
+        self.0.snapshot_remaining_bytes.store(0, Relaxed);
     }
 }
 
-/// Sends the current store and returns the receiver's vote.
+/// Sends the current store, or the rest of an interrupted snapshot, and returns the receiver's vote.
 pub async fn send_snapshot(
-    target: Target,
-    traffic: SharedTraffic,
+    client: &PeerClient,
     pins: &Arc<LogPins>,
     vote: Vote,
     snapshot: Snapshot,
@@ -81,78 +69,68 @@ pub async fn send_snapshot(
     let SnapshotData::Local(source) = snapshot.snapshot else {
         return Err(SendError::NotLocal);
     };
-    let Connection {
-        mut reader,
-        mut writer,
-    } = dial(&target, ConnectionKind::Snapshot).await?;
-    let _in_progress = SnapshotInProgress::new(&traffic);
+    let (target, traffic) = (client.target(), client.traffic());
+    let probe = peer::ProbeRequest {
+        member: target.from,
+    };
+    let receiver: peer::ProbeResponse = client
+        .call(MessageKind::Probe, &probe, PROBE_TIMEOUT)
+        .await?;
+    let _in_progress = SnapshotInProgress::new(traffic);
+    let attempt = match source.transfers.resume(target.to, &snapshot.meta) {
+        Some(attempt) => attempt,
+        None => begin_transfer(source, pins, target.to, snapshot.meta).await?,
+    };
+    let linked = &attempt.transfer.linked;
+    let begin = describe(linked, vote, receiver.resumes_snapshots).await?;
+    let mut connection = dial(target, ConnectionKind::Snapshot).await?;
+    let (reader, writer) = (&mut connection.reader, &mut connection.writer);
+    let result = exchange(reader, writer, traffic, linked, &begin).await;
+    if let Err(SendError::Damaged(_)) = result {
+        // This logs whether the damage is on this member.
+        drop(linked.verify().await);
+    }
+    if matches!(result, Ok(_) | Err(SendError::Damaged(_))) {
+        attempt.end_transfer();
+    }
+    result
+}
+
+async fn begin_transfer(
+    source: Source,
+    pins: &Arc<LogPins>,
+    member: u64,
+    meta: SnapshotMeta,
+) -> Result<Attempt, SendError> {
     // After the snapshot, openraft sends the entries that follow `last_log_id`, even if the files already
     // contain some of them. So these entries must stay in the log.
-    let pin = pins.pin(snapshot.meta.last_log_id.map_or(0, |id| id.index));
-    let linked = link_files(source).await?;
-    let bytes = linked.info.files.iter().map(|file| file.size).sum();
-    pin.set_snapshot_bytes(bytes);
-    tracing::info!(
-        member = format!("{:x}", target.to),
-        files = linked.info.files.len(),
-        bytes,
-        "sending a snapshot"
-    );
-    transfer(&mut writer, &traffic, vote, &linked).await?;
-    let member = target.to;
-    let response = timeout(INSTALL_TIMEOUT, read_frame(&mut reader))
-        .await
-        .map_err(|_| SendError::Silent)??
-        .ok_or(PeerError::Lost { member })?;
-    let end = peer::SnapshotEnd::decode(response.payload)
-        .map_err(|source| PeerError::Decode { member, source })?;
-    if !end.error.is_empty() {
-        return Err(SendError::Refused(end.error));
-    }
-    codec::decode_vote(end.vote).map_err(|error| SendError::Refused(error.to_string()))
+    let pin = pins.pin(meta.last_log_id.map_or(0, |id| id.index));
+    let transfers = source.transfers.clone();
+    let linked = LinkedSnapshot::create(source).await?;
+    pin.set_snapshot_bytes(total_bytes(&linked.info.files));
+    tracing::info!(member = format!("{member:x}"), "a member needs a snapshot");
+    Ok(transfers.begin(member, Arc::new(Transfer { meta, linked, pin })))
 }
 
-/// Links or copies the files of the store into a scratch directory, and verifies the files.
-pub(super) async fn link_files(source: Source) -> Result<LinkedSnapshot, SendError> {
-    tokio::task::spawn_blocking(move || {
-        std::fs::create_dir_all(&source.scratch)?;
-        let links = ScratchDir::new(&source.scratch, "send");
-        let info = source
-            .store
-            .snapshot_to(&links.dir)
-            .inspect_err(report_damage)?;
-        Ok(LinkedSnapshot { links, info })
-    })
-    .await
-    .map_err(std::io::Error::other)?
-}
-
-/// If the files are damaged, logs what the administrator must do. No receiver would be able to use
-/// these files, so retries do not help.
-fn report_damage(error: &mainstay_mvcc::Error) {
-    if matches!(error, mainstay_mvcc::Error::Corrupt { .. }) {
-        tracing::error!(
-            %error,
-            "the store of this member is damaged, so it cannot send a snapshot: \
-             move the leadership to another member, then replace this one"
-        );
-    }
-}
-
-/// Sends the whole snapshot, including the end message.
-pub(super) async fn transfer<W: AsyncWrite + Unpin>(
-    writer: &mut W,
-    traffic: &SharedTraffic,
-    vote: Vote,
+/// The first message, for a receiver that can resume or for one of the first releases.
+pub(super) async fn describe(
     linked: &LinkedSnapshot,
-) -> Result<(), SendError> {
+    vote: Vote,
+    resumes: bool,
+) -> Result<peer::SnapshotBegin, SendError> {
+    let mut checksums = Vec::new();
+    if !resumes {
+        linked.verify().await?;
+        checksums = linked.checksums().await?;
+    }
     let (last, membership) = applied::decode_id_and_membership(&linked.info.applied)?;
-    let files = linked.info.files.iter().map(|file| peer::SnapshotFile {
+    let files = linked.info.files.iter().enumerate();
+    let files = files.map(|(number, file)| peer::SnapshotFile {
         name: file.name.clone(),
         size: file.size,
-        crc32c: file.crc32c,
+        crc32c: checksums.get(number).copied().unwrap_or(0),
     });
-    let begin = peer::SnapshotBegin {
+    Ok(peer::SnapshotBegin {
         vote: Some(codec::encode_vote(&vote)),
         meta: Some(peer::SnapshotMeta {
             last: last.as_ref().map(codec::encode_log_id),
@@ -161,53 +139,68 @@ pub(super) async fn transfer<W: AsyncWrite + Unpin>(
             revision: linked.info.revision,
         }),
         files: files.collect(),
-    };
-    let mut out = BytesMut::new();
-    put_frame(&mut out, MessageKind::SnapshotBegin, 0, &begin);
-    write(writer, &out).await?;
-    for (number, file) in linked.info.files.iter().enumerate() {
-        send_file(writer, traffic, linked, number, &file.name).await?;
-    }
-    out.clear();
-    let end = peer::SnapshotEnd::default();
-    put_frame(&mut out, MessageKind::SnapshotEnd, 0, &end);
-    write(writer, &out).await
+        transfer: if resumes { linked.id } else { 0 },
+    })
 }
 
-async fn send_file<W: AsyncWrite + Unpin>(
+/// Sends what the receiver lacks, and waits until it has installed the snapshot.
+pub(super) async fn exchange<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    reader: &mut R,
     writer: &mut W,
     traffic: &SharedTraffic,
     linked: &LinkedSnapshot,
-    number: usize,
-    name: &str,
-) -> Result<(), SendError> {
-    let mut file = tokio::fs::File::open(linked.links.dir.join(name)).await?;
-    let mut offset = 0_u64;
-    let mut out = BytesMut::new();
-    loop {
-        let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
-        while chunk.len() < CHUNK_BYTES && file.read_buf(&mut chunk).await? > 0 {}
-        if chunk.is_empty() {
-            return Ok(());
+    begin: &peer::SnapshotBegin,
+) -> Result<Vote, SendError> {
+    frames::write(writer, MessageKind::SnapshotBegin, begin).await?;
+    let (mut first, mut silence_max) = (0, OLD_SILENCE_MAX);
+    if begin.transfer != 0 {
+        silence_max = SILENCE_MAX;
+        let response = frames::read(reader, silence_max).await?;
+        if response.kind == MessageKind::SnapshotEnd {
+            return vote_of(peer::SnapshotEnd::decode(response.payload)?);
         }
-        let data: Bytes = chunk.freeze();
-        let length = data.len() as u64;
-        out.clear();
-        let message = peer::SnapshotChunk {
-            file: u32::try_from(number).unwrap_or(u32::MAX),
-            offset,
-            data,
-        };
-        put_frame(&mut out, MessageKind::SnapshotChunk, 0, &message);
-        traffic.count_sent(out.len());
-        write(writer, &out).await?;
-        offset = offset.saturating_add(length);
+        first = peer::SnapshotChunk::decode(response.payload)?.file as usize;
+    }
+    send_files(writer, traffic, linked, first).await?;
+    let response = frames::read(reader, silence_max).await?;
+    vote_of(peer::SnapshotEnd::decode(response.payload)?)
+}
+
+fn vote_of(end: peer::SnapshotEnd) -> Result<Vote, SendError> {
+    match (end.error.is_empty(), end.damaged) {
+        (true, _) => {
+            codec::decode_vote(end.vote).map_err(|error| SendError::Refused(error.to_string()))
+        }
+        (false, true) => Err(SendError::Damaged(end.error)),
+        (false, false) => Err(SendError::Refused(end.error)),
     }
 }
 
-async fn write<W: AsyncWrite + Unpin>(writer: &mut W, bytes: &[u8]) -> Result<(), SendError> {
-    timeout(CHUNK_TIMEOUT, send(writer, bytes))
-        .await
-        .map_err(|_| SendError::Silent)?
-        .map_err(SendError::Io)
+/// Sends the files from the number `first` on, and the end message.
+pub(super) async fn send_files<W: AsyncWrite + Unpin>(
+    writer: &mut W,
+    traffic: &SharedTraffic,
+    linked: &LinkedSnapshot,
+    first: usize,
+) -> Result<(), SendError> {
+    let mut progress = Progress::begin("sending", &linked.info.files, first);
+    for (number, file) in linked.info.files.iter().enumerate().skip(first) {
+        let mut chunks = Chunks::open(&linked.links.dir.join(&file.name), file.size).await?;
+        while let Some((offset, data)) = chunks.next().await? {
+            let remaining_bytes = &traffic.snapshot_remaining_bytes;
+            remaining_bytes.store(progress.remaining_bytes, Relaxed);
+            progress.advance(data.len());
+            let chunk = peer::SnapshotChunk {
+                file: u32::try_from(number).unwrap_or(u32::MAX),
+                offset,
+                data,
+                crc32c: chunks.crc32c,
+            };
+            traffic.count_sent(frames::write(writer, MessageKind::SnapshotChunk, &chunk).await?);
+        }
+    }
+    traffic.snapshot_remaining_bytes.store(0, Relaxed);
+    let end = peer::SnapshotEnd::default();
+    frames::write(writer, MessageKind::SnapshotEnd, &end).await?;
+    Ok(())
 }

@@ -2,6 +2,7 @@
 //! the next valid one.
 
 mod install_order;
+mod resume;
 
 use std::fs;
 use std::ops::RangeInclusive;
@@ -12,12 +13,14 @@ use bytes::Bytes;
 use mainstay_apply::{AppliedPosition, LogPosition};
 use mainstay_mvcc::{Options, Store, Writer};
 
-use super::receive::{ReceiveError, ReceiveOptions, receive};
-use super::send::{LinkedSnapshot, SendError, link_files, transfer};
-use super::{SnapshotData, Source};
+use super::linked::LinkedSnapshot;
+use super::receive::{ReceiveError, Receiver};
+use super::send::{SendError, describe, send_files};
+use super::{SnapshotData, Source, frames};
 use crate::members::NoopObserver;
 use crate::peer::SharedTraffic;
-use crate::types::Vote;
+use crate::peer::frame::MessageKind;
+use crate::types::{Snapshot, Vote};
 
 /// Term of the leader that sends the snapshots.
 const TERM: u64 = 1000;
@@ -40,20 +43,43 @@ fn fill(writer: &mut Writer, entries: RangeInclusive<u64>) {
     }
 }
 
-fn source(dir: &Path, store: &Store) -> Source {
-    Source {
+async fn link(dir: &Path, store: &Store) -> LinkedSnapshot {
+    let source = Source {
         store: store.clone(),
         scratch: dir.join("transfer"),
-    }
+        transfers: Arc::default(),
+    };
+    LinkedSnapshot::create(source).await.unwrap()
 }
 
-/// The bytes that the receiver reads from the connection.
-async fn sent_bytes(linked: &LinkedSnapshot) -> Vec<u8> {
+fn vote() -> Vote {
+    Vote::new_committed(TERM, 1)
+}
+
+/// The bytes that the receiver reads from the connection. Without `resumes`, they are those of the first releases.
+async fn sent_bytes(linked: &LinkedSnapshot, resumes: bool) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let vote = Vote::new_committed(TERM, 1);
-    let traffic = SharedTraffic::default();
-    transfer(&mut bytes, &traffic, vote, linked).await.unwrap();
+    let begin = describe(linked, vote(), resumes).await.unwrap();
+    frames::write(&mut bytes, MessageKind::SnapshotBegin, &begin)
+        .await
+        .unwrap();
+    send_files(&mut bytes, &SharedTraffic::default(), linked, 0)
+        .await
+        .unwrap();
     bytes
+}
+
+/// Receives with a receiver that knows no earlier transfer.
+async fn receive(options: &Options, mut bytes: &[u8]) -> Result<Snapshot, ReceiveError> {
+    let scratch = options.dir.with_file_name("transfer");
+    let receiver = Receiver::new(scratch, options.clone(), Arc::new(NoopObserver));
+    let mut received = None;
+    let keep = |vote, snapshot| {
+        received = Some(snapshot);
+        async move { Ok(vote) }
+    };
+    receiver.serve(&mut bytes, &mut Vec::new(), keep).await?;
+    Ok(received.unwrap())
 }
 
 fn any_table_file(dir: &Path) -> std::path::PathBuf {
@@ -70,46 +96,46 @@ async fn a_follower_refuses_damaged_snapshots_and_accepts_the_next_valid_one() {
     let (leader_dir, follower_dir) = (dir.path().join("leader"), dir.path().join("follower"));
     let (leader, mut writer) = Store::open(Options::new(leader_dir.join("store"))).unwrap();
     fill(&mut writer, 1..=500);
-    let options = ReceiveOptions {
-        scratch: follower_dir.join("transfer"),
-        store: Options::new(follower_dir.join("store")),
-        observer: Arc::new(NoopObserver),
-    };
-    let (follower, mut follower_writer) = Store::open(options.store.clone()).unwrap();
+    let options = Options::new(follower_dir.join("store"));
+    let (follower, mut follower_writer) = Store::open(options.clone()).unwrap();
     fill(&mut follower_writer, 1..=3);
 
-    let valid_bytes = sent_bytes(&link_files(source(&leader_dir, &leader)).await.unwrap()).await;
-    // Damage a table file: nearly all of the data is in tables.
-    let mut damaged_bytes = valid_bytes.clone();
-    damaged_bytes[valid_bytes.len() / 2] ^= 0x10;
-    let result = receive(&options, &mut &damaged_bytes[..]).await.map(drop);
-    assert!(matches!(result, Err(ReceiveError::Store(_))), "{result:?}");
-    for length in [0, 3, 200, valid_bytes.len() / 2, valid_bytes.len() - 1] {
-        let result = receive(&options, &mut &valid_bytes[..length]).await;
+    let linked = link(&leader_dir, &leader).await;
+    for resumes in [false, true] {
+        let valid_bytes = sent_bytes(&linked, resumes).await;
+        // Damage a table file: nearly all of the data is in tables.
+        let mut damaged_bytes = valid_bytes.clone();
+        damaged_bytes[valid_bytes.len() / 2] ^= 0x10;
+        let result = receive(&options, &damaged_bytes).await.map(drop);
         assert!(
-            result.is_err(),
-            "the receiver accepted {length} of {} bytes",
-            valid_bytes.len()
+            matches!(result, Err(ReceiveError::Checksum(_))),
+            "{result:?}"
         );
+        for length in [0, 3, 200, valid_bytes.len() / 2, valid_bytes.len() - 1] {
+            let result = receive(&options, &valid_bytes[..length]).await;
+            assert!(
+                result.is_err(),
+                "the receiver accepted {length} of {} bytes",
+                valid_bytes.len()
+            );
+        }
+        receive(&options, &valid_bytes).await.unwrap();
     }
 
-    // Damage a table and put its new checksum into the file list, as if the leader had not noticed the damage.
-    let mut damaged = link_files(source(&leader_dir, &leader)).await.unwrap();
+    // Damage a table on the leader, without changing its store.
+    let damaged = link(&leader_dir, &leader).await;
     let path = any_table_file(&damaged.links.dir);
     let mut bytes = fs::read(&path).unwrap();
     bytes[20] ^= 1;
     fs::remove_file(&path).unwrap();
     fs::write(&path, &bytes).unwrap();
-    for file in &mut damaged.info.files {
-        if path.ends_with(&file.name) {
-            file.crc32c = crc32c::crc32c(&bytes);
-        }
-    }
-    let result = receive(&options, &mut &sent_bytes(&damaged).await[..]).await;
+    let result = receive(&options, &sent_bytes(&damaged, true).await).await;
     assert!(matches!(result, Err(ReceiveError::Store(_))));
 
     assert_eq!(follower.revision(), 4, "the follower keeps its store");
-    let (_, snapshot) = receive(&options, &mut &valid_bytes[..]).await.unwrap();
+    let snapshot = receive(&options, &sent_bytes(&linked, true).await)
+        .await
+        .unwrap();
     let SnapshotData::Received(received) = snapshot.snapshot else {
         panic!("not a received snapshot");
     };
@@ -119,7 +145,7 @@ async fn a_follower_refuses_damaged_snapshots_and_accepts_the_next_valid_one() {
 }
 
 #[tokio::test]
-async fn a_leader_does_not_send_damaged_files() {
+async fn a_leader_does_not_send_damaged_files_to_an_old_release() {
     let dir = tempfile::tempdir().unwrap();
     let (store, mut writer) = Store::open(Options::new(dir.path().join("store"))).unwrap();
     fill(&mut writer, 1..=500);
@@ -128,7 +154,7 @@ async fn a_leader_does_not_send_damaged_files() {
     let mut bytes = fs::read(&path).unwrap();
     bytes[20] ^= 1;
     fs::write(&path, bytes).unwrap();
-    let result = link_files(source(dir.path(), &store)).await.map(drop);
+    let result = describe(&link(dir.path(), &store).await, vote(), false).await;
     let is_corrupt = matches!(
         result,
         Err(SendError::Store(mainstay_mvcc::Error::Corrupt { .. }))

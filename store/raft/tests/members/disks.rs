@@ -149,3 +149,32 @@ fn a_follower_with_a_hung_store_does_not_fill_its_log() {
     drop(lock);
     wait_until_serving(hung);
 }
+
+#[test]
+fn the_log_of_a_large_store_waits_for_a_stopped_follower() {
+    let _cpu = CPU.lock();
+    let members = started_cluster(3);
+    let write_noise = |leader: &Member, mib: usize| {
+        for _ in 0..mib * 8 {
+            let mut value = vec![0; 128 << 10];
+            rand::fill(&mut value[..]);
+            let put = PutRequest {
+                key: "noise".into(),
+                value: value.into(),
+                ..PutRequest::default()
+            };
+            let result = leader.propose(Body::Put(put), LIMIT).recv().unwrap();
+            result.expect("a write");
+        }
+    };
+    write_noise(&members[0], 64);
+    wait_until_serving(&members[2]);
+    let (dir, pointer) = (members[2].dir.path().to_owned(), "store/CURRENT_DB");
+    let database = std::fs::read(dir.join(pointer)).unwrap();
+    let stopped = members[2].freeze();
+    write_noise(&members[0], 2 * (LOG_BYTES_MAX >> 20) as usize);
+    drop(stopped);
+    wait_until_serving(&members[2]);
+    let after = std::fs::read(dir.join(pointer)).unwrap();
+    assert!(after == database, "the follower has installed a snapshot");
+}

@@ -332,6 +332,7 @@ fn settings(
         log_compaction: LogCompactionLimits {
             unflushed_entries_max: 100_000,
             catchup_entries: 5000,
+            catchup_bytes: 0,
             log_bytes_max: LOG_BYTES_MAX,
         },
         store,
@@ -343,7 +344,7 @@ fn settings(
 
 pub fn store_options(dir: &Path) -> mainstay_mvcc::Options {
     mainstay_mvcc::Options {
-        block_cache_bytes: 1 << 20,
+        cache: mainstay_mvcc::BlockCache::new(1 << 20),
         write_buffer_bytes: 4 << 20,
         ..mainstay_mvcc::Options::new(dir.join("store"))
     }

@@ -3,8 +3,6 @@
 //! second snapshot removes entries from the log that openraft is about to apply, and openraft
 //! panics.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use futures::poll;
 use mainstay_apply::{AppliedPosition, LogPosition};
@@ -12,10 +10,10 @@ use mainstay_mvcc::{Options, Store, Writer};
 use openraft::async_runtime::WatchReceiver;
 use prost::Message;
 
-use super::super::receive::{ReceiveOptions, install, receive};
-use super::{TERM, fill, link_files, sent_bytes, source};
+use super::super::receive::install;
+use super::{TERM, fill, link, receive, sent_bytes};
 use crate::codec;
-use crate::members::{NoopObserver, cluster, store_options};
+use crate::members::{cluster, store_options};
 use crate::types::{AppendRequest, LogId, Membership, Snapshot, Vote};
 
 /// Term of the first leader; the second one has [`TERM`]. The last entry of a snapshot must not have
@@ -53,18 +51,14 @@ fn a_snapshot_waits_until_the_previous_one_is_installed() {
     runtime.block_on(async {
         let dir = tempfile::tempdir().unwrap();
         let (store, mut writer) = Store::open(Options::new(dir.path().join("store"))).unwrap();
-        let options = ReceiveOptions {
-            scratch: follower.dir.path().join("transfer"),
-            store: store_options(follower.dir.path()),
-            observer: Arc::new(NoopObserver),
-        };
+        let options = store_options(follower.dir.path());
         let mut snapshots: Vec<Snapshot> = Vec::new();
         for (entries, term) in [(1..=500, FIRST_TERM), (501..=700, TERM)] {
             let last = *entries.end();
             fill(&mut writer, entries);
             commit(&mut writer, term, last, &voters);
-            let bytes = sent_bytes(&link_files(source(dir.path(), &store)).await.unwrap()).await;
-            snapshots.push(receive(&options, &mut &bytes[..]).await.unwrap().1);
+            let bytes = sent_bytes(&link(dir.path(), &store).await, true).await;
+            snapshots.push(receive(&options, &bytes).await.unwrap());
         }
         let second = snapshots.pop().unwrap();
         let first = snapshots.pop().unwrap();

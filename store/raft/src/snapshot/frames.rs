@@ -1,0 +1,74 @@
+//! The frames of a snapshot connection, and their time limits. Each limit is on silence, so none depends on the size
+//! of the store.
+//!
+//! ```text
+//! sender                               receiver
+//! SnapshotBegin: the files        ->
+//!                                 <-   SnapshotChunk without data: the first file that it needs   (*)
+//! SnapshotChunk, in order         ->
+//! SnapshotEnd                     ->
+//!                                 <-   SnapshotEnd: its vote, or an error
+//! ```
+//!
+//! (*) Only if `SnapshotBegin` has a `transfer`. Then the receiver also sends empty `Probe` frames while the sender
+//! waits for it. The first releases know neither.
+
+use std::io::{self, ErrorKind};
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use mainstay_proto::peer;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::timeout;
+
+use crate::peer::frame::{Frame, MessageKind, put_frame, read_frame, send};
+
+/// The time limit for reading or writing one frame.
+pub const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The first releases are silent while they read all files.
+pub const OLD_SILENCE_MAX: Duration = Duration::from_secs(3600);
+const SIGN_OF_LIFE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Reads the next frame that is not a sign of life.
+pub async fn read<R: AsyncRead + Unpin>(reader: &mut R, limit: Duration) -> io::Result<Frame> {
+    loop {
+        let frame = timeout(limit, read_frame(reader)).await??;
+        match frame.ok_or(ErrorKind::UnexpectedEof)? {
+            frame if frame.kind == MessageKind::Probe => {}
+            frame => return Ok(frame),
+        }
+    }
+}
+
+/// Writes a frame, and returns its size.
+pub async fn write<W: AsyncWrite + Unpin>(
+    writer: &mut W,
+    kind: MessageKind,
+    message: &impl prost::Message,
+) -> io::Result<usize> {
+    let mut out = BytesMut::new();
+    put_frame(&mut out, kind, 0, message);
+    timeout(SILENCE_MAX, send(writer, &out)).await??;
+    Ok(out.len())
+}
+
+/// Runs `work` to its end, even if the connection breaks. Meanwhile sends signs of life, if there is a `writer`.
+pub async fn with_signs_of_life<T, W: AsyncWrite + Unpin>(
+    mut writer: Option<&mut W>,
+    work: impl Future<Output = T>,
+) -> T {
+    let mut work = pin!(work);
+    while let Some(open) = &mut writer {
+        if let Ok(result) = timeout(SIGN_OF_LIFE_INTERVAL, work.as_mut()).await {
+            return result;
+        }
+        if write(open, MessageKind::Probe, &peer::Empty {})
+            .await
+            .is_err()
+        {
+            writer = None;
+        }
+    }
+    work.await
+}
