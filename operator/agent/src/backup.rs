@@ -134,7 +134,7 @@ async fn receive(member: &Member, path: &Path) -> Result<StoredSnapshot> {
     verify_snapshot(path).await
 }
 
-/// Waits for `work` as long as the member answers. A member writes the whole snapshot to its disk before it sends the first
+/// Waits for `work` as long as the member answers. A member reads its whole store before it sends the first
 /// piece, so no fixed time limit fits all sizes.
 async fn while_member_answers<T>(
     work: impl Future<Output = T>,

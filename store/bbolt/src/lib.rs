@@ -29,4 +29,4 @@ mod writer;
 
 pub use error::Error;
 pub use reader::{Bucket, Db, Scan};
-pub use writer::{BucketWriter, Writer};
+pub use writer::{BucketWriter, Layout, Writer};

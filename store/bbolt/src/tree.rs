@@ -1,6 +1,5 @@
 //! Builds a tree of pages from sorted rows, bottom-up. One page per level is in memory.
 
-use std::fs::File;
 use std::io::{BufWriter, Write};
 
 use super::node::Node;
@@ -15,13 +14,13 @@ const LEAF_ROWS_MIN: usize = 2;
 const CHILDREN_KEPT: usize = 2;
 
 /// Writes pages to the file and assigns their ids.
-pub struct Pages {
-    pub out: BufWriter<File>,
+pub struct Pages<W: Write> {
+    pub out: BufWriter<W>,
     /// Id of the next page.
     pub next: u64,
 }
 
-impl Pages {
+impl<W: Write> Pages<W> {
     /// Writes a node and returns its page id.
     pub fn write(&mut self, node: &Node) -> Result<u64, Error> {
         let count = node.bytes().div_ceil(PAGE_BYTES);
@@ -57,7 +56,7 @@ impl Tree {
     /// Adds a row. Keys must ascend.
     pub fn add_row(
         &mut self,
-        pages: &mut Pages,
+        pages: &mut Pages<impl Write>,
         key: &[u8],
         value: &[u8],
         is_bucket: bool,
@@ -76,7 +75,12 @@ impl Tree {
     }
 
     /// Writes a node and adds it to its parent.
-    fn write(&mut self, pages: &mut Pages, node: &Node, level: usize) -> Result<(), Error> {
+    fn write(
+        &mut self,
+        pages: &mut Pages<impl Write>,
+        node: &Node,
+        level: usize,
+    ) -> Result<(), Error> {
         let page = pages.write(node)?;
         if self.branches.len() <= level {
             self.branches.push(Node::default());
@@ -92,7 +96,7 @@ impl Tree {
         Ok(())
     }
 
-    pub fn finish(mut self, pages: &mut Pages) -> Result<FinishedTree, Error> {
+    pub fn finish(mut self, pages: &mut Pages<impl Write>) -> Result<FinishedTree, Error> {
         if self.branches.is_empty() {
             return Ok(FinishedTree::Unwritten(self.leaf));
         }

@@ -16,24 +16,67 @@ const FIRST_PAGE: u64 = 2;
 /// A bucket of at most this size is stored in its parent's leaf, as in bbolt.
 const INLINE_BYTES_MAX: usize = PAGE_BYTES / 4;
 
-/// A file that is being written. It is valid only after [`Writer::finish`].
-pub struct Writer {
-    pages: Pages,
+/// A file that is being written. It is valid only after [`Writer::finish`] or [`Writer::finish_stream`].
+pub struct Writer<W: Write = File> {
+    pages: Pages<W>,
     buckets: Tree,
 }
 
 /// The rows of one bucket.
-pub struct BucketWriter<'a> {
-    writer: &'a mut Writer,
+pub struct BucketWriter<'a, W: Write = File> {
+    writer: &'a mut Writer<W>,
     name: &'a [u8],
     rows: Tree,
+}
+
+/// What the first pages of a file say about its last ones. It depends only on the rows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Layout {
+    root: u64,
+    pages: u64,
+}
+
+impl Layout {
+    /// The size of the file.
+    pub fn bytes(&self) -> u64 {
+        self.pages * PAGE_BYTES as u64
+    }
+
+    fn write_meta_pages(&self, out: &mut impl Write) -> Result<(), Error> {
+        for transaction in [2, 1] {
+            let meta = Meta {
+                page_bytes: PAGE_BYTES as u32,
+                root: self.root,
+                pages: self.pages,
+                transaction,
+            };
+            out.write_all(&meta.page())?;
+        }
+        Ok(())
+    }
 }
 
 impl Writer {
     /// Begins a database in an empty file.
     pub fn new(file: File) -> Result<Writer, Error> {
-        let mut out = BufWriter::with_capacity(BUFFER_BYTES, file);
-        out.write_all(&[0; PAGE_BYTES * FIRST_PAGE as usize])?;
+        Writer::stream(file, Layout::default())
+    }
+
+    /// Writes the root and the meta pages, and returns the file without syncing it.
+    pub fn finish(self) -> Result<File, Error> {
+        let (mut file, layout) = self.finish_stream()?;
+        file.seek(SeekFrom::Start(0))?;
+        layout.write_meta_pages(&mut file)?;
+        Ok(file)
+    }
+}
+
+impl<W: Write> Writer<W> {
+    /// Begins a database that is written from its first byte to its last. The result is valid only if `layout` is
+    /// what [`Writer::finish_stream`] returns. So write the same rows to [`std::io::Sink`] first.
+    pub fn stream(out: W, layout: Layout) -> Result<Writer<W>, Error> {
+        let mut out = BufWriter::with_capacity(BUFFER_BYTES, out);
+        layout.write_meta_pages(&mut out)?;
         let next = FIRST_PAGE;
         Ok(Writer {
             pages: Pages { out, next },
@@ -42,7 +85,7 @@ impl Writer {
     }
 
     /// Begins a bucket. Names must ascend.
-    pub fn bucket<'a>(&'a mut self, name: &'a [u8]) -> BucketWriter<'a> {
+    pub fn bucket<'a>(&'a mut self, name: &'a [u8]) -> BucketWriter<'a, W> {
         BucketWriter {
             writer: self,
             name,
@@ -50,29 +93,19 @@ impl Writer {
         }
     }
 
-    /// Writes the root and the meta pages, and returns the file without syncing it.
-    pub fn finish(mut self) -> Result<File, Error> {
+    /// Writes the root.
+    pub fn finish_stream(mut self) -> Result<(W, Layout), Error> {
         let root = match self.buckets.finish(&mut self.pages)? {
             FinishedTree::Root(root) => root,
             FinishedTree::Unwritten(leaf) => self.pages.write(&leaf)?,
         };
-        let Pages { mut out, next } = self.pages;
-        out.seek(SeekFrom::Start(0))?;
-        for transaction in [2, 1] {
-            let meta = Meta {
-                page_bytes: PAGE_BYTES as u32,
-                root,
-                pages: next,
-                transaction,
-            };
-            out.write_all(&meta.page())?;
-        }
-        out.into_inner()
-            .map_err(|error| Error::Io(error.into_error()))
+        let Pages { out, next: pages } = self.pages;
+        let out = out.into_inner().map_err(|error| error.into_error())?;
+        Ok((out, Layout { root, pages }))
     }
 }
 
-impl BucketWriter<'_> {
+impl<W: Write> BucketWriter<'_, W> {
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         self.rows.add_row(&mut self.writer.pages, key, value, false)
     }

@@ -1,6 +1,7 @@
 //! Writes a store into a file in etcd's format.
 
 use std::fs::File;
+use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,7 +12,7 @@ use mainstay_proto::etcdserverpb::AlarmMember;
 use prost::Message;
 use serde::Serialize;
 
-use crate::bbolt::Writer;
+use crate::bbolt::{Layout, Writer};
 use crate::schema::LeaseRow;
 use crate::{Auth, Error, raft_state::RaftState, revision::Revision, schema};
 
@@ -36,28 +37,58 @@ impl Cancel {
 /// writes continue during the export. Memory use does not grow with the store. This reads the whole
 /// store, so call it on a thread for blocking work. Returns the file, which is not synced.
 pub fn export(store: &Store, file: File, cancel: &Cancel) -> Result<File, Error> {
-    let store = store.freeze()?;
-    let raft = RaftState::read(&store)?;
-    let auth = Auth::from_store(&store)?;
     let mut writer = Writer::new(file)?;
-    // Buckets must be written in the order of their names.
-    write_bucket(&mut writer, schema::ALARM, alarms(&store)?)?;
-    write_bucket(&mut writer, schema::AUTH, auth.rows())?;
-    write_bucket(&mut writer, schema::AUTH_ROLES, auth.role_rows())?;
-    write_bucket(&mut writer, schema::AUTH_USERS, auth.user_rows())?;
-    write_bucket(&mut writer, schema::CLUSTER, cluster(&store)?)?;
-    write_keys(&mut writer, &store, cancel)?;
-    write_bucket(&mut writer, schema::LEASE, leases(&store)?)?;
-    write_bucket(&mut writer, schema::MEMBERS, members(&raft)?)?;
-    write_bucket(&mut writer, schema::MEMBERS_REMOVED, Vec::new())?;
-    write_bucket(&mut writer, schema::META, meta(&store, &raft)?)?;
+    write_buckets(&mut writer, &store.freeze()?, cancel)?;
     Ok(writer.finish()?)
+}
+
+/// Like [`export`], but needs no file. The first pages of the format depend on the last ones, so this reads the store
+/// twice. Between the two reads, it calls `begin` with the size of the backup, and then writes to the result.
+pub fn export_stream<W: Write>(
+    store: &Store,
+    cancel: &Cancel,
+    begin: impl FnOnce(u64) -> W,
+) -> Result<W, Error> {
+    let store = store.freeze()?;
+    let mut trial = Writer::stream(io::sink(), Layout::default())?;
+    write_buckets(&mut trial, &store, cancel)?;
+    let (_, layout) = trial.finish_stream()?;
+    let mut writer = Writer::stream(begin(layout.bytes()), layout)?;
+    write_buckets(&mut writer, &store, cancel)?;
+    match writer.finish_stream()? {
+        (out, written) if written == layout => Ok(out),
+        _ => Err(Error::damaged("two reads of the store had different rows")),
+    }
+}
+
+fn write_buckets(
+    writer: &mut Writer<impl Write>,
+    store: &FrozenStore<'_>,
+    cancel: &Cancel,
+) -> Result<(), Error> {
+    let raft = RaftState::read(store)?;
+    let auth = Auth::from_store(store)?;
+    // Buckets must be written in the order of their names.
+    write_bucket(writer, schema::ALARM, alarms(store)?)?;
+    write_bucket(writer, schema::AUTH, auth.rows())?;
+    write_bucket(writer, schema::AUTH_ROLES, auth.role_rows())?;
+    write_bucket(writer, schema::AUTH_USERS, auth.user_rows())?;
+    write_bucket(writer, schema::CLUSTER, cluster(store)?)?;
+    write_keys(writer, store, cancel)?;
+    write_bucket(writer, schema::LEASE, leases(store)?)?;
+    write_bucket(writer, schema::MEMBERS, members(&raft)?)?;
+    write_bucket(writer, schema::MEMBERS_REMOVED, Vec::new())?;
+    write_bucket(writer, schema::META, meta(store, &raft)?)
 }
 
 /// A row's key and value.
 type Row = (Vec<u8>, Vec<u8>);
 
-fn write_bucket(writer: &mut Writer, name: &[u8], mut rows: Vec<Row>) -> Result<(), Error> {
+fn write_bucket(
+    writer: &mut Writer<impl Write>,
+    name: &[u8],
+    mut rows: Vec<Row>,
+) -> Result<(), Error> {
     rows.sort();
     let mut bucket = writer.bucket(name);
     for (key, value) in rows {
@@ -66,7 +97,11 @@ fn write_bucket(writer: &mut Writer, name: &[u8], mut rows: Vec<Row>) -> Result<
     Ok(bucket.finish()?)
 }
 
-fn write_keys(writer: &mut Writer, store: &FrozenStore<'_>, cancel: &Cancel) -> Result<(), Error> {
+fn write_keys(
+    writer: &mut Writer<impl Write>,
+    store: &FrozenStore<'_>,
+    cancel: &Cancel,
+) -> Result<(), Error> {
     let mut bucket = writer.bucket(schema::KEY);
     store.backend_rows(|key, value| {
         cancel.check()?;

@@ -31,6 +31,16 @@ impl Snapshot {
     /// The next piece, or `None` when the backup is complete. A failed download cannot continue,
     /// because another member's file would have other bytes.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        loop {
+            // A member sends messages without data while it prepares the backup.
+            match self.next_message().await? {
+                Some(piece) if piece.is_empty() => {}
+                piece => return Ok(piece),
+            }
+        }
+    }
+
+    async fn next_message(&mut self) -> Result<Option<Bytes>, Error> {
         // After an error, the stream would report a normal end.
         if let Some(reason) = self.failure.clone() {
             return Err(Error::Unreachable { call: CALL, reason });

@@ -90,7 +90,14 @@ fn open(dir: &Path) -> (Store, Writer) {
 
 fn backup(store: &Store) -> Vec<u8> {
     let file = tempfile::tempfile().unwrap();
-    bytes(export(store, file, &Cancel::default()).unwrap())
+    let exported = bytes(export(store, file, &Cancel::default()).unwrap());
+    let begin = |size| {
+        assert_eq!(size, exported.len() as u64);
+        Vec::new()
+    };
+    let streamed = mainstay_snapshot::export_stream(store, &Cancel::default(), begin).unwrap();
+    assert!(streamed == exported, "the stream differs from the file");
+    exported
 }
 
 fn restore(backup: &[u8], dir: &Path, raise_by: Option<u64>) -> Result<ImportSummary, Error> {

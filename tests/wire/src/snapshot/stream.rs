@@ -28,7 +28,10 @@ async fn messages(cluster: &Cluster) -> Result<Vec<pb::SnapshotResponse>> {
     let mut stream = stream.await?.into_inner();
     let mut messages = Vec::new();
     while let Some(message) = stream.message().await? {
-        messages.push(message);
+        // Mainstay sends messages without data while it prepares the backup.
+        if !message.blob.is_empty() {
+            messages.push(message);
+        }
     }
     Ok(messages)
 }
