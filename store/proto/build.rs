@@ -14,6 +14,7 @@ const SECRET_MESSAGES: [&str; 7] = [
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
         "etcdserverpb/rpc.proto",
+        "mainstay/admin.proto",
         "mainstay/entry.proto",
         "mainstay/peer.proto",
         "v3electionpb/election.proto",

@@ -369,6 +369,10 @@ fn member_status(status: &Status, response: &MemberResponses) -> MemberStatus {
         db_size_in_use: size(status.db_size_in_use),
         learner: status.is_learner,
         alarms: alarms.collect(),
+        is_index_full: status
+            .errors
+            .iter()
+            .any(|text| text.starts_with("the index of keys needs")),
     }
 }
 

@@ -78,11 +78,11 @@ pub(crate) fn was_full_recently(view: &ClusterView<'_>) -> bool {
     compaction.is_some_and(|compaction| view.time_since(compaction.at) < RETRY_AFTER)
 }
 
-/// Whether every member that answers uses at most nine tenths of the quota.
+/// Whether every member that answers uses at most nine tenths of the quota, and has memory for its index.
 fn has_free_space<'a>(
     view: &ClusterView<'_>,
     mut statuses: impl Iterator<Item = &'a MemberStatus>,
 ) -> bool {
     let limit = quota::in_effect(view.observed) / 10 * 9;
-    statuses.all(|status| status.db_size_in_use <= limit)
+    statuses.all(|status| status.db_size_in_use <= limit && !status.is_index_full)
 }

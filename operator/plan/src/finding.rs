@@ -130,6 +130,14 @@ fn full_store(view: &ClusterView<'_>) -> Option<Finding> {
     if names.is_empty() {
         return None;
     }
+    if members.status.values().any(|status| status.is_index_full) {
+        let message = format!(
+            "the index of keys needs more than half of a member's memory, so the database refuses writes (NOSPACE on {}): \
+             delete keys, or raise the memory limit in spec.resources",
+            names.join(", ")
+        );
+        return Some(finding(Reason::SpaceExhausted, message));
+    }
     let advice = match view.observed.spec.recovery.no_space {
         Repair::Automatic => {
             "the operator compacts the history; if that does not free enough space, delete keys or raise spec.quota"

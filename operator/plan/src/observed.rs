@@ -244,6 +244,8 @@ pub struct MemberStatus {
     pub learner: bool,
     /// The alarms that it reports, including those of other members.
     pub alarms: Vec<Alarm>,
+    /// Its index of keys needs more memory than it may use, so it raises NOSPACE.
+    pub is_index_full: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -23,7 +23,7 @@ use crate::error::Error;
 use crate::http::member::feed::MemberFeed;
 use crate::http::page_cache::PageCache;
 use crate::http_access::HttpAccess;
-use crate::limits::{CONCURRENT_BACKUPS, Limits, SCAN_THREADS_MIN};
+use crate::limits::{CONCURRENT_BACKUPS, Limits, SCAN_THREADS_MAX, SCAN_THREADS_MIN};
 use crate::logins::{LoginSettings, Logins};
 use crate::metadata::RequestMetadata;
 use crate::metrics::{RefusalCounters, ServiceMetrics, StorageMetrics};
@@ -66,7 +66,9 @@ pub struct ContextParts {
     /// Writes are refused above this many bytes of logical data. 0 means the default. A negative
     /// value means no quota.
     pub quota_bytes: i64,
-    /// The directory for the temporary file of a backup. It is on the disk of the data directory.
+    /// Above this memory of the index of keys, the member raises NOSPACE.
+    pub index_bytes_max: Option<u64>,
+    /// A directory on the disk of the data directory.
     pub scratch_dir: PathBuf,
     /// Metrics of the log, of the store, and of applying entries.
     pub storage_metrics: Arc<StorageMetrics>,
@@ -97,6 +99,7 @@ pub struct Context {
     pub limits: Limits,
     pub client_threads: ConnectionSpawner,
     pub quota_bytes: i64,
+    pub index_bytes_max: Option<u64>,
     pub scratch_dir: PathBuf,
     pub storage_metrics: Arc<StorageMetrics>,
     pub log_dropped: Arc<AtomicU64>,
@@ -105,8 +108,6 @@ pub struct Context {
     pub member_feed: MemberFeed,
     /// Limits how many backups run at the same time.
     pub backup_permits: Arc<Semaphore>,
-    /// Disk space that is reserved for backups while they are written.
-    pub reserved_disk_bytes: Arc<AtomicU64>,
     pub tls: Vec<Tls>,
     pub features: Vec<Feature>,
     pub calls: Arc<CallMetrics>,
@@ -142,7 +143,7 @@ impl Context {
     /// # Errors
     /// If the threads for large reads cannot be created.
     pub fn new(parts: ContextParts) -> io::Result<Arc<Context>> {
-        let scan_threads = cores().max(SCAN_THREADS_MIN);
+        let scan_threads = cores().clamp(SCAN_THREADS_MIN, SCAN_THREADS_MAX);
         let budget = Budget::new(parts.refusals.clone());
         let logins = Logins::new(parts.auth, parts.applied_state.clone(), parts.logins);
         Ok(Arc::new(Context {
@@ -158,6 +159,7 @@ impl Context {
             } else {
                 parts.quota_bytes
             },
+            index_bytes_max: parts.index_bytes_max,
             scratch_dir: parts.scratch_dir,
             storage_metrics: parts.storage_metrics,
             log_dropped: parts.log_dropped,
@@ -168,7 +170,6 @@ impl Context {
             calls: CallMetrics::new(rights::RPCS.len(), parts.extensive_metrics),
             metrics: ServiceMetrics::default(),
             backup_permits: Arc::new(Semaphore::new(CONCURRENT_BACKUPS)),
-            reserved_disk_bytes: Arc::default(),
             access: parts.access,
             spans: parts.spans,
             incarnation: parts.incarnation,

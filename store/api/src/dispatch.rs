@@ -26,7 +26,7 @@ use crate::metadata::RequestMetadata;
 use crate::rights::{self, Learner, Method, Rpc, RpcKind};
 use crate::services::{
     auth, cluster, downgrade, election, health, kv, lease, lock, maintenance, reflection, snapshot,
-    watch,
+    usage, watch,
 };
 use crate::shorten::shorten;
 use crate::wire::budget::ConnectionState;
@@ -216,6 +216,7 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::Leader => request.unary_with_metadata(election::leader).await,
         Method::Observe => request.stream(election::observe).await,
         Method::Resign => request.unary_with_metadata(election::resign).await,
+        Method::Usage => request.unary(usage::usage).await,
         Method::HealthCheck => request.unary(health::check).await,
         Method::HealthWatch => request.stream(health::watch).await,
         Method::Reflection | Method::ReflectionAlpha => {

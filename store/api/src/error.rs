@@ -125,8 +125,11 @@ errors! {
     UnknownAlarmAction => InvalidArgument, "etcdserver: unknown alarm action";
     // Not in etcd, which has no limit for alarms.
     TooManyAlarms => ResourceExhausted, "mainstay: too many alarms";
-    // Not in etcd, which streams its database file directly.
-    NoRoomForBackup => ResourceExhausted, "mainstay: not enough disk space for a backup";
+    // Not in etcd, which waits for the client for ever.
+    BackupStalled => Aborted, "mainstay: the client has stopped reading the backup";
+    // Not in etcd, which has no such call.
+    InvalidUsageRequest => InvalidArgument,
+        "mainstay: usage needs a separator of one byte, a depth of at most 16, a share from 0.1 to 100 percent and a sample of at most a minute";
     // Not in etcd: a failure or a bug of this member. The log has the cause.
     Internal => Internal, "mainstay: internal error, see the log of this member";
 }

@@ -12,13 +12,13 @@ mod check;
 mod context;
 mod dispatch;
 mod error;
-mod file_system;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;
 mod header;
 mod http;
 mod http_access;
+mod index_limit;
 mod limits;
 mod logins;
 mod metadata;
@@ -37,6 +37,7 @@ pub use context::{
 pub use error::Error;
 pub use http::{Listener, Protocols, member::InactiveMember};
 pub use http_access::{AllowList, HttpAccess};
+pub use index_limit::enforce_index_limit;
 pub use limits::Limits;
 pub use logins::{Jwt, JwtError, LoginSettings, PasswordAlgorithm, SIGN_METHODS, TokenKind};
 pub use metrics::{RefusalCounters, StorageMetrics};

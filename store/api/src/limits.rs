@@ -12,8 +12,9 @@ pub const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 /// key of one byte.
 pub const PROPOSAL_OVERHEAD_BYTES: usize = 14;
 
-/// Large reads run on scan threads: one for each core, but at least this many. Further reads wait.
+/// Large reads run on scan threads: one for each core, within these bounds. Further reads wait.
 pub const SCAN_THREADS_MIN: usize = 4;
+pub const SCAN_THREADS_MAX: usize = 16;
 
 /// Lists of at most this many keys are read on the client thread. Using another thread would cost
 /// more.
@@ -25,20 +26,20 @@ pub const INLINE_RESPONSE_BYTES: usize = 256 * 1024;
 /// Responses up to this size are compressed on the client thread, in about 1 ms.
 pub const INLINE_COMPRESSED_BYTES: usize = 64 * 1024;
 
-/// The maximum number of backups that are being written or are being sent from memory. Others wait.
-pub const CONCURRENT_BACKUPS: usize = 2;
+/// The maximum number of backups that are being sent. Others wait.
+pub const CONCURRENT_BACKUPS: usize = 4;
 
 /// Bytes of a backup in one message, as in etcd.
 pub const BACKUP_MESSAGE_BYTES: usize = 32 * 1024;
 
-/// Bytes of a backup that are read at a time. This is all that sending a backup keeps in memory.
-pub const BACKUP_READ_BYTES: usize = 32 * BACKUP_MESSAGE_BYTES;
+/// Messages of a backup that go to the client thread together.
+pub const BACKUP_BATCH_MESSAGES: usize = 16;
 
-/// Bytes that a backup leaves free on the disk, for the next segment of the log.
-pub const BACKUP_SPARE_BYTES: u64 = 64 << 20;
+/// The client of a backup gets a message at least this often, without data if there is none yet.
+pub const BACKUP_NOTICE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The maximum size of a backup that is kept in memory because the disk has no space for it.
-pub const BACKUP_MEMORY_BYTES: u64 = 32 << 20;
+/// A backup fails if its client reads nothing for this long. The store cannot free compacted records meanwhile.
+pub const BACKUP_STALL_TIME: Duration = Duration::from_secs(300);
 
 /// The maximum number of threads that hash passwords. There is at most one thread per two cores.
 /// Argon2id uses 19 MiB on each thread.

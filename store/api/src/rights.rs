@@ -160,6 +160,9 @@ rpcs! {
         Observe "Observe" ServerStream Keys Refuses;
         Resign "Resign" Unary Keys Refuses;
     }
+    "mainstay.admin.Admin" {
+        Usage "Usage" Unary Root Serves;
+    }
     "grpc.health.v1.Health" {
         HealthCheck "Check" Unary Public Serves;
         HealthWatch "Watch" ServerStream Public Serves;

@@ -13,6 +13,7 @@ pub mod lock;
 pub mod maintenance;
 pub mod reflection;
 pub mod snapshot;
+pub mod usage;
 pub mod watch;
 
 mod auth_monitor;

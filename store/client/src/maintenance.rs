@@ -10,6 +10,7 @@
 
 mod responses;
 mod snapshot;
+mod usage;
 
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ use crate::error::Error;
 
 pub use responses::{Alarm, AlarmKind, Hash, Status};
 pub use snapshot::Snapshot;
+pub use usage::{PrefixUsage, Usage, UsageOptions};
 
 /// Use [`Client::maintenance`] to create one.
 #[derive(Clone, Debug)]
@@ -132,8 +134,8 @@ impl Maintenance {
             .map(drop)
     }
 
-    /// Starts a backup in etcd's file format. The deadline applies to the start and to each piece. A
-    /// member writes the whole backup before it sends the first piece, so a large store needs a long deadline.
+    /// Starts a backup in etcd's file format. The deadline applies to the start and to each message of the
+    /// member. The first releases are silent until they have written the whole backup, so they need a long deadline.
     pub async fn snapshot(&self) -> Result<Snapshot, Error> {
         let send = |channel| async move { Stub::new(channel).snapshot(SnapshotRequest {}).await };
         let stream = self

@@ -34,6 +34,9 @@ pub mod v3electionpb {
 
 /// Our own packages, nested as the generated code expects.
 pub mod mainstay {
+    pub mod admin {
+        tonic::include_proto!("mainstay.admin");
+    }
     pub mod entry {
         tonic::include_proto!("mainstay.entry");
     }
@@ -42,6 +45,8 @@ pub mod mainstay {
     }
 }
 
+/// The calls that etcd does not have.
+pub use mainstay::admin;
 /// The contents of raft entries.
 pub use mainstay::entry;
 /// The messages between members.

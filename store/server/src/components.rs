@@ -28,9 +28,13 @@ use crate::wal_observer::WalObserver;
 /// such a record. After a restart, the member applies the entries since the last flush again. That takes about a second.
 const FLUSH_INTERVAL_FACTOR: u64 = 10;
 
-/// Largest size of the log on disk: four segments, not counting the spare files. With entries of normal size, the
+/// Largest size of the log of a small store on disk: four segments, not counting the spare files. With entries of normal size, the
 /// log reaches its limits on the number of entries long before it has this size.
 const LOG_BYTES_MAX: u64 = 4 * mainstay_wal::SEGMENT_BYTES;
+/// The log may have [`LOG_BYTES_MAX`] for this many of `--snapshot-catchup-entries`, which is the flag's default.
+const ENTRIES_PER_LOG_BYTES_MAX: u64 = 5000;
+/// RocksDB gets a thread for each two cores, within these bounds.
+const STORE_THREADS: (usize, usize) = (2, 6);
 
 /// The open components, and the parameters for starting raft.
 pub struct Components {
@@ -63,7 +67,7 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
     let slow_apply = settings.log.slow_apply;
     let storage_metrics = Arc::new(mainstay_api::StorageMetrics::new(slow_apply));
     let wal = open_wal(settings, dir, identity, &faults, storage_metrics.clone())?;
-    let mut store_options = mainstay_mvcc::Options::new(&dir.store);
+    let mut store_options = store_options(settings, dir);
     let metrics = storage_metrics.clone();
     let observe = move |is_running| metrics.compactions.observe(is_running);
     store_options.on_compaction = mainstay_mvcc::CompactionObserver(Arc::new(observe));
@@ -127,6 +131,18 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
     })
 }
 
+fn store_options(settings: &Settings, dir: &DataDir) -> mainstay_mvcc::Options {
+    let memory = settings.memory;
+    tracing::info!(?memory, "divided the memory");
+    mainstay_mvcc::Options {
+        cache: mainstay_mvcc::BlockCache::new(memory.cache_bytes),
+        write_buffer_bytes: memory.write_buffer_bytes,
+        background_threads: (mainstay_threads::cores() / 2).clamp(STORE_THREADS.0, STORE_THREADS.1),
+        hash_large_compactions: settings.corruption.compaction_hashes_interval.is_some(),
+        ..mainstay_mvcc::Options::new(&dir.store)
+    }
+}
+
 fn raft_settings(
     settings: &Settings,
     dir: &DataDir,
@@ -150,6 +166,9 @@ fn raft_settings(
                 .snapshot_count
                 .saturating_mul(FLUSH_INTERVAL_FACTOR),
             catchup_entries: settings.catchup_entries,
+            catchup_bytes: settings
+                .catchup_entries
+                .saturating_mul(LOG_BYTES_MAX / ENTRIES_PER_LOG_BYTES_MAX),
             log_bytes_max: LOG_BYTES_MAX,
         },
         store,
@@ -200,6 +219,8 @@ fn hub_options(
         raft_term: term.load(std::sync::atomic::Ordering::Relaxed),
     });
     let mut options = mainstay_watch::Options::new(header, mainstay_api::watch_reasons());
+    options.ring_bytes_max = settings.memory.recent_event_bytes;
+    options.pending_bytes_max = settings.memory.unsent_event_bytes;
     options.progress_interval = settings.watch_progress_interval;
     options.fragment_bytes_max = settings.max_request_bytes + (512 << 10);
     faults.plant_hub(&mut options);

@@ -15,6 +15,7 @@ mod env;
 mod gates;
 mod go;
 pub mod help;
+mod memory;
 #[cfg(test)]
 mod reference;
 mod removed;

@@ -19,6 +19,7 @@ mod listeners;
 mod local_member;
 mod logging;
 mod member;
+mod memory_limit;
 mod not_ready;
 mod notify;
 mod offline;

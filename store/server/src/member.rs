@@ -254,6 +254,7 @@ impl RunningMember<'_> {
             limits: listeners::limits(self.settings),
             client_threads: self.threads.clients.spawner(),
             quota_bytes: self.settings.quota_backend_bytes,
+            index_bytes_max: self.settings.memory.index_bytes_max,
             scratch_dir: self.dir.transfer.clone(),
             storage_metrics,
             log_dropped: logging::dropped(),
@@ -376,7 +377,14 @@ impl RunningMember<'_> {
             "ready to serve client requests"
         );
         notify::ready();
-        clients.run().await.context("client listeners")
+        let limiting = async {
+            mainstay_api::enforce_index_limit(context.clone()).await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            ended = clients.run() => ended.context("client listeners"),
+            never = limiting => never,
+        }
     }
 
     /// Returns after this member was removed, has transferred its leadership and has sent its last responses.
@@ -411,7 +419,7 @@ async fn close(node: &Node, hub: &Hub, store: Store, wal: Wal, healthy: bool) {
     hub.close();
     node.stop().await;
     if healthy {
-        let flushed = spawn_blocking(move || store.flush()).await;
+        let flushed = spawn_blocking(move || store.prepare_to_close()).await;
         if let Ok(Err(error)) = flushed {
             tracing::warn!(%error, "cannot flush the store; the next start will apply more log entries");
         }

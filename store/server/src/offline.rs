@@ -17,6 +17,7 @@ pub mod restore;
 mod save;
 mod status;
 mod stopped;
+mod usage;
 
 use std::ffi::OsStr;
 
@@ -52,6 +53,8 @@ enum Command {
     Import(import::Arguments),
     /// Shows the content of a stopped member's data directory, even if it is damaged. Changes nothing.
     Inspect(inspect::Arguments),
+    /// Shows which prefixes fill the store of a running member, and which get its writes.
+    Usage(usage::Arguments),
     /// Writes CAs, and certificates for members and clients.
     Certs(certs::Arguments),
     /// Prints a script with which a shell completes commands and flags.
@@ -122,6 +125,7 @@ pub fn run_if_requested() -> Option<i32> {
         Command::Archive { action } => archive::run(action),
         Command::Import(arguments) => import::run(&arguments),
         Command::Inspect(arguments) => inspect::run(&arguments),
+        Command::Usage(arguments) => usage::run(arguments),
         Command::Certs(arguments) => certs::run(&arguments),
         Command::Completion { shell } => documents::print_completion(shell),
         Command::ManPages { dir } => documents::write_man_pages(&dir),

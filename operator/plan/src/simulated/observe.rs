@@ -206,6 +206,7 @@ impl World {
                 db_size_in_use: raft.bytes_in_use,
                 learner,
                 alarms: raft.alarms.iter().copied().collect(),
+                is_index_full: raft.is_index_full,
             };
             (*id, status)
         });

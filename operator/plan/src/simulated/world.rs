@@ -101,6 +101,7 @@ pub struct Raft {
     pub alarms: BTreeSet<Alarm>,
     pub compacted: i64,
     pub bytes_in_use: u64,
+    pub is_index_full: bool,
 }
 
 impl Raft {

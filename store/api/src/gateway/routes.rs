@@ -62,6 +62,8 @@ const ROUTES: &[(&str, Method)] = &[
     ("election/leader", Method::Leader),
     ("election/observe", Method::Observe),
     ("election/resign", Method::Resign),
+    // Not in etcd.
+    ("admin/usage", Method::Usage),
 ];
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The Maintenance service. Its RPCs Snapshot and Downgrade have their own files.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use mainstay_apply::Outcome;
 use mainstay_proto::entry::command::Body;
@@ -55,6 +55,7 @@ pub async fn status(context: Arc<Context>, _: StatusRequest) -> Result<StatusRes
         errors.push(Error::NoLeader.text().to_owned());
     }
     errors.extend(context.applied_state.alarms().iter().map(alarm_text));
+    errors.extend(crate::index_limit::excess(&context));
     Ok(StatusResponse {
         header: Some(context.header()),
         version: SERVER_VERSION.to_owned(),
@@ -88,13 +89,24 @@ pub fn alarm_name(alarm: i32) -> String {
     )
 }
 
-/// Does nothing, because the store needs no defragmentation. As in etcd, the response has no header.
+/// Waits until the compactions so far have freed their disk space. The store does that by itself, and serves
+/// meanwhile. As in etcd, the response has no header.
 pub async fn defragment(
     context: Arc<Context>,
     _: DefragmentRequest,
 ) -> Result<DefragmentResponse, Status> {
+    let started = Instant::now();
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    context
+        .store()
+        .when_reclaimed(|result| drop(sender.send(result)));
+    // The sender is dropped if the store was closed, or replaced by a snapshot from the leader.
+    receiver
+        .await
+        .map_err(|_| Error::Stopped)?
+        .map_err(Error::from)?;
     let durations = &context.metrics.maintenance.defragment;
-    durations.observe(Duration::ZERO);
+    durations.observe(started.elapsed());
     Ok(DefragmentResponse { header: None })
 }
 

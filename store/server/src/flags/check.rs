@@ -5,16 +5,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use mainstay_raft::MembershipPolicy;
-use mainstay_threads::ClientThreads;
 
 use super::gates::{self, Gates};
 use super::table::find;
 use super::values::Values;
-use super::{FlagError, access, auth, cluster, discovery, go, rotation, telemetry, tls, urls};
-use crate::foreign_data;
-use crate::settings::{
-    AutoCompaction, CorruptionChecks, Keepalive, LogOutput, LogSettings, Settings,
+use super::{
+    FlagError, access, auth, cluster, discovery, go, memory, rotation, telemetry, tls, urls,
 };
+use crate::settings::{
+    AutoCompaction, CorruptionChecks, Keepalive, LogOutput, LogSettings, Memory, Settings,
+};
+use crate::{foreign_data, memory_limit};
 
 /// Largest `--election-timeout`, as in etcd.
 const ELECTION_MS_MAX: u64 = 50_000;
@@ -53,6 +54,7 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
         &[&listen_client, &listen_client_http, &listen_metrics],
     )?;
     let peer_tls = tls::peer(&mut values, &protocol, &listen_peer)?;
+    let memory = memory::read(&values, memory_limit::of_this_process())?;
     Ok(Settings {
         listen_client,
         listen_client_http,
@@ -87,7 +89,8 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
             "max-concurrent-streams",
             unsigned_or_default(&values, "max-concurrent-streams"),
         )?,
-        client_threads: client_threads(&values)?,
+        client_threads: client_threads(&values, &memory)?,
+        memory,
         keepalive: keepalive(&values),
         snapshot_count: unsigned_or_default(&values, "snapshot-count"),
         catchup_entries: unsigned_or_default(&values, "snapshot-catchup-entries"),
@@ -135,10 +138,10 @@ fn raft_timeouts(values: &Values) -> Result<(Duration, Duration), FlagError> {
     ))
 }
 
-/// Reads `--client-threads`. 0 means the number of cores minus one, but at least one.
-fn client_threads(values: &Values) -> Result<NonZeroUsize, FlagError> {
+/// Reads `--client-threads`. 0 means a number that fits the cores and the memory.
+fn client_threads(values: &Values, memory: &Memory) -> Result<NonZeroUsize, FlagError> {
     let count = size(values, "client-threads", CLIENT_THREADS_MAX)?;
-    Ok(NonZeroUsize::new(count).unwrap_or_else(ClientThreads::default_count))
+    Ok(NonZeroUsize::new(count).unwrap_or_else(|| memory::client_threads(memory)))
 }
 
 fn data_dir(values: &Values, name: &str) -> PathBuf {

@@ -15,8 +15,8 @@ use super::progress;
 use super::stopped::Stopped;
 use crate::data_dir;
 
-/// Timeout for the next message of the snapshot stream. It is long, because the member writes the whole backup to disk
-/// before it sends the first byte.
+/// Timeout for the next message of the snapshot stream. It is long, because a member of the first releases writes the
+/// whole backup to disk before it sends the first byte.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Args)]
@@ -81,7 +81,7 @@ fn warn_about_argon2id_users(path: &Path) -> Result<()> {
 /// Downloads a backup into a new file, verifies the checksum and syncs the file. Returns the member's version.
 async fn save(server: &Server, part: &Path) -> Result<String> {
     let (channel, token) = server.connect().await?;
-    let mut bar = progress::step("the member writes the backup");
+    let mut bar = progress::step("the member prepares the backup");
     let mut request = tonic::Request::new(SnapshotRequest {});
     if let Some(token) = token {
         request.metadata_mut().insert("token", token);
@@ -100,7 +100,7 @@ async fn save(server: &Server, part: &Path) -> Result<String> {
             break;
         };
         let bytes = message.blob.len() as u64;
-        if bar.length().is_none() {
+        if bar.length().is_none() && bytes > 0 {
             bar.finish_and_clear();
             bar = progress::bytes("downloading", message.remaining_bytes.saturating_add(bytes));
         }

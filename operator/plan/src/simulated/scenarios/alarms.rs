@@ -42,6 +42,18 @@ fn a_full_store_is_still_reported_after_the_member_with_the_alarm_was_removed() 
     assert_accepts_writes(&world);
 }
 
+#[test]
+fn the_alarm_stays_while_the_index_needs_too_much_memory() {
+    let mut world = running_cluster(3);
+    assert!(world.raise_alarm(1, AlarmKind::NoSpace));
+    world.raft.as_mut().unwrap().is_index_full = true;
+    world.settle();
+    assert_eq!(world.condition("Degraded"), "True SpaceExhausted");
+    world.raft.as_mut().unwrap().is_index_full = false;
+    world.settle();
+    assert_accepts_writes(&world);
+}
+
 /// The replacement must come before the compaction: members refuse to compact the history while one of them is corrupt.
 #[test]
 fn a_full_store_does_not_delay_the_replacement_of_a_corrupt_member() {

@@ -64,6 +64,14 @@ fn write_peer_traffic(peer: &str, traffic: &Traffic, text: &mut MetricsText) {
         "The total number of send failures from peers.",
     )
     .labelled(&[("To", peer)], traffic.sent_failures.load(Relaxed));
+    text.gauge(
+        "mainstay_snapshot_remaining_bytes",
+        "Bytes of a snapshot that this member has yet to send to a peer.",
+    )
+    .labelled(
+        &[("To", peer)],
+        traffic.snapshot_remaining_bytes.load(Relaxed),
+    );
     let first_bound = ROUND_TRIP_BOUND_MICROS as f64 / 1e6;
     let buckets = cumulative_buckets(first_bound, &traffic.round_trip_buckets);
     let count = traffic.round_trips.load(Relaxed);

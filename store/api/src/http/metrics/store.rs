@@ -1,12 +1,14 @@
 //! Metrics of the disk, the keys and the watches.
 
+use mainstay_raft::FileSystem;
+
 use crate::context::Context;
-use crate::file_system::FileSystem;
 use crate::metrics::MetricsText;
 
 pub fn write(context: &Context, text: &mut MetricsText) {
     disk(context, text);
     keys(context, text);
+    index(context, text);
     watches(context, text);
 }
 
@@ -36,6 +38,29 @@ fn disk(context: &Context, text: &mut MetricsText) {
         "Size of the compressed files of the database, and of its writes that are still in memory.",
     )
     .value(size.files_bytes);
+    text.gauge(
+        "mainstay_db_pending_merge_bytes",
+        "Bytes of files that RocksDB has yet to merge. It keeps growing if the disk is too slow for the writes.",
+    )
+    .value(context.store().pending_merge_bytes());
+    text.gauge(
+        "mainstay_db_write_stall",
+        "1 while RocksDB slows down or stops writes, because its flushes or merges are behind.",
+    )
+    .value(u64::from(context.store().is_stalled()));
+}
+
+fn index(context: &Context, text: &mut MetricsText) {
+    text.gauge(
+        "mainstay_index_bytes",
+        "Estimated memory of the index of keys.",
+    )
+    .value(context.store().index_bytes());
+    text.gauge(
+        "mainstay_index_limit_bytes",
+        "Above this memory of the index of keys, the member raises NOSPACE. 0 if there is no limit.",
+    )
+    .value(context.index_bytes_max.unwrap_or(0));
 }
 
 /// Writes nothing if the size of the file system cannot be read.
@@ -133,6 +158,11 @@ fn watches(context: &Context, text: &mut MetricsText) {
         "Bytes of events that clients have not read yet.",
     )
     .value(stats.pending_bytes);
+    text.counter(
+        "mainstay_watch_history_read_bytes_total",
+        "Bytes of events that were read from the store for watches that were behind.",
+    )
+    .value(stats.history_bytes_total);
     text.counter(
         "etcd_debugging_mvcc_events_total",
         "Total number of events sent by this member.",

@@ -21,8 +21,20 @@ pub const MEMBER: &[Flag] = &[
         "A JSON file in which an operator says whether this member forms, joins or restores a \
          cluster. Not in etcd."),
     flag("client-threads", "0", Uint, "COUNT",
-        "The number of threads that serve clients. 0 means the number of cores minus one, but at \
-         least one. Not in etcd."),
+        "The number of threads that serve clients. 0 means the number of cores minus one: at least \
+         one, at most 16, and at most one for each 128 MiB of memory. Not in etcd."),
+    flag("memory-bytes", "0", Uint, "BYTES",
+        "The memory that the member may use. Caches, buffers and the limit of the index get shares \
+         of it. 0 means the limit of the control group, if there is one. Not in etcd."),
+    flag("cache-bytes", "0", Uint, "BYTES",
+        "The cache for blocks of the store, at least 8 MiB. 0 means an eighth of the memory, or \
+         64 MiB without a limit. Not in etcd."),
+    flag("write-buffer-bytes", "0", Uint, "BYTES",
+        "The size of each of the up to four write buffers of the store. 0 means a 32nd of the \
+         memory, at most 32 MiB. Not in etcd."),
+    flag("max-index-bytes", "0", Int, "BYTES",
+        "Above this memory of the index of keys, the alarm NOSPACE refuses writes. 0 means half of \
+         the memory, and a negative value means no limit. Not in etcd."),
     flag("feature-gates", "", Text, "NAME=BOOL,...",
         "Turns optional features on or off. `InitialCorruptCheck` compares the data with other \
          members at the start, and `CompactHashCheck` after compactions. With \
@@ -79,7 +91,7 @@ pub const STORAGE: &[Flag] = &[
          many again."),
     flag("snapshot-catchup-entries", "5000", Uint, "ENTRIES",
         "The log keeps this many applied entries for followers. A follower that is further behind \
-         can need a snapshot."),
+         can need a snapshot. The log may use 256 MiB for each 5,000 entries, at most 8 GiB."),
     flag("corrupt-check-time", "0s", Duration, "DURATION",
         "How often the leader compares all keys with the other members. 0 means never."),
     flag("compact-hash-check-time", "1m0s", Duration, "DURATION",

@@ -1,0 +1,58 @@
+//! Refuses writes before the index of keys needs more memory than the member has.
+//!
+//! The limit is a setting of each member, so apply cannot check it. The member raises the alarm NOSPACE instead. Reads,
+//! deletes and compactions continue, and a member whose index is above the limit still starts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mainstay_proto::entry::command::Body;
+use mainstay_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
+
+use crate::context::Context;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Says how large the index is, if it is above its limit. The operator knows the beginning of this text.
+pub fn excess(context: &Context) -> Option<String> {
+    let (limit, bytes) = (context.index_bytes_max?, context.store().index_bytes());
+    (bytes > limit).then(|| {
+        format!(
+            "the index of keys needs {bytes} bytes of memory, but its limit is {limit}: delete keys and compact, \
+             or give the member more memory"
+        )
+    })
+}
+
+/// Raises the alarm whenever the index is above its limit. Returns only if there is no limit.
+pub async fn enforce_index_limit(context: Arc<Context>) {
+    let alarm = i32::from(AlarmType::Nospace);
+    while context.index_bytes_max.is_some() {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let Some(reason) = excess(&context) else {
+            continue;
+        };
+        if context
+            .applied_state
+            .alarms()
+            .iter()
+            .any(|active| active.alarm == alarm)
+        {
+            continue;
+        }
+        let request = AlarmRequest {
+            action: AlarmAction::Activate.into(),
+            member_id: context.node.member_id(),
+            alarm,
+        };
+        // Without a leader this fails, and the next check tries again.
+        if context
+            .node
+            .propose(Body::Alarm(request), context.deadline())
+            .await
+            .is_ok()
+        {
+            tracing::error!(reason, "raised the alarm NOSPACE");
+        }
+    }
+}

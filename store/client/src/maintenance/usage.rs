@@ -1,0 +1,247 @@
+//! Which prefixes fill a store, and which get its writes. Only Mainstay has this call.
+
+use std::fmt::{self, Write as _};
+use std::time::Duration;
+
+use bytes::Bytes;
+use mainstay_proto::admin::{self, UsageRequest, admin_client::AdminClient};
+use serde::Serialize;
+
+use super::Maintenance;
+use crate::calls::CallKind;
+use crate::error::Error;
+
+/// The width of a bar in characters.
+const BAR_WIDTH: usize = 12;
+
+/// What [`Maintenance::usage`] reports. Start with `UsageOptions::default()`.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct UsageOptions {
+    /// Only keys that begin with this count.
+    pub prefix: Bytes,
+    /// The byte that ends a level of a key.
+    pub separator: Bytes,
+    /// The number of levels below the prefix, at most 16.
+    pub depth: u32,
+    /// A prefix is listed if it has this share of the bytes or of the writes, from 0.1 to 100.
+    pub min_percent: f64,
+    /// The member counts writes for this time, at most a minute.
+    pub sample: Duration,
+}
+
+impl Default for UsageOptions {
+    fn default() -> UsageOptions {
+        UsageOptions {
+            prefix: Bytes::new(),
+            separator: Bytes::from_static(b"/"),
+            depth: 3,
+            min_percent: 1.0,
+            sample: Duration::from_secs(2),
+        }
+    }
+}
+
+/// The usage of one member's store. `Display` shows it as a table with bars.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct Usage {
+    pub revision: i64,
+    /// The bytes of the whole store that count for the quota.
+    pub store_bytes: u64,
+    pub quota_bytes: Option<u64>,
+    pub root: PrefixUsage,
+}
+
+/// All numbers include those of `children`, and of the prefixes that are too small to be listed.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct PrefixUsage {
+    /// A prefix or a whole key. Control characters and bytes that are not UTF-8 are escaped.
+    pub prefix: String,
+    pub keys: u64,
+    /// What the quota counts for the newest revisions of the keys.
+    pub bytes: u64,
+    /// Older revisions and deletions that are not compacted.
+    pub history_revisions: u64,
+    /// An estimate: each revision counts with the size of the key's last value.
+    pub history_bytes: u64,
+    pub writes_per_second: f64,
+    pub written_bytes_per_second: f64,
+    /// The largest first.
+    pub children: Vec<PrefixUsage>,
+}
+
+impl Maintenance {
+    /// The usage of one member's store. With authentication, it needs the role root. The time of the sample is
+    /// added to the deadline.
+    pub async fn usage(&self, options: &UsageOptions) -> Result<Usage, Error> {
+        let send = |channel| {
+            let request = UsageRequest {
+                prefix: options.prefix.clone(),
+                separator: options.separator.clone(),
+                depth: options.depth,
+                min_percent: options.min_percent,
+                sample_milliseconds: u32::try_from(options.sample.as_millis()).unwrap_or(u32::MAX),
+            };
+            async move { AdminClient::new(channel).usage(request).await }
+        };
+        let sample = options.sample.min(Duration::from_secs(3600));
+        let client = self
+            .client
+            .clone()
+            .with_deadline(self.client.deadline().saturating_add(sample));
+        let response = client.call("Usage", CallKind::Write, send).await?;
+        Ok(Usage {
+            revision: response.header.map_or(0, |header| header.revision),
+            store_bytes: u64::try_from(response.store_bytes).unwrap_or(0),
+            quota_bytes: u64::try_from(response.quota_bytes).ok(),
+            root: PrefixUsage::of(response.root.unwrap_or_default()),
+        })
+    }
+}
+
+impl PrefixUsage {
+    fn of(node: admin::PrefixUsage) -> PrefixUsage {
+        PrefixUsage {
+            prefix: escape(&node.prefix),
+            keys: node.keys,
+            bytes: node.bytes,
+            history_revisions: node.history_revisions,
+            history_bytes: node.history_bytes,
+            writes_per_second: node.writes_per_second,
+            written_bytes_per_second: node.written_bytes_per_second,
+            children: node.children.into_iter().map(PrefixUsage::of).collect(),
+        }
+    }
+
+    /// What the prefixes that are not listed have together.
+    fn others(&self) -> PrefixUsage {
+        let mut rest = PrefixUsage {
+            prefix: "(others)".to_owned(),
+            children: Vec::new(),
+            ..*self
+        };
+        for child in &self.children {
+            rest.keys = rest.keys.saturating_sub(child.keys);
+            rest.bytes = rest.bytes.saturating_sub(child.bytes);
+            rest.history_bytes = rest.history_bytes.saturating_sub(child.history_bytes);
+            rest.writes_per_second = (rest.writes_per_second - child.writes_per_second).max(0.0);
+        }
+        rest
+    }
+
+    fn write_rows(
+        &self,
+        f: &mut fmt::Formatter<'_>,
+        root: &PrefixUsage,
+        level: usize,
+    ) -> fmt::Result {
+        let total = root.bytes as f64 + root.history_bytes as f64;
+        let sizes = bar(&[
+            (self.bytes as f64 / total, '█'),
+            (self.history_bytes as f64 / total, '░'),
+        ]);
+        let writes = bar(&[(self.writes_per_second / root.writes_per_second, '█')]);
+        let name = if self.prefix.is_empty() {
+            "(all keys)"
+        } else {
+            &self.prefix
+        };
+        let (keys, bytes, history) = (self.keys, size(self.bytes), size(self.history_bytes));
+        let (rate, indent) = (self.writes_per_second, "  ".repeat(level));
+        writeln!(
+            f,
+            "{keys:>9} {bytes:>10} {history:>10} {sizes} {rate:>9.1} {writes} {indent}{name}"
+        )?;
+        let others = self.others();
+        let has_others =
+            !self.children.is_empty() && (others.bytes > 0 || others.history_bytes > 0);
+        let mut rows = self.children.iter().chain(has_others.then_some(&others));
+        rows.try_for_each(|row| row.write_rows(f, root, level + 1))
+    }
+}
+
+impl fmt::Display for Usage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "revision {}: {}", self.revision, size(self.store_bytes))?;
+        match self.quota_bytes {
+            Some(quota) => writeln!(f, " of a quota of {}", size(quota))?,
+            None => writeln!(f, ", no quota")?,
+        }
+        let (keys, bytes, history, rate, bar) = ("KEYS", "SIZE", "HISTORY", "WRITES/S", "");
+        writeln!(
+            f,
+            "{keys:>9} {bytes:>10} {history:>10} {bar:BAR_WIDTH$} {rate:>9} {bar:BAR_WIDTH$} PREFIX"
+        )?;
+        self.root.write_rows(f, &self.root, 0)
+    }
+}
+
+/// Each part has its share of the width, and its character.
+fn bar(parts: &[(f64, char)]) -> String {
+    let (mut cells, mut filled) = (Vec::new(), 0.0);
+    for (share, character) in parts {
+        filled += share;
+        cells.resize(
+            ((filled * BAR_WIDTH as f64).round() as usize).min(BAR_WIDTH),
+            *character,
+        );
+    }
+    cells.resize(BAR_WIDTH, ' ');
+    cells.into_iter().collect()
+}
+
+fn size(bytes: u64) -> String {
+    let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
+    match units.iter().find(|(bits, _)| bytes >> bits > 0) {
+        Some((bits, unit)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << bits) as f64),
+        None => format!("{bytes} B"),
+    }
+}
+
+/// Keys come from users, so they must not control the terminal.
+fn escape(key: &[u8]) -> String {
+    let mut text = String::new();
+    for chunk in key.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character {
+                '"' | '\'' => text.push(character),
+                _ => text.extend(character.escape_debug()),
+            }
+        }
+        let _ = write!(text, "{}", chunk.invalid().escape_ascii());
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_has_bars_and_shows_keys_as_text() {
+        let node = |prefix: &'static [u8], bytes, history_bytes, children| admin::PrefixUsage {
+            prefix: prefix.into(),
+            keys: bytes / 1024,
+            bytes,
+            history_bytes,
+            children,
+            ..admin::PrefixUsage::default()
+        };
+        let child = node(b"/\xc3\xa4\x1b[2J\n\xff/", 3072, 6144, Vec::new());
+        let usage = Usage {
+            revision: 7,
+            store_bytes: 12 << 10,
+            quota_bytes: Some(2 << 30),
+            root: PrefixUsage::of(node(b"", 6144, 6144, vec![child])),
+        };
+        let expected = r"revision 7: 12.0 KiB of a quota of 2.0 GiB
+     KEYS       SIZE    HISTORY               WRITES/S              PREFIX
+        6    6.0 KiB    6.0 KiB ██████░░░░░░       0.0              (all keys)
+        3    3.0 KiB    6.0 KiB ███░░░░░░          0.0                /ä\u{1b}[2J\n\xff/
+        3    3.0 KiB        0 B ███                0.0                (others)
+";
+        assert_eq!(usage.to_string(), expected);
+    }
+}

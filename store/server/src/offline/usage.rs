@@ -1,0 +1,62 @@
+//! `mainstay usage`: shows which prefixes fill the store of a running member, and which get its writes.
+
+use std::ffi::OsString;
+use std::io::{ErrorKind, Write};
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+use mainstay_client::maintenance::UsageOptions;
+
+use super::connect::Server;
+
+#[derive(Debug, Args)]
+pub struct Arguments {
+    /// Only keys that begin with this count.
+    prefix: Option<OsString>,
+    /// The number of levels below the prefix.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=16))]
+    depth: u32,
+    /// The character that ends a level of a key.
+    #[arg(long, default_value = "/")]
+    separator: String,
+    /// Lists a prefix if it has this share of the bytes or of the writes, from 0.1 to 100.
+    #[arg(long, default_value_t = 1.0)]
+    min_percent: f64,
+    /// Counts writes for this time. 0 counts none.
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(..=60))]
+    seconds: u64,
+    /// Prints JSON instead of a table.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    server: Server,
+}
+
+pub fn run(arguments: Arguments) -> Result<()> {
+    let mut options = UsageOptions::default();
+    options.prefix = arguments
+        .prefix
+        .unwrap_or_default()
+        .into_encoded_bytes()
+        .into();
+    options.separator = arguments.separator.into();
+    options.depth = arguments.depth;
+    options.min_percent = arguments.min_percent;
+    options.sample = Duration::from_secs(arguments.seconds);
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let usage = runtime.block_on(async {
+        let maintenance = arguments.server.client()?.maintenance();
+        anyhow::Ok(maintenance.usage(&options).await?)
+    })?;
+    let text = match arguments.json {
+        true => serde_json::to_string_pretty(&usage)? + "\n",
+        false => usage.to_string(),
+    };
+    match std::io::stdout().write_all(text.as_bytes()) {
+        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
+        _ => Ok(()),
+    }
+}
