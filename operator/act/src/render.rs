@@ -89,6 +89,11 @@ impl SecretNames {
     }
 }
 
+/// The DNS name of a member.
+pub fn member_host(cluster: &str, namespace: &str, ordinal: u32) -> String {
+    format!("{cluster}-{ordinal}.{cluster}-peer.{namespace}.svc")
+}
+
 impl ClusterInfo<'_> {
     pub fn secrets(&self) -> SecretNames {
         SecretNames::of(self.name)
@@ -96,8 +101,7 @@ impl ClusterInfo<'_> {
 
     /// The DNS name of a member.
     pub fn host(&self, ordinal: u32) -> String {
-        let (name, namespace) = (self.name, self.namespace);
-        format!("{name}-{ordinal}.{name}-peer.{namespace}.svc")
+        member_host(self.name, self.namespace, ordinal)
     }
 
     pub fn peer_url(&self, ordinal: u32) -> String {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mainstay_client::Client;
 use mainstay_client::access::Access;
 use mainstay_client::cluster::{Cluster, Member as MemberEntry, MemberList};
-use mainstay_client::maintenance::{Alarm, Snapshot, Status};
+use mainstay_client::maintenance::{Alarm, Snapshot, Status, Usage, UsageOptions};
 
 use crate::connect::{self, Address, Credentials};
 use crate::error::Error;
@@ -17,7 +17,7 @@ const LOCAL_TIMEOUT: Duration = Duration::from_secs(3);
 const RAFT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout of a compaction. The member responds only when it has removed the old revisions.
 const LONG_TIMEOUT: Duration = Duration::from_secs(120);
-/// Timeout of each piece of a snapshot. The member writes the whole file before it sends the first piece.
+/// Timeout of each piece of a snapshot. A member of the first releases writes the whole file before it sends the first piece.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 
 const ROOT: &str = "root";
@@ -128,6 +128,12 @@ impl Member {
                 .snapshot()
                 .await,
         )
+    }
+
+    /// Which prefixes fill the store, and which get its writes.
+    pub async fn usage(&self, options: &UsageOptions) -> Result<Usage, Error> {
+        let maintenance = self.client.maintenance().within(LONG_TIMEOUT);
+        self.with_host(maintenance.usage(options).await)
     }
 
     pub async fn auth_enabled(&self) -> Result<bool, Error> {

@@ -5,7 +5,6 @@
 
 mod advice;
 mod backups;
-mod forward;
 mod planner;
 mod resources;
 mod rights;

@@ -5,11 +5,13 @@ mod backup;
 mod certificate;
 mod doctor;
 mod events;
+mod forward;
 mod objects;
 mod recover;
 mod report;
 mod request;
 mod status;
+mod usage;
 
 use std::path::PathBuf;
 
@@ -45,6 +47,8 @@ enum Command {
     Status { cluster: String },
     /// Explains what is wrong with a cluster, what the operator does next, and what you can do.
     Doctor { cluster: String },
+    /// Shows which prefixes fill the store, and which get its writes.
+    Usage(usage::Usage),
     /// Moves the leadership to another member.
     MoveLeader {
         cluster: String,
@@ -113,6 +117,7 @@ async fn main() -> Result<()> {
     match &options.command {
         Command::Status { cluster } => status::run(&target, cluster).await,
         Command::Doctor { cluster } => doctor::run(&target, cluster).await,
+        Command::Usage(arguments) => usage::run(&target, arguments).await,
         Command::MoveLeader { cluster, member } => {
             request::move_leader(&target, cluster, member).await
         }

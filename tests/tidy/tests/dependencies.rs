@@ -50,7 +50,7 @@ const OPERATOR_CRATES: &[(&str, &str)] = &[
     ("agent", "operator-api operator-member"),
     (
         "plugin",
-        "operator-observe operator-act operator-plan operator-api",
+        "operator-observe operator-act operator-plan operator-api operator-member",
     ),
     (
         "controller",

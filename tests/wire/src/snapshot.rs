@@ -8,6 +8,7 @@ pub mod inspect;
 pub mod refusals;
 pub mod restore_intent;
 pub mod round_trip;
+pub mod size;
 pub mod stream;
 pub mod tools;
 
@@ -53,6 +54,8 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         with_tools("round-trip", async move |tools| {
             round_trip::run(tools, keys).await
         }),
+        with_tools("index-limit", size::index_limit),
+        with_tools("usage", size::usage),
         with_tools("refusals", refusals::run),
         with_tools("inspect", inspect::run),
         with_tools(

@@ -11,8 +11,8 @@ use mainstay_operator_observe::{Reader, Route, observe_cluster};
 use mainstay_operator_plan::observed::{MemberView, Observed, TlsView};
 use mainstay_operator_plan::step::Plan;
 
-use super::{forward, rights};
-use crate::{Target, condition};
+use super::rights;
+use crate::{Target, condition, forward};
 
 /// Returns an error if the planner cannot run on the user's machine.
 pub async fn run(target: &Target, cluster: &MainstayCluster) -> Result<(Observed, Plan)> {

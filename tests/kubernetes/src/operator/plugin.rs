@@ -13,8 +13,9 @@ use super::cluster::Cluster;
 /// also proves that the plugin has reached the members.
 const PLANNER_NOTE: &str = "This diagnosis comes from the planner of kubectl-mainstay";
 
-/// `doctor` finds nothing wrong with a healthy cluster.
+/// `doctor` finds nothing wrong with a healthy cluster, and `usage` reaches a member.
 pub fn check_healthy(cluster: &Cluster) -> Result<()> {
+    expect(cluster, "usage", &["of a quota of", "(all keys)"])?;
     expect(cluster, "doctor", &["Nothing is wrong.", PLANNER_NOTE])
 }
 

@@ -1,0 +1,87 @@
+//! `kubectl mainstay usage`: shows which prefixes fill the store, and which get its writes. It asks a member through a
+//! port-forward, with the operator's certificate.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow};
+use clap::Args;
+use k8s_openapi::api::core::v1::Secret;
+use mainstay_operator_act::render::member_host;
+use mainstay_operator_act::tls::leaf_secret;
+use mainstay_operator_member::maintenance::UsageOptions;
+use mainstay_operator_member::{Address, Credentials, Member};
+use mainstay_operator_plan::observed::Leaf;
+
+use super::{Target, forward};
+
+#[derive(Debug, Args)]
+pub struct Usage {
+    cluster: String,
+    /// Only keys that begin with this count.
+    prefix: Option<String>,
+    /// The number of levels below the prefix.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=16))]
+    depth: u32,
+    /// The character that ends a level of a key.
+    #[arg(long, default_value = "/")]
+    separator: String,
+    /// Lists a prefix if it has this share of the bytes or of the writes, from 0.1 to 100.
+    #[arg(long, default_value_t = 1.0)]
+    min_percent: f64,
+    /// Counts writes for this time. 0 counts none.
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(..=60))]
+    seconds: u64,
+    /// Prints JSON instead of a table.
+    #[arg(long)]
+    json: bool,
+}
+
+pub async fn run(target: &Target, arguments: &Usage) -> Result<()> {
+    let cluster = &arguments.cluster;
+    target.cluster(cluster).await?;
+    let credentials = credentials(target, cluster).await?;
+    let mut options = UsageOptions::default();
+    options.prefix = arguments.prefix.clone().unwrap_or_default().into();
+    options.separator = arguments.separator.clone().into();
+    options.depth = arguments.depth;
+    options.min_percent = arguments.min_percent;
+    options.sample = Duration::from_secs(arguments.seconds);
+    let forwards = forward::open(target, cluster).await?;
+    let mut last_error = anyhow!("the cluster {cluster} has no pod");
+    for (ordinal, ports) in &forwards.ports {
+        let address = Address {
+            socket: ports.client,
+            host: member_host(cluster, &target.namespace, *ordinal),
+        };
+        let ask = async {
+            Member::connect(&address, &credentials)
+                .await?
+                .usage(&options)
+                .await
+        };
+        match ask.await {
+            Ok(usage) if arguments.json => println!("{}", serde_json::to_string_pretty(&usage)?),
+            Ok(usage) => print!("{usage}"),
+            Err(error) => {
+                last_error = error.into();
+                continue;
+            }
+        }
+        return Ok(());
+    }
+    Err(last_error)
+}
+
+async fn credentials(target: &Target, cluster: &str) -> Result<Credentials> {
+    let name = leaf_secret(cluster, Leaf::Operator);
+    let data = target.get::<Secret>(&name).await?.data.unwrap_or_default();
+    let pem = |key: &str| {
+        data.get(key)
+            .with_context(|| format!("the Secret {name} lacks {key}"))
+    };
+    Ok(Credentials::from_pem(
+        &pem("ca.crt")?.0,
+        &pem("tls.crt")?.0,
+        &pem("tls.key")?.0,
+    )?)
+}
