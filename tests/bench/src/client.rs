@@ -96,12 +96,21 @@ impl Client {
 
 /// Runs the client of a load on this thread, to leave the other cores to the members.
 pub fn block_on<T>(load: impl Future<Output = Result<T>>) -> Result<T> {
+    block_on_within(LIMIT, load)
+}
+
+/// Like [`block_on`], for loads whose time grows with the store.
+pub fn block_on_without_limit<T>(load: impl Future<Output = Result<T>>) -> Result<T> {
+    block_on_within(Duration::from_secs(u32::MAX.into()), load)
+}
+
+fn block_on_within<T>(limit: Duration, load: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let is_interrupted = async || Ok(interrupt::requested());
     runtime.block_on(async {
         tokio::select! {
             result = load => result,
-            waited = process::wait_async("the load", LIMIT, sleep, is_interrupted) => {
+            waited = process::wait_async("the load", limit, sleep, is_interrupted) => {
                 waited.and(Err(anyhow!("interrupted")))
             }
         }

@@ -14,6 +14,7 @@ mod certificates;
 mod chart;
 mod client;
 mod goals;
+mod large;
 mod library;
 mod product;
 mod readings;
@@ -62,6 +63,8 @@ struct Options {
 enum Command {
     /// Measure the cost of continuous backup, and the time of a restore from it
     Archive,
+    /// Measure a store of gigabytes, with objects and requests like those of Kubernetes
+    Large(large::Options),
     /// Measure our client library instead of the server
     Client,
     /// Measure the CPU time that each server thread needs per request
@@ -88,7 +91,7 @@ fn main() -> ExitCode {
 
 fn run(options: Options) -> Result<()> {
     let mut workloads: Vec<&Workload> = match options.command {
-        Some(Command::Archive | Command::Client) => Vec::new(),
+        Some(Command::Archive | Command::Client | Command::Large(_)) => Vec::new(),
         Some(Command::Threads) => threads::LOADS.iter().collect(),
         Some(Command::Goals) => goals::workloads(),
         None => WORKLOADS.iter().collect(),
@@ -115,8 +118,9 @@ fn run(options: Options) -> Result<()> {
         scale: options.scale,
         reference: options.against.clone(),
     };
-    let report = match options.command {
+    let report = match &options.command {
         Some(Command::Archive) => return archive::run(options.rounds, options.scale),
+        Some(Command::Large(large)) => return large::run(large),
         Some(Command::Client) => return library::run(options.rounds),
         Some(Command::Threads) => threads::table(&plan.measure()?, plan.scale),
         Some(Command::Goals) => goals::run(&plan, options.is_selected(goals::heartbeats::ROW))?,

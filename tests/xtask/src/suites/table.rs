@@ -27,6 +27,10 @@ pub const SUITES: &[Suite] = &[
     local(PROGRAMS, 30, "cargo build --locked --workspace --bins && \
         cargo build --locked --workspace --examples --profile test"),
 
+    // Releases build each program alone. Its dependencies then lack the features that only other crates enable.
+    local("alone", 15, "cargo check --locked --package mainstay-server && \
+        cargo check --locked --package mainstay-operator && cargo check --locked --package kubectl-mainstay"),
+
     parallel("operator", 25, "cargo xtask kube test operator --core")
         .long("cargo xtask kube test operator --long")
         .on_node(),
@@ -98,6 +102,10 @@ pub const SUITES: &[Suite] = &[
     exclusive("unauthenticated", 6, "mainstay-chaos unauthenticated").tier(All),
     exclusive("abuse", 10, "mainstay-chaos abuse").tier(All),
     exclusive("snapshot", 8, "mainstay-chaos snapshot --megabytes 32").long("mainstay-chaos snapshot"),
+    // A store of 200 MB whose members need snapshots after 3,000 entries.
+    exclusive("large", 10, "mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
+        --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
+        --flag --memory-bytes=134217728 --flag --election-timeout=3000"),
     exclusive("node", 10, "cargo xtask kube test && cargo xtask kube test --datastore mainstay")
         .on_node()
         .tier(All),

@@ -1,0 +1,284 @@
+//! The requests of an API server, to one member.
+
+use std::cell::Cell;
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use bytes::Bytes;
+use futures::future::try_join_all;
+use mainstay_proto::etcdserverpb::{self as pb, compare, request_op, watch_request};
+use mainstay_proto::etcdserverpb::{
+    kv_client::KvClient, maintenance_client::MaintenanceClient, watch_client::WatchClient,
+};
+use tokio::time::{Instant, sleep, sleep_until};
+use tonic::transport::{Channel, Endpoint};
+
+use super::pods::{PREFIX, PREFIX_END, Pods, mix};
+
+const LOAD_CLIENTS: u64 = 8;
+const LOAD_BATCH: u64 = 100;
+const UPDATE_CLIENTS: u64 = 64;
+const PAGE_OBJECTS: i64 = 10_000;
+/// A list is measured over at most this many objects.
+const LIST_OBJECTS_MAX: usize = 500_000;
+const COMPACTION_INTERVAL: Duration = Duration::from_secs(10);
+const WINDOW_BYTES: u32 = 8 << 20;
+
+pub struct Traffic {
+    url: String,
+    pods: Pods,
+}
+
+impl Traffic {
+    pub fn new(url: String, pods: Pods) -> Traffic {
+        Traffic { url, pods }
+    }
+
+    async fn connect(&self) -> Result<Channel> {
+        let endpoint =
+            Endpoint::from_shared(self.url.clone())?.initial_stream_window_size(WINDOW_BYTES);
+        Ok(endpoint
+            .initial_connection_window_size(WINDOW_BYTES)
+            .connect()
+            .await?)
+    }
+
+    async fn kv(&self) -> Result<KvClient<Channel>> {
+        Ok(KvClient::new(self.connect().await?).max_decoding_message_size(usize::MAX))
+    }
+
+    fn put(&self, number: u64, version: u64) -> pb::RequestOp {
+        let put = pb::PutRequest {
+            key: self.pods.key(number),
+            value: self.pods.value(number, version),
+            ..Default::default()
+        };
+        pb::RequestOp {
+            request: Some(request_op::Request::RequestPut(put)),
+        }
+    }
+
+    pub async fn load(&self) -> Result<()> {
+        let client = async |client: u64| {
+            let mut kv = self.kv().await?;
+            let firsts = (client * LOAD_BATCH..self.pods.count)
+                .step_by((LOAD_CLIENTS * LOAD_BATCH) as usize);
+            for first in firsts {
+                let numbers = first..self.pods.count.min(first + LOAD_BATCH);
+                let success = numbers.map(|number| self.put(number, 0)).collect();
+                kv.txn(pb::TxnRequest {
+                    success,
+                    ..Default::default()
+                })
+                .await?;
+            }
+            anyhow::Ok(())
+        };
+        try_join_all((0..LOAD_CLIENTS).map(client)).await.map(drop)
+    }
+
+    /// Returns the objects per second.
+    pub async fn list_in_pages(&self) -> Result<f64> {
+        let (mut kv, began, mut objects) = (self.kv().await?, Instant::now(), 0);
+        let mut request = pb::RangeRequest {
+            limit: PAGE_OBJECTS,
+            ..all_pods()
+        };
+        while objects < LIST_OBJECTS_MAX {
+            let page = kv.range(request.clone()).await?.into_inner();
+            objects += page.kvs.len();
+            let Some(last) = page.kvs.last().filter(|_| page.more) else {
+                break;
+            };
+            request.key = [&last.key[..], &[0]].concat().into();
+            request.revision = page.header.context("no header")?.revision;
+        }
+        self.list_rate(objects, began)
+    }
+
+    /// Returns the objects per second.
+    pub async fn list_as_stream(&self) -> Result<f64> {
+        let (began, mut objects) = (Instant::now(), 0);
+        let request = pb::RangeRequest {
+            limit: LIST_OBJECTS_MAX as i64,
+            ..all_pods()
+        };
+        let mut chunks = self.kv().await?.range_stream(request).await?.into_inner();
+        while let Some(chunk) = chunks.message().await? {
+            objects += chunk
+                .range_response
+                .map_or(0, |response| response.kvs.len());
+        }
+        self.list_rate(objects, began)
+    }
+
+    fn list_rate(&self, objects: usize, began: Instant) -> Result<f64> {
+        let expected = LIST_OBJECTS_MAX.min(self.pods.count as usize);
+        ensure!(
+            objects == expected,
+            "the list has {objects} objects instead of {expected}"
+        );
+        Ok(objects as f64 / began.elapsed().as_secs_f64())
+    }
+
+    /// Updates as fast as possible, and returns the updates per second.
+    pub async fn update_for(&self, time: Duration) -> Result<f64> {
+        let began = Instant::now();
+        let updates = self
+            .update(Duration::ZERO, || began.elapsed() >= time)
+            .await?;
+        Ok(updates as f64 / began.elapsed().as_secs_f64())
+    }
+
+    /// Updates random objects, one in each `interval`, while a watcher gets the previous values and the history is
+    /// compacted. An update is a read and a compare-and-swap. Returns their number.
+    pub async fn update(&self, interval: Duration, is_done: impl Fn() -> bool) -> Result<u64> {
+        let (kv, began, started) = (self.kv().await?, Instant::now(), Cell::new(0_u32));
+        let seed = mix(revision(&mut kv.clone()).await?.unsigned_abs());
+        let client = async |_| {
+            let mut kv = kv.clone();
+            while !is_done() {
+                let turn = started.replace(started.get() + 1);
+                if !interval.is_zero() {
+                    sleep_until(began + interval * turn).await;
+                }
+                let version = seed.wrapping_add(turn.into());
+                self.swap(&mut kv, mix(version) % self.pods.count, version)
+                    .await?;
+            }
+            anyhow::Ok(())
+        };
+        tokio::select! {
+            updated = try_join_all((0..UPDATE_CLIENTS).map(client)) => drop(updated.context("an update")?),
+            failed = self.watch() => failed.context("the watch")?,
+            failed = compact_regularly(kv.clone()) => failed.context("a compaction")?,
+        }
+        Ok(started.get().into())
+    }
+
+    async fn swap(&self, kv: &mut KvClient<Channel>, number: u64, version: u64) -> Result<()> {
+        let key = self.pods.key(number);
+        let get = pb::RangeRequest {
+            key: key.clone(),
+            ..Default::default()
+        };
+        let found = kv.range(get).await?.into_inner();
+        let revision = found
+            .kvs
+            .first()
+            .context("an object is missing")?
+            .mod_revision;
+        let compare = pb::Compare {
+            key,
+            target: compare::CompareTarget::Mod.into(),
+            target_union: Some(compare::TargetUnion::ModRevision(revision)),
+            ..Default::default()
+        };
+        let (compare, success) = (vec![compare], vec![self.put(number, version)]);
+        kv.txn(pb::TxnRequest {
+            compare,
+            success,
+            failure: Vec::new(),
+        })
+        .await?;
+        Ok(())
+    }
+
+    /// Returns only with an error.
+    async fn watch(&self) -> Result<()> {
+        let create = pb::WatchCreateRequest {
+            key: PREFIX.into(),
+            range_end: PREFIX_END.into(),
+            prev_kv: true,
+            ..Default::default()
+        };
+        let request = pb::WatchRequest {
+            request_union: Some(watch_request::RequestUnion::CreateRequest(create)),
+        };
+        let requests =
+            futures::StreamExt::chain(futures::stream::iter([request]), futures::stream::pending());
+        let mut client =
+            WatchClient::new(self.connect().await?).max_decoding_message_size(usize::MAX);
+        let mut responses = client.watch(requests).await?.into_inner();
+        while responses
+            .message()
+            .await?
+            .is_some_and(|response| !response.canceled)
+        {}
+        bail!("it has ended")
+    }
+
+    /// Downloads a backup, into `file` if there is one. Returns the longest time without a message.
+    pub async fn back_up(&self, file: Option<&Path>) -> Result<Duration> {
+        let mut file = file.map(File::create).transpose()?;
+        let mut client = MaintenanceClient::new(self.connect().await?);
+        let (mut heard_at, mut gap) = (Instant::now(), Duration::ZERO);
+        let mut messages = client.snapshot(pb::SnapshotRequest {}).await?.into_inner();
+        while let Some(message) = messages.message().await? {
+            gap = gap.max(heard_at.elapsed());
+            file.as_mut()
+                .map(|file| file.write_all(&message.blob))
+                .transpose()?;
+            heard_at = Instant::now();
+        }
+        Ok(gap)
+    }
+
+    pub async fn delete_and_compact(&self) -> Result<()> {
+        let (mut kv, pb::RangeRequest { key, range_end, .. }) = (self.kv().await?, all_pods());
+        kv.delete_range(pb::DeleteRangeRequest {
+            key,
+            range_end,
+            prev_kv: false,
+        })
+        .await?;
+        let revision = revision(&mut kv).await?;
+        kv.compact(pb::CompactionRequest {
+            revision,
+            physical: true,
+        })
+        .await?;
+        Ok(())
+    }
+}
+
+fn all_pods() -> pb::RangeRequest {
+    pb::RangeRequest {
+        key: PREFIX.into(),
+        range_end: PREFIX_END.into(),
+        ..Default::default()
+    }
+}
+
+async fn revision(kv: &mut KvClient<Channel>) -> Result<i64> {
+    let get = pb::RangeRequest {
+        key: Bytes::from_static(b"missing"),
+        ..Default::default()
+    };
+    Ok(kv
+        .range(get)
+        .await?
+        .into_inner()
+        .header
+        .context("no header")?
+        .revision)
+}
+
+/// Like the API server, compacts to the revision of the previous round. Returns only with an error.
+async fn compact_regularly(mut kv: KvClient<Channel>) -> Result<()> {
+    let mut compacted = 0;
+    loop {
+        let revision = revision(&mut kv).await?;
+        sleep(COMPACTION_INTERVAL).await;
+        if revision > std::mem::replace(&mut compacted, revision) {
+            kv.compact(pb::CompactionRequest {
+                revision,
+                physical: false,
+            })
+            .await?;
+        }
+    }
+}
