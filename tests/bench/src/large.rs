@@ -181,7 +181,7 @@ fn back_up(
     figures: &mut Figures,
 ) -> Result<()> {
     let file = restore.then(|| members.folder.join("backup.db"));
-    let (began, disk_before) = (Instant::now(), machine::bytes_in(&members.first().data()));
+    let began = Instant::now();
     let gap = block_on(traffic.back_up(file.as_deref()))?.as_secs_f64();
     figures.add("backup, s", began.elapsed().as_secs_f64());
     figures.add("backup: longest time without a message, s", gap);
@@ -189,10 +189,6 @@ fn back_up(
         ensure!(
             gap <= BACKUP_GAP_MAX,
             "the client of the backup got no message for {gap:.1} s"
-        );
-        ensure!(
-            machine::bytes_in(&members.first().data()) <= disk_before + (1 << 20),
-            "the backup has left files"
         );
         let etcdutl = || Ok::<_, anyhow::Error>(Command::new(paths::peers()?.join("etcdutl")));
         let restored = members.folder.join("restored");

@@ -432,9 +432,15 @@ mod tests {
             "election-timeout",
             "max-concurrent-streams",
         ];
+        let not_in_etcd = [
+            "client-threads",
+            "memory-bytes",
+            "cache-bytes",
+            "write-buffer-bytes",
+        ];
         for flag in table::all() {
             let largest = match flag.kind {
-                _ if limited_in_etcd.contains(&flag.name) || flag.name == "client-threads" => {
+                _ if limited_in_etcd.contains(&flag.name) || not_in_etcd.contains(&flag.name) => {
                     continue;
                 }
                 Kind::Uint => u64::MAX.to_string(),
