@@ -2,6 +2,7 @@
 //! memory or its log. For the leader it is then a slow follower.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use mainstay_wal::Wal;
@@ -18,7 +19,8 @@ pub struct Admission {
     pub raft: Raft,
     pub wal: Wal,
     pub health: Arc<Health>,
-    pub log_bytes_max: u64,
+    /// The size above which `log_compaction` purges.
+    pub log_bytes_max: Arc<AtomicU64>,
 }
 
 impl Admission {
@@ -47,7 +49,8 @@ impl Admission {
     /// Entries that are not committed do not count: only further appends can commit or replace them.
     fn is_log_full(&self) -> bool {
         // A healthy member purges long before it has written another quarter.
-        let limit = self.log_bytes_max.saturating_add(self.log_bytes_max / 4);
+        let limit = self.log_bytes_max.load(Relaxed);
+        let limit = limit.saturating_add(limit / 4);
         let Some(must_purge_upto) = self.wal.purge_point_for_size(limit) else {
             return false;
         };

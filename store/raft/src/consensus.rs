@@ -63,6 +63,7 @@ pub(crate) struct Consensus {
     pub applied_state: AppliedState,
     apply_thread: Arc<ApplyThread>,
     pins: Arc<LogPins>,
+    log_bytes_max: Arc<AtomicU64>,
     leadership: Arc<Leadership>,
     health: Arc<Health>,
     read_index: Arc<ReadIndex>,
@@ -135,6 +136,7 @@ impl Consensus {
             pauses: Arc::default(),
             apply_thread,
             pins,
+            log_bytes_max: Arc::new(settings.log_compaction.log_bytes_max.into()),
             raft: shared.raft,
             peers: shared.peers,
             leadership: shared.leadership,
@@ -166,7 +168,7 @@ impl Consensus {
                 raft: self.raft.clone(),
                 wal: self.wal.clone(),
                 health: self.health.clone(),
-                log_bytes_max: settings.log_compaction.log_bytes_max,
+                log_bytes_max: self.log_bytes_max.clone(),
             },
             read_index: self.read_index.clone(),
             proposer: self.proposer.clone(),
@@ -192,6 +194,7 @@ impl Consensus {
             pins: self.pins.clone(),
             peers: self.peers.clone(),
             limits: settings.log_compaction,
+            log_bytes_max: self.log_bytes_max.clone(),
         };
         let monitor = Monitor {
             own_id: settings.identity.member,

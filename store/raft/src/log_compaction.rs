@@ -5,6 +5,7 @@
 mod limits;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
@@ -36,6 +37,8 @@ pub struct LogCompaction {
     pub pins: Arc<LogPins>,
     pub peers: Arc<Peers>,
     pub limits: Limits,
+    /// Tells `admission` the current limit of the log.
+    pub log_bytes_max: Arc<AtomicU64>,
 }
 
 /// Raft has stopped.
@@ -74,7 +77,9 @@ impl LogCompaction {
         };
         let measured = tokio::task::spawn_blocking(measure).await;
         let (store_bytes, disk) = measured.unwrap_or_default();
-        self.limits.log_size(store_bytes, disk)
+        let size = self.limits.log_size(store_bytes, disk);
+        self.log_bytes_max.store(size.bytes_max, Relaxed);
+        size
     }
 
     /// Entries up to this index must be removed, because the log is too large.
