@@ -178,6 +178,16 @@ impl Members {
     pub fn equal_hash(&self) -> Result<u32> {
         let hash = async |member: &Member| {
             let mut client = Client::connect([member.endpoint()], None).await?;
+            // A new member may not have applied its promotion yet, and a learner refuses reads.
+            let began = Instant::now();
+            while client.status().await?.is_learner() {
+                ensure!(
+                    began.elapsed() < CHANGE_LIMIT,
+                    "{} stays a learner",
+                    member.name
+                );
+                sleep(CHANGE_PAUSE).await;
+            }
             // A linearizable read waits until the member has applied everything.
             client.get("missing", None).await?;
             anyhow::Ok(client.hash_kv(0).await?.hash())
