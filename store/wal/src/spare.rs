@@ -3,6 +3,9 @@
 //! If the log only overwrites blocks that were written before, the file system needs no journal commit for the
 //! sync. In our measurements that saves a third of the time to sync a small batch. The log also works without
 //! spare files. Their content has no meaning until they get a header.
+//!
+//! A spare file is not in the page cache. Linux caches a large write as one large folio, and each later write or sync of
+//! one page would then walk through all blocks of that folio.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -110,6 +113,7 @@ impl Spares {
         }
         if keep {
             let file = Arc::clone(file);
+            file.drop_from_cache();
             self.pool.lock().ready.push(Spare {
                 path: spare_path,
                 file,
@@ -179,6 +183,7 @@ impl Spares {
             }
             offset += chunk.len() as u64;
         }
+        file.drop_from_cache();
         Ok(Some(file))
     }
 }

@@ -46,4 +46,6 @@ pub trait File: Send + Sync {
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;
     /// Makes data and length durable (fdatasync).
     fn sync(&self) -> io::Result<()>;
+    /// Advises the system to remove the synced parts of the file from the page cache.
+    fn drop_from_cache(&self) {}
 }
