@@ -416,30 +416,20 @@ fn compact(inner: &Inner, job: Job, hash_large: bool) -> Result<bool, Error> {
     remove(inner, job.revision)
 }
 
-/// Decides whether a rewrite is due, or does its next step.
+/// Does the next step of a running rewrite, or decides whether one is due.
 fn rewrite(inner: &Inner) -> Result<(), Error> {
+    let running_from = match &inner.compactor.work.lock().rewrite {
+        Rewrite::Running { from, .. } => Some(from.clone()),
+        _ => None,
+    };
+    let next = match running_from {
+        Some(from) => {
+            let end = record_key(Revision::last_of(inner.compact_revision().max(0)));
+            inner.db.rewrite(&from, &end)?
+        }
+        None => begin_rewrite_if_due(inner)?.then(Vec::new),
+    };
     let mut work = inner.compactor.work.lock();
-    let (removed, running) = (
-        work.removed,
-        matches!(work.rewrite, Rewrite::Running { .. }),
-    );
-    let from = match &work.rewrite {
-        Rewrite::Running { from, .. } => from.clone(),
-        _ => Vec::new(),
-    };
-    drop(work);
-    let next = if running {
-        let end = record_key(Revision::last_of(inner.compact_revision().max(0)));
-        inner.db.rewrite(&from, &end)?
-    } else {
-        let is_due = reclaim::is_due(removed, inner.db.row_counts()?, inner.logical_bytes());
-        is_due.then_some(from)
-    };
-    work = inner.compactor.work.lock();
-    if !running && next.is_some() {
-        work.removed.bytes -= removed.bytes;
-        work.removed.records -= removed.records;
-    }
     let again = matches!(work.rewrite, Rewrite::Running { again: true, .. });
     work.rewrite = match next {
         Some(from) => Rewrite::Running { from, again },
@@ -447,4 +437,16 @@ fn rewrite(inner: &Inner) -> Result<(), Error> {
         None => Rewrite::NotDue,
     };
     Ok(())
+}
+
+/// If a rewrite is due, what was removed so far no longer counts for the next one.
+fn begin_rewrite_if_due(inner: &Inner) -> Result<bool, Error> {
+    let removed = inner.compactor.work.lock().removed;
+    let is_due = reclaim::is_due(removed, inner.db.row_counts()?, inner.logical_bytes());
+    if is_due {
+        let mut work = inner.compactor.work.lock();
+        work.removed.bytes -= removed.bytes;
+        work.removed.records -= removed.records;
+    }
+    Ok(is_due)
 }

@@ -40,6 +40,7 @@ mod reader;
 mod reclaim;
 mod record;
 mod removal;
+mod replay;
 mod revision;
 mod schema;
 mod snapshot;

@@ -15,11 +15,12 @@ use crate::{
     db::Db,
     directory,
     index::{
-        Index, Latest,
+        Index,
         checkpoint::{self, Checkpoint},
     },
     long_delete,
     removal::{self, Progress},
+    replay,
     revision::{EMPTY_STORE, Revision},
     schema,
     state::State,
@@ -52,7 +53,8 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
         remove_checkpoint(&database)?;
     }
     let checkpoint_keys = checkpoint.as_ref().map_or(0, |it| it.index.tree.len());
-    let (index, record_count, record_bytes) = replay(&db, &state, checkpoint)?;
+    let (index, record_count, record_bytes) =
+        build_index(&db, &state, checkpoint, options.background_threads)?;
     let shared = Shared {
         index,
         revision: state.revision,
@@ -150,23 +152,23 @@ fn remove_checkpoint(database: &Path) -> Result<(), Error> {
 
 /// Builds the index from the checkpoint and the records after it, or from all records. Also returns
 /// the number of records that it has read, and their bytes.
-fn replay(
+fn build_index(
     db: &Db,
     state: &State,
     checkpoint: Option<Checkpoint>,
+    threads: usize,
 ) -> Result<(Index, u64, u64), Error> {
     let (mut index, from) = match checkpoint {
         Some(checkpoint) => (checkpoint.index, checkpoint.from),
         None => (Index::default(), EMPTY_STORE - 1),
     };
     let (mut last, mut record_count, mut record_bytes) = (from.max(EMPTY_STORE), 0, 0);
-    for record in db.records_uncached(Revision::new(from + 1, 0), Revision::last_of(i64::MAX)) {
-        let record = record?;
-        last = record.revision.main;
+    replay::for_each(db, from + 1, threads, |record| {
+        last = record.latest.revision().main;
         record_count += 1;
-        record_bytes += (record.key.len() + record.value.len()) as u64;
-        index.add(&record.key, Latest::of(&record));
-    }
+        record_bytes += (record.key.len() + record.value_bytes) as u64;
+        index.add(&record.key, record.latest);
+    })?;
     // In a restored etcd backup, compaction may have removed the last record.
     let compacted_away = last < state.revision && state.revision == state.compact;
     if last != state.revision && !compacted_away {

@@ -5,6 +5,8 @@
 //! revision has passed every revision that needs it. Each read ends with
 //! [`Reader::ensure_not_compacted`], which detects a compaction that passed the revision during the read.
 
+mod fetch;
+
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -13,19 +15,15 @@ use mainstay_proto::mvccpb::KeyValue;
 use crate::{
     Error,
     index::{Latest, versions::ReadStart},
-    parallel::PART_ITEMS,
     pending::{Pending, PendingWrite},
     range::Bounds,
     record::Record,
     revision::Revision,
-    schema::record_key,
     store::Inner,
 };
 
 /// Maximum number of keys that are read each time the index lock is taken.
 const CHUNK_KEYS: usize = 1024;
-/// A long list checks this many of its records to guess whether all are in the cache.
-const CACHE_SAMPLES: usize = 4;
 
 /// Reads the committed state. For reads through a batch, it also sees the batch's uncommitted writes.
 pub(crate) struct Reader<'a> {
@@ -335,46 +333,6 @@ impl Reader<'_> {
             None if self.inner.compact_revision() > main => Err(Error::Compacted),
             None => Err(Error::corrupt(format!("record {revision:?} is missing"))),
         }
-    }
-
-    /// Reads the missing values of the hits.
-    pub fn fetch(
-        &self,
-        mut hits: Vec<Hit>,
-        read_revision: &ReadRevision,
-    ) -> Result<Vec<KeyValue>, Error> {
-        let mut unread: Vec<_> = hits.iter_mut().filter(|hit| hit.value.is_none()).collect();
-        // Records are stored by revision. Reading them in this order is much cheaper.
-        unread.sort_unstable_by_key(|hit| hit.latest.revision());
-        let (committed, db) = (
-            Reader {
-                inner: self.inner,
-                batch: None,
-            },
-            &self.inner.db,
-        );
-        let read = |hits: &mut [&mut Hit]| {
-            let mut records = db.record_reader();
-            for hit in hits {
-                let revision = hit.latest.revision();
-                let found = records.read(revision)?;
-                let record = committed.must_exist(found, &hit.key, revision, read_revision.main)?;
-                hit.value = Some(record.value);
-            }
-            Ok(())
-        };
-        let is_cached = |hit: &&mut Hit| db.is_cached(&record_key(hit.latest.revision()));
-        if unread.len() < 2 * PART_ITEMS
-            || unread
-                .iter()
-                .step_by(unread.len() / CACHE_SAMPLES)
-                .all(is_cached)
-        {
-            read(&mut unread)?;
-        } else {
-            self.inner.helpers.share(&mut unread, read)?;
-        }
-        Ok(hits.into_iter().map(Hit::into_kv).collect())
     }
 
     /// Number of existing keys in the bounds.

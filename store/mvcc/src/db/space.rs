@@ -3,7 +3,7 @@
 use mainstay_rocksdb::{BottommostLevelCompaction, CompactOptions, properties};
 
 use super::Db;
-use crate::Error;
+use crate::{Error, schema::record_revision};
 
 /// One call of [`Db::rewrite`] covers about this many table files.
 const TABLES_PER_REWRITE: usize = 8;
@@ -51,6 +51,16 @@ impl Db {
             counts.stored += file.num_entries.saturating_sub(file.num_deletions);
         }
         Ok(counts)
+    }
+
+    /// The main revisions with which table files begin, sorted and without duplicates.
+    pub fn first_revisions_of_files(&self) -> Result<Vec<i64>, Error> {
+        let files = self.rocks.live_files()?.into_iter();
+        let first = files.filter_map(|file| record_revision(&file.start_key?).ok());
+        let mut revisions: Vec<i64> = first.map(|revision| revision.main).collect();
+        revisions.sort_unstable();
+        revisions.dedup();
+        Ok(revisions)
     }
 
     /// Rewrites the files of some rows, beginning at the key `from`, without the removed rows. Returns the
