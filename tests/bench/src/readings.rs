@@ -80,6 +80,7 @@ const PUT_ONE: &str = "put, 1 client";
 const RANGE: &str = "range one key, linearizable, 100/1000";
 const LIST: &str = "list 10,000 keys by pages of 500";
 const COUNT: &str = "count-only of 1 million keys";
+const IDLE: &str = "no keys, no clients";
 const MILLION: &str = "1 million keys of 256 B";
 const MANY_PUTS: &str = "300,000 puts";
 const WATCH: &str = "watch, 100 streams x 100 watchers on one key";
@@ -96,6 +97,7 @@ pub const QUANTITIES: &[Quantity] = &[
     quantity("put-tls.p50", PUT_TLS, "median latency", 1, "ms", Lower),
     quantity("put-tls.p99", PUT_TLS, "p99 latency", 1, "ms", Lower),
     quantity("put-one.p50", PUT_ONE, "median latency", 2, "ms", Lower),
+    quantity("put-one.p99", PUT_ONE, "p99 latency", 2, "ms", Lower).goal(0.7),
     quantity("put-one.rate", PUT_ONE, "throughput", 0, "/s", Higher),
     quantity("range.rate", RANGE, "throughput", 0, "/s", Higher).goal(2.0),
     quantity("range.cpu", RANGE, "server CPU per range", 0, "us", Lower),
@@ -103,6 +105,15 @@ pub const QUANTITIES: &[Quantity] = &[
     quantity("list.cpu", LIST, "server CPU per list", 1, "ms", Lower),
     quantity("count.rate", COUNT, "throughput", 0, "/s", Higher).goal(100.0),
     quantity("count.cpu", COUNT, "server CPU per count", 3, "ms", Lower),
+    quantity(
+        "idle.rss",
+        IDLE,
+        "resident memory per member",
+        0,
+        "MiB",
+        Lower,
+    )
+    .goal(1.0),
     quantity(
         "memory.rss",
         MILLION,

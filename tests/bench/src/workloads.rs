@@ -63,6 +63,7 @@ use ClusterSetup::{Empty, MillionKeys, Tls, Unshared};
 /// All workloads, in the order in which they run. `restart` is the last one of its setup, because it
 /// restarts the cluster.
 pub const WORKLOADS: &[Workload] = &[
+    workload("idle", "RSS without keys", Empty, idle),
     workload("put", "put, 100/1000, 1M random keys", Empty, put),
     workload("put-one", "put, one client", Empty, put_one),
     workload("range", "range of one key, 100/1000", Empty, range),
@@ -110,6 +111,9 @@ fn put_one(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> 
     let load = random_puts(cluster.scaled(3_000.0));
     let (summary, _) = cluster.run_benchmark(1, 1, &load)?;
     readings.set("put-one.p50", summary.p50 * 1e3);
+    if let Some(p99) = summary.p99 {
+        readings.set("put-one.p99", p99 * 1e3);
+    }
     readings.set("put-one.rate", summary.per_second);
     Ok(())
 }
@@ -166,13 +170,21 @@ pub fn fill(cluster: &mut RunningCluster) -> Result<()> {
     Ok(())
 }
 
-/// Records the mean resident memory of the members.
+fn idle(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
+    readings.set("idle.rss", mean_resident_mib(cluster)?);
+    Ok(())
+}
+
 fn memory(cluster: &mut RunningCluster, readings: &mut Readings) -> Result<()> {
+    readings.set("memory.rss", mean_resident_mib(cluster)?);
+    Ok(())
+}
+
+fn mean_resident_mib(cluster: &RunningCluster) -> Result<f64> {
     let resident = cluster.resident_memory()?;
     ensure!(!resident.is_empty(), "no member is running");
     let mean = resident.iter().sum::<u64>() as f64 / resident.len() as f64;
-    readings.set("memory.rss", mean / f64::from(1 << 20));
-    Ok(())
+    Ok(mean / f64::from(1 << 20))
 }
 
 /// Measures count-only ranges. CPU time has a resolution of 10 ms. If the first run is too short for this
