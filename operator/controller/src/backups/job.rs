@@ -20,8 +20,10 @@ use super::pod::{AgentPod, amounts, mount};
 const PRODUCT: &str = "mainstay-backup";
 /// An annotation with a hash of the job as the operator has rendered it.
 pub const HASH: &str = "mainstay.dev/job-hash";
-/// The time limit of jobs that restore a snapshot. A job that takes longer fails.
-const RESTORE_SECONDS: i64 = 6 * 3600;
+/// The shortest time limit of jobs that restore a snapshot. A job that exceeds its limit fails.
+const RESTORE_SECONDS_MIN: i64 = 6 * 3600;
+/// The limit is long enough for a job that handles only this many bytes of the snapshot in a second.
+const SLOWEST_BYTES_PER_SECOND: u64 = 1_000_000;
 /// The time limit of jobs that only check or delete a file.
 const SHORT_SECONDS: i64 = 600;
 /// The operator deletes a job when it has read the result. If the operator is down for this time, Kubernetes deletes a job
@@ -57,6 +59,15 @@ pub struct Source<'a> {
 pub struct Verifier {
     pub server_image: String,
     pub scratch: Volume,
+    /// The size of the snapshot, or the quota of the cluster if the size is unknown.
+    pub bytes: u64,
+}
+
+/// What a job runs, and for how long.
+struct Work {
+    /// The containers and their own volumes.
+    spec: PodSpec,
+    seconds_max: i64,
 }
 
 pub fn selector() -> String {
@@ -76,8 +87,8 @@ pub fn take(
         format!("--host={}", from.host),
     ];
     args.extend(file::may_exist(backup).then(|| "--reuse".to_owned()));
-    let spec = restore_pod(pod.agent("backup", args)?, verifier);
-    job(backup, TAKE, pod, Some(from.credentials), spec)
+    let work = restore_pod(pod.agent("backup", args)?, verifier);
+    job(backup, TAKE, pod, Some(from.credentials), work)
 }
 
 /// The job that looks for the file of an earlier backup with this name, and verifies it. It needs no cluster.
@@ -121,7 +132,8 @@ pub fn on_file(pod: &AgentPod<'_>, backup: &MainstayBackup, task: &str) -> Rende
         containers: vec![agent],
         ..PodSpec::default()
     };
-    job(backup, task, pod, None, spec)
+    let seconds_max = SHORT_SECONDS;
+    job(backup, task, pod, None, Work { spec, seconds_max })
 }
 
 pub fn name(owner: &impl ResourceExt, task: &str) -> String {
@@ -142,7 +154,7 @@ pub fn short_name(owner: &impl ResourceExt) -> String {
 }
 
 /// A pod in which the agent writes a snapshot into the scratch directory, and then the server restores it there.
-fn restore_pod(mut agent: Container, verifier: Verifier) -> PodSpec {
+fn restore_pod(mut agent: Container, verifier: Verifier) -> Work {
     let scratch = mount("scratch", "/scratch", false);
     agent
         .args
@@ -165,21 +177,28 @@ fn restore_pod(mut agent: Container, verifier: Verifier) -> PodSpec {
         volume_mounts: Some(vec![scratch]),
         ..Container::default()
     };
-    PodSpec {
+    let seconds = i64::try_from(verifier.bytes / SLOWEST_BYTES_PER_SECOND).unwrap_or(i64::MAX);
+    let spec = PodSpec {
         init_containers: Some(vec![agent]),
         containers: vec![verify],
         volumes: Some(vec![verifier.scratch]),
         ..PodSpec::default()
+    };
+    Work {
+        spec,
+        seconds_max: seconds.max(RESTORE_SECONDS_MIN),
     }
 }
 
-/// Renders a job. `spec` contains its containers and their own volumes.
 fn job<K>(
     owner: &K,
     task: &str,
     pod: &AgentPod<'_>,
     client_secret: Option<&str>,
-    mut spec: PodSpec,
+    Work {
+        mut spec,
+        seconds_max,
+    }: Work,
 ) -> Rendered
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
@@ -195,10 +214,7 @@ where
     let spec = JobSpec {
         // A search that finds nothing fails. The operator itself repeats a search that has failed for another reason.
         backoff_limit: Some(if matches!(task, FIND | CHECK) { 0 } else { 2 }),
-        active_deadline_seconds: Some(match task {
-            CHECK | ERASE => SHORT_SECONDS,
-            _ => RESTORE_SECONDS,
-        }),
+        active_deadline_seconds: Some(seconds_max),
         // Kubernetes deletes a temporary volume with its pod, and the pod with its job.
         ttl_seconds_after_finished: has_temporary_volume.then_some(KEEP_SECONDS),
         template: pod.template(labels.clone(), client_secret, spec),

@@ -46,6 +46,7 @@ pub async fn choose(
     Verifier {
         server_image: leader_image.unwrap_or_else(|| info.image()),
         scratch: scratch::volume(&context.client, &namespace, name, &spec, bytes).await,
+        bytes,
     }
 }
 

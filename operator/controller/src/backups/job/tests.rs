@@ -36,6 +36,7 @@ fn verifier(scratch: Volume) -> Verifier {
     Verifier {
         server_image: "server:1".to_owned(),
         scratch,
+        bytes: 2 << 30,
     }
 }
 
@@ -306,4 +307,19 @@ fn a_drill_belongs_to_its_schedule_and_reads_the_file_of_the_backup() {
     let pod = job.spec.unwrap().template.spec.unwrap();
     let arguments = pod.init_containers.unwrap()[0].args.clone().unwrap();
     assert!(arguments.contains(&"--name=nightly-1-0a1b2c3d.db".to_owned()));
+}
+
+#[test]
+fn the_time_limit_grows_with_a_large_snapshot() {
+    let backup = backup("first", json!({"volume": {"claimName": "c"}}));
+    let settings = Settings::default();
+    let pod = agent_pod(&backup, None, &settings);
+    for (gigabytes, seconds) in [(2, 6 * 3600), (100, 100_000)] {
+        let verifier = Verifier {
+            bytes: gigabytes * 1_000_000_000,
+            ..verifier(scratch_on_node())
+        };
+        let spec = find(&pod, &backup, verifier).unwrap().spec.unwrap();
+        assert_eq!(spec.active_deadline_seconds, Some(seconds));
+    }
 }
