@@ -43,7 +43,7 @@ pub(crate) fn all(
     let activity = decision.and_then(|decision| decision.activity.as_ref());
     let available = available(view, activity, quorum);
     let reconciling = reconciling(view, decision);
-    let stalled = stalled(activity);
+    let stalled = stalled(activity, findings);
     let degraded = degraded(view, activity, findings, quorum);
     let tls = tls(view);
     let quorum_lost = quorum_lost(quorum);
@@ -195,9 +195,14 @@ fn is_requested_pause(activity: &Activity) -> bool {
     matches!(activity.phase, Phase::Hibernated | Phase::Paused)
 }
 
-fn stalled(activity: Option<&Activity>) -> ConditionState {
+fn stalled(activity: Option<&Activity>, findings: &[Finding]) -> ConditionState {
     match activity.filter(|activity| activity.stalled) {
         Some(activity) => state("True", activity.reason, activity.message.as_str()),
+        None if !findings.is_empty() => state(
+            "False",
+            Reason::Reconciled,
+            "the operator continues, but the condition Degraded reports a problem",
+        ),
         None => state(
             "False",
             Reason::Reconciled,

@@ -36,15 +36,9 @@ fn finding(reason: Reason, message: impl Into<String>) -> Finding {
 /// All findings, the most serious first.
 pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
+    findings.extend(refused_deletion(view));
     let problems = view.observed.problems.iter();
     findings.extend(problems.map(|problem| finding(problem.reason, problem.message.as_str())));
-    findings.extend(deletion::is_refused(view).then(|| {
-        finding(
-            Reason::DeletionRefused,
-            "somebody has deleted this cluster, but spec.deletionProtection keeps it running. The deletion cannot be \
-             cancelled: take a backup, restore it into a new cluster, and then set deletionProtection to false",
-        )
-    }));
     findings.extend(restore_request::refusal(view).map(|(reason, why)| finding(reason, why)));
     findings.extend(damaged_snapshot(view));
     findings.extend(small_volume_for_restore(view));
@@ -77,6 +71,19 @@ pub(crate) fn all(view: &ClusterView<'_>) -> Vec<Finding> {
     findings.extend(crashing_pods(view, &failed_members));
     findings.extend(unavailable(view, &failed_members));
     findings
+}
+
+/// Claims are deleted too if somebody has deleted the namespace. Then only the protection keeps their data.
+fn refused_deletion(view: &ClusterView<'_>) -> Option<Finding> {
+    let message = if view.observed.volumes.values().any(|volume| volume.deleting) {
+        "somebody has deleted this cluster and its claims, or their namespace. Kubernetes deletes the data as soon as \
+         deletionProtection is false, so first set persistentVolumeReclaimPolicy of each PersistentVolume to Retain. In a \
+         namespace that is being deleted, no pod starts and no backup is possible. See docs/kubernetes/deletion-protection.md"
+    } else {
+        "somebody has deleted this cluster, but spec.deletionProtection keeps it running. The deletion cannot be \
+         cancelled: take a backup, restore it into a new cluster, and then set deletionProtection to false"
+    };
+    deletion::is_refused(view).then(|| finding(Reason::DeletionRefused, message))
 }
 
 fn incarnation(view: &ClusterView<'_>, ordinal: u32) -> u64 {

@@ -63,11 +63,17 @@ const ADVICE: &[(Reason, &[Row])] = &[
         Reason::DeletionRefused,
         &[
             (
-                "back up the data of the cluster",
+                "keep the volumes of all claims that are being deleted; without this, the last command deletes their data",
+                "for volume in $(kubectl -n NAMESPACE get pvc \
+                 -o jsonpath='{.items[?(@.metadata.deletionTimestamp)].spec.volumeName}'); do \
+                 kubectl patch pv $volume -p '{\"spec\":{\"persistentVolumeReclaimPolicy\":\"Retain\"}}'; done",
+            ),
+            (
+                "back up the data, unless the namespace is being deleted",
                 "kubectl mainstay -n NAMESPACE backup CLUSTER --claim CLAIM --wait",
             ),
             (
-                "then allow the deletion of the cluster",
+                "only when the data is safe, allow the deletion of the cluster",
                 "kubectl -n NAMESPACE patch mainstaycluster CLUSTER --type=merge \
                  -p '{\"spec\":{\"deletionProtection\":false}}'",
             ),
@@ -225,6 +231,10 @@ const ADVICE: &[(Reason, &[Row])] = &[
                 "kubectl -n NAMESPACE logs CLUSTER-0 -c restore",
             ),
             BACKUPS,
+            (
+                "if this restore replaces data that still exists, cancel it and start the old members",
+                "kubectl -n NAMESPACE annotate msc CLUSTER mainstay.dev/replace-data-",
+            ),
         ],
     ),
     (

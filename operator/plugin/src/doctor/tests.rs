@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use mainstay_operator_api::MainstayClusterSpec;
-use mainstay_operator_plan::observed::{AuthView, Cluster, MemberView, Pod, RestoreView, TlsView};
+use mainstay_operator_plan::observed::{
+    AuthView, Cluster, MemberView, Pod, RestoreView, TlsView, Volume,
+};
 use mainstay_operator_plan::plan;
 use serde_json::{Value, json};
 
@@ -147,4 +149,26 @@ fn a_spec_that_the_operator_has_not_processed_is_reported() {
         text.contains("the operator has not processed the newest spec yet"),
         "{text}"
     );
+}
+
+#[test]
+fn the_volumes_of_deleted_claims_are_kept_before_the_protection_ends() {
+    let mut observed = new_cluster();
+    observed.spec.deletion_protection = true;
+    (observed.cluster.deleting, observed.cluster.finalizer) = (true, true);
+    for deleting in [false, true] {
+        let volume = Volume {
+            deleting,
+            ..Volume::default()
+        };
+        observed.volumes.insert(0, volume);
+        let diagnosis = diagnose_from_plan(&observed, &plan(&observed));
+        let (reason, message) = &diagnosis.problems[0];
+        assert_eq!(reason, "DeletionRefused");
+        assert_eq!(message.contains("Retain"), deleting, "{message}");
+        assert_eq!(message.contains("keeps it running"), !deleting, "{message}");
+        let text = text(&cluster(json!(null)), &diagnosis);
+        let position = |command| text.find(command).expect(&text);
+        assert!(position("kubectl patch pv") < position(r#""deletionProtection":false"#));
+    }
 }

@@ -4,12 +4,13 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
+use super::manual::run_commands;
 use crate::kubectl::{Kubectl, wait_output};
 use crate::objects;
 use crate::operator::backups::{CLAIM, back_up, on_volume};
 use crate::operator::cluster::Cluster;
 use crate::operator::etcdctl::Etcdctl;
-use crate::operator::s3;
+use crate::operator::{plugin, s3};
 use crate::tally::expect_error;
 
 const NAMESPACE: &str = "protected";
@@ -92,6 +93,17 @@ fn without_policies(kubectl: &Kubectl, action: impl FnOnce() -> Result<()>) -> R
     result
 }
 
+/// Runs the commands with `patch` that `doctor` recommends, in its order. They end the protection.
+fn follow_doctor(cluster: &Cluster) -> Result<()> {
+    let is_refused = |reasons: &str| reasons.contains("DeletionRefused");
+    let diagnose = || plugin::run(cluster, "doctor", &[]);
+    let limit = cluster.kubectl.limit;
+    let diagnosis = wait_output("doctor sees the deletion", limit, diagnose, is_refused)?;
+    let is_patch = |line: &&str| line.contains(" patch ") && line.contains(r#"-p '{"spec""#);
+    let commands: Vec<&str> = diagnosis.lines().filter(is_patch).collect();
+    run_commands(cluster, &std::env::temp_dir(), &commands.join("\n")).map(drop)
+}
+
 /// Lets the deletion finish without the volumes, and binds them to new claims.
 fn move_to_new_namespace(cluster: &Cluster, volumes: &[String]) -> Result<()> {
     let kubectl = &cluster.kubectl;
@@ -100,9 +112,8 @@ fn move_to_new_namespace(cluster: &Cluster, volumes: &[String]) -> Result<()> {
     for volume in volumes {
         let phase = kubectl.field(&format!("pv {volume}"), "{.status.phase}")?;
         ensure!(phase == "Bound", "the volume {volume} is {phase}");
-        change(volume, json!({"persistentVolumeReclaimPolicy": "Retain"}))?;
     }
-    cluster.patch(&json!({"deletionProtection": false}))?;
+    follow_doctor(cluster)?;
     kubectl.wait_deleted(&format!("namespace {NAMESPACE}"))?;
     kubectl.apply(&[objects::restricted_namespace(NAMESPACE)])?;
     for (name, volume) in CLAIMS.into_iter().zip(volumes) {
