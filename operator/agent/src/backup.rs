@@ -219,4 +219,21 @@ mod tests {
         std::fs::write(&path, "short").unwrap();
         assert!(verify_snapshot(&path).await.is_err());
     }
+
+    #[tokio::test]
+    async fn no_snapshot_is_taken_if_an_earlier_backup_has_left_a_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let (location, earlier) = SnapshotLocation::with_earlier_file(dir.path());
+        let arguments = Arguments {
+            location,
+            reuse: true,
+            host: String::new(),
+            port: 0,
+            // Without certificates, the agent cannot connect to a member.
+            tls: dir.path().join("none"),
+            file: dir.path().join("read.db"),
+            outcome: dir.path().join("outcome"),
+        };
+        assert_eq!(back_up(&arguments).await.unwrap().path, Some(earlier));
+    }
 }

@@ -102,6 +102,20 @@ impl SnapshotLocation {
             credentials: path.join("none"),
         }
     }
+
+    /// A location in a volume that has the file of an earlier backup with the same name. Also returns the name of that file.
+    fn with_earlier_file(path: &Path) -> (SnapshotLocation, String) {
+        use sha2::{Digest, Sha256};
+
+        let name = |uid| FileName::new("n", "db", "first", uid).to_string();
+        let snapshot = [&b"content"[..], &Sha256::digest(b"content")].concat();
+        std::fs::write(path.join(name("11111111")), snapshot).unwrap();
+        let location = SnapshotLocation {
+            name: name("00000000"),
+            ..SnapshotLocation::in_volume(path)
+        };
+        (location, name("11111111"))
+    }
 }
 
 pub async fn run(task: Task) -> Result<()> {

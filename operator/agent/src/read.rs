@@ -79,4 +79,17 @@ mod tests {
         let reason = std::fs::read_to_string(path("outcome")).unwrap();
         assert!(reason.contains("a.db is not a valid snapshot"), "{reason}");
     }
+
+    #[tokio::test]
+    async fn the_file_of_an_earlier_backup_is_read_on_request() {
+        let dir = tempfile::tempdir().unwrap();
+        let (location, earlier) = SnapshotLocation::with_earlier_file(dir.path());
+        let arguments = Arguments {
+            location,
+            reuse: true,
+            file: dir.path().join("read.db"),
+            outcome: dir.path().join("outcome"),
+        };
+        assert_eq!(read(&arguments).await.unwrap().path, Some(earlier));
+    }
 }

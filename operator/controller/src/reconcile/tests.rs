@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use http::{Method, Uri};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use mainstay_operator_act::applied_objects::AppliedObjects;
-use mainstay_operator_act::render::Settings;
+use mainstay_operator_act::render::{Settings, budget};
 use mainstay_operator_api::FINALIZER;
 use mainstay_operator_plan::observed::{Pod, StoredRecord};
 use mainstay_operator_plan::plan;
@@ -259,4 +259,51 @@ async fn a_missing_quorum_is_not_reported_if_none_is_needed() {
         ..formed_record()
     };
     assert_eq!(metrics(hibernated, |_| {}).await, (0, true));
+}
+
+#[tokio::test]
+async fn the_budget_allows_evictions_if_all_pods_crash() {
+    let (cluster, settings) = (cluster(json!({})), Settings::default());
+    let mut observed = observed(&cluster).await;
+    observed.record = Some(StoredRecord {
+        record: formed_record(),
+        version: "1".to_owned(),
+        orphaned: false,
+    });
+    for (has_failed, policy) in [(false, "IfHealthyBudget"), (true, "AlwaysAllow")] {
+        let pod = Pod {
+            has_failed,
+            ..Pod::default()
+        };
+        observed.pods = (0..3).map(|ordinal| (ordinal, pod.clone())).collect();
+        let budget = budget::desired(&info(&cluster, &settings), &observed);
+        assert_eq!(json!(budget)["spec"]["unhealthyPodEvictionPolicy"], policy);
+    }
+}
+
+#[tokio::test]
+async fn the_rendered_quota_fits_into_a_volume_that_has_not_grown() {
+    let (client, _) = fake_api::client(|method, uri| {
+        if uri.path().ends_with("/configmaps/db-members") {
+            let data = json!({"record.json": json!(formed_record()).to_string()});
+            (200, json!({"metadata": {}, "data": data}))
+        } else if uri.path().ends_with("/persistentvolumeclaims") {
+            fake_api::list(vec![json!({
+                "metadata": {"name": "data-db-0"},
+                "status": {"phase": "Bound", "capacity": {"storage": "2Gi"}},
+            })])
+        } else {
+            respond(method, uri)
+        }
+    });
+    let reader = Reader {
+        client: &client,
+        applied_objects: &AppliedObjects::default(),
+        route: Route::Forwarded(&BTreeMap::new()),
+    };
+    let cluster = cluster(json!({"storage": {"size": "2Ti"}}));
+    let settings = Settings::default();
+    let info = info(&cluster, &settings);
+    let (_, spec) = observe_cluster(&reader, &cluster, &info).await.unwrap();
+    assert_eq!(spec.quota_bytes(), 1 << 30);
 }

@@ -99,7 +99,7 @@ async fn respond(
 }
 
 /// Reads a complete request.
-async fn read(stream: &mut (impl AsyncRead + Unpin)) -> String {
+pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> String {
     let (mut text, mut piece) = (String::new(), [0; 4096]);
     loop {
         if let Some((head, body)) = text.split_once("\r\n\r\n") {

@@ -1,8 +1,13 @@
 //! Tests how requests reach a bucket: its address, the proxy, TLS, checksums and time limits.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
 use mainstay_pki::{Authority, Leaf};
 use object_store::ClientConfigKey;
-use object_store::client::ReqwestConnector;
+use object_store::client::{HttpRequestBody, ReqwestConnector};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
 
 use super::*;
 use crate::destination::Destination as Storage;
@@ -184,5 +189,92 @@ async fn a_missing_right_to_list_is_told_apart_from_other_errors() {
             is_denied,
             "{error:#}"
         );
+    }
+}
+
+#[tokio::test]
+async fn a_file_of_100_gibibytes_is_sent_in_larger_parts() {
+    let cloud = Cloud::start([("?uploads", UPLOAD_STARTED)]).await;
+    let secret = secret(&KEYS);
+    let s3 = destination(s3_at(&format!("http://{}", cloud.address)));
+    let bucket = Bucket::open(&s3, secret.path()).unwrap().unwrap();
+    // The file is sparse, so it needs no space.
+    let (file, bytes) = (secret.path().join("file"), 100 << 30);
+    let created = std::fs::File::create(&file).unwrap();
+    created.set_len(bytes).unwrap();
+    let first_part = async {
+        while cloud.requests().len() < 2 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        cloud.requests().swap_remove(1)
+    };
+    let key = Key::from("a.db");
+    let request = tokio::select! {
+        request = first_part => request,
+        sent = bucket.upload(&key, &file, std::future::pending::<()>()) => panic!("{sent:?}"),
+    };
+    let part_bytes = request.split_once("\r\n\r\n").unwrap().1.len() as u64;
+    assert!(bytes.div_ceil(part_bytes) <= 10_000, "{part_bytes}");
+}
+
+#[tokio::test]
+async fn requests_share_connections() {
+    const REQUESTS: usize = 10;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    let connections = Arc::new(AtomicUsize::new(0));
+    let counter = connections.clone();
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            counter.fetch_add(1, Ordering::Relaxed);
+            tokio::spawn(async move {
+                while stream.read_u8().await.is_ok() {
+                    cloud::read(&mut stream).await;
+                    let response = b"HTTP/1.1 200 OK\r\nETag: \"a\"\r\nContent-Length: 0\r\n\r\n";
+                    stream.write_all(response).await.unwrap();
+                }
+            });
+        }
+    });
+    let (s3, secret) = (destination(s3_at(&endpoint)), secret(&KEYS));
+    let bucket = Bucket::open(&s3, secret.path()).unwrap().unwrap();
+    for _ in 0..REQUESTS {
+        put(&*bucket.store).await;
+    }
+    let connections = connections.load(Ordering::Relaxed);
+    assert!(connections < REQUESTS, "{connections} connections");
+}
+
+/// A private CA selects another HTTP client, which needs its own settings.
+#[tokio::test]
+async fn the_proxy_is_also_used_with_a_private_ca() {
+    let (cloud, proxy) = (Cloud::start([]).await, Cloud::start([]).await);
+    let mut s3 = destination(s3_at(&format!("http://{}", cloud.address)));
+    s3.proxy = Some(format!("http://{}", proxy.address));
+    let ca = Authority::new("store").unwrap().pem();
+    let secret = secret(&[KEYS[0], KEYS[1], ("ca.crt", &ca)]);
+    put(&*Bucket::open(&s3, secret.path()).unwrap().unwrap().store).await;
+    assert_eq!((proxy.requests().len(), cloud.requests().len()), (1, 0));
+}
+
+#[tokio::test]
+async fn silence_also_has_a_time_limit_with_a_private_ca() {
+    let secret = secret(&[("ca.crt", &Authority::new("store").unwrap().pem())]);
+    let connector = crate::bucket::network::Connector {
+        private_ca: Some(secret.path().join("ca.crt")),
+    };
+    let client = connector.connect(&ClientOptions::new()).unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let request = http::Request::get(format!("http://{}", listener.local_addr().unwrap()));
+    let request = request.body(HttpRequestBody::empty()).unwrap();
+    let silent_server = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        cloud::read(&mut stream).await;
+        tokio::time::pause();
+        tokio::time::sleep(Duration::from_secs(3600)).await;
+    };
+    tokio::select! {
+        response = client.execute(request) => assert!(response.is_err()),
+        () = silent_server => panic!("the client still waits after an hour"),
     }
 }

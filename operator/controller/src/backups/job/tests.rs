@@ -6,6 +6,7 @@ use mainstay_operator_api::MainstayClusterSpec;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::backups::SCHEDULE_GENERATION;
 
 fn backup(name: &str, destination: Value) -> MainstayBackup {
     serde_json::from_value(json!({
@@ -103,6 +104,20 @@ fn long_names_are_shortened_and_stay_unique() {
     let job_name = name(&backup(&long, destination()), "erase");
     assert_eq!(job_name, format!("{}-0a1b2c3d-erase", "a".repeat(39)));
     assert!(job_name.len() + "-xxxxx".len() <= 63, "{}", job_name.len());
+}
+
+#[test]
+fn a_job_looks_for_an_earlier_file_unless_a_schedule_has_created_the_backup() {
+    let reuses = |backup: &MainstayBackup| {
+        let [take, ..] = pods(backup);
+        let arguments = take.init_containers.unwrap()[0].args.clone().unwrap();
+        arguments.contains(&"--reuse".to_owned())
+    };
+    let mut backup = backup("nightly", json!({"volume": {"claimName": "c"}}));
+    assert!(reuses(&backup));
+    let annotations = backup.annotations_mut();
+    annotations.insert(SCHEDULE_GENERATION.to_owned(), "1".to_owned());
+    assert!(!reuses(&backup));
 }
 
 /// If members can start in a namespace, the jobs can too.

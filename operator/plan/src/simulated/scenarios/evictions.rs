@@ -99,3 +99,13 @@ fn pods_without_a_quorum_can_be_drained_only_if_crashes_are_the_cause() {
         world.volumes.get_mut(&0).unwrap().deleting = true;
     }));
 }
+
+#[test]
+fn members_that_have_not_started_are_not_called_healthy() {
+    let mut world = World::for_people(3);
+    world.edit(|spec| Typo::Crash.edit(spec));
+    for _ in 0..30 {
+        world.run_for(1);
+        assert_ne!(world.message("Degraded"), "all members are healthy");
+    }
+}
