@@ -16,9 +16,9 @@ use crate::tally::expect_error;
 const NAMESPACE: &str = "protected";
 const CLAIMS: [&str; 4] = ["data-db-0", "data-db-1", "data-db-2", CLAIM];
 const REFUSAL: &str = "has deletion protection";
-/// The bindings of the policies that protect namespaces and claims.
+/// The bindings of the policies that protect clusters, namespaces and claims.
 const BINDINGS: &str = "validatingadmissionpolicybindings mainstay-operator-namespace-deletion \
-    mainstay-operator-claim-deletion mainstay-operator-member-claim-deletion";
+    mainstay-operator-deletion mainstay-operator-claim-deletion mainstay-operator-member-claim-deletion";
 
 pub fn delete_namespace(kubectl: &Kubectl) -> Result<()> {
     let cluster = Cluster::in_namespace(kubectl, NAMESPACE, "db");
