@@ -47,6 +47,8 @@ const REPLACE_DATA: Row = (
     "replace all data by a backup; this asks first",
     "kubectl mainstay -n NAMESPACE restore CLUSTER --backup BACKUP --replace-data",
 );
+const CANCEL_REPLACE_DATA: &str =
+    "kubectl -n NAMESPACE annotate msc CLUSTER mainstay.dev/replace-data-";
 const SECRETS: Row = ("the Secrets", "kubectl -n NAMESPACE get secrets");
 const CLASSES: Row = ("the storage classes", "kubectl get storageclasses");
 const OPERATOR: Row = (
@@ -233,7 +235,7 @@ const ADVICE: &[(Reason, &[Row])] = &[
             BACKUPS,
             (
                 "if this restore replaces data that still exists, cancel it and start the old members",
-                "kubectl -n NAMESPACE annotate msc CLUSTER mainstay.dev/replace-data-",
+                CANCEL_REPLACE_DATA,
             ),
         ],
     ),
@@ -243,7 +245,7 @@ const ADVICE: &[(Reason, &[Row])] = &[
             REPLACE_DATA,
             (
                 "or keep the data, and withdraw the request",
-                "kubectl -n NAMESPACE annotate msc CLUSTER mainstay.dev/replace-data-",
+                CANCEL_REPLACE_DATA,
             ),
         ],
     ),
