@@ -9,6 +9,7 @@ pub const PREFIX: &str = "/registry/pods/";
 pub const PREFIX_END: &str = "/registry/pods0";
 const OBJECT_BYTES: usize = 4096;
 const DEPLOYMENTS: u64 = 2000;
+const DEPLOYMENTS_PER_NAMESPACE: u64 = 10;
 
 /// In these texts, `@` is a random digit that the pods of a deployment share, and `#` one of the pod itself.
 const HEAD: &str = r#"k8s v1 Pod name:app-@@@@@@-@@@@@@@@@@-##### generateName:app-@@@@@@-@@@@@@@@@@- namespace:team-@@@@
@@ -68,9 +69,17 @@ impl Pods {
         let (deployment, pod) = (mix(number) % DEPLOYMENTS, mix(number));
         format!(
             "{PREFIX}team-{:03}/app-{deployment:04}-{pod:016x}",
-            deployment / 10
+            deployment / DEPLOYMENTS_PER_NAMESPACE
         )
         .into()
+    }
+
+    /// The first key and the end of the range of each namespace.
+    pub fn namespaces() -> impl Iterator<Item = (Bytes, Bytes)> {
+        (0..DEPLOYMENTS / DEPLOYMENTS_PER_NAMESPACE).map(|number| {
+            let name = format!("{PREFIX}team-{number:03}");
+            (format!("{name}/").into(), format!("{name}0").into())
+        })
     }
 
     pub fn value(&self, number: u64, version: u64) -> Bytes {

@@ -227,14 +227,22 @@ impl Traffic {
         Ok(gap)
     }
 
+    /// Deletes one namespace in each request. A delete of millions of keys takes longer than the timeout of a request.
     pub async fn delete_and_compact(&self) -> Result<()> {
-        let (mut kv, pb::RangeRequest { key, range_end, .. }) = (self.kv().await?, all_pods());
-        kv.delete_range(pb::DeleteRangeRequest {
-            key,
-            range_end,
-            prev_kv: false,
-        })
-        .await?;
+        let (mut kv, mut deleted) = (self.kv().await?, 0);
+        for (key, range_end) in Pods::namespaces() {
+            let request = pb::DeleteRangeRequest {
+                key,
+                range_end,
+                prev_kv: false,
+            };
+            deleted += kv.delete_range(request).await?.into_inner().deleted;
+        }
+        ensure!(
+            deleted.unsigned_abs() == self.pods.count,
+            "{deleted} of {} objects were deleted",
+            self.pods.count
+        );
         let revision = revision(&mut kv).await?;
         kv.compact(pb::CompactionRequest {
             revision,
