@@ -81,7 +81,10 @@ fn fuzz(program: &Path, name: &str, seconds: u32) -> Result<bool> {
     let text = fs::read(&log).context("cannot read the log")?;
     let text = String::from_utf8_lossy(&text);
     // libFuzzer's lines of progress start with the number of executions. A failure follows the last one.
-    let last_progress = text.rfind("\n#").map_or(0, |at| at + 1);
+    let mut starts = text.rmatch_indices("\n#").map(|(at, _)| at + 1);
+    let last_progress = starts
+        .find(|at| !text[*at..].starts_with("##"))
+        .unwrap_or(0);
     let lines = text[last_progress..].lines();
     for line in lines.take(if status.success() { 1 } else { usize::MAX }) {
         println!("{name}: {line}");
