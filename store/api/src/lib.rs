@@ -12,7 +12,6 @@ mod check;
 mod context;
 mod dispatch;
 mod error;
-mod fairness;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;
@@ -45,7 +44,6 @@ pub use metrics::{RefusalCounters, StorageMetrics};
 pub use not_ready::{NotReady, serve_not_ready};
 pub use serve::{Api, ConnectionEnd, ConnectionInfo};
 pub use services::maintenance::alarm_name;
-pub use services::stores::cancel_interrupted_restores;
 pub use services::watch::reasons as watch_reasons;
 pub use spans::Spans;
 pub use wire::grpc::Body;

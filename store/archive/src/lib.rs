@@ -17,7 +17,6 @@ mod history;
 mod restore;
 mod retention;
 mod segment;
-mod stores;
 mod target;
 #[cfg(test)]
 mod tests;

@@ -36,7 +36,6 @@ pub(crate) type MemberChannel = InterceptedService<Channel, CallMetadata>;
 pub(crate) struct CallMetadata {
     pub(crate) token: Token,
     needs_leader: bool,
-    store: Option<Arc<str>>,
 }
 
 impl Interceptor for CallMetadata {
@@ -47,12 +46,6 @@ impl Interceptor for CallMetadata {
         }
         if self.needs_leader {
             metadata.insert("hasleader", MetadataValue::from_static("true"));
-        }
-        if let Some(store) = &self.store {
-            let name = store
-                .parse()
-                .map_err(|_| Status::invalid_argument("the name of the store is invalid"))?;
-            metadata.insert("mainstay-store", name);
         }
         Ok(request)
     }
@@ -72,10 +65,8 @@ pub(crate) enum CallKind {
 pub(crate) struct Calls {
     channels: Vec<Channel>,
     index: AtomicUsize,
-    tokens: Arc<Tokens>,
+    tokens: Tokens,
     retries: bool,
-    /// See [`crate::Client::in_store`].
-    store: Option<Arc<str>>,
 }
 
 /// The member for one attempt.
@@ -101,20 +92,8 @@ impl Calls {
         Arc::new(Calls {
             channels,
             index,
-            tokens: Arc::new(tokens),
+            tokens,
             retries,
-            store: None,
-        })
-    }
-
-    /// Calls over the same connections, with the same login.
-    pub(crate) fn in_store(&self, name: &str) -> Arc<Calls> {
-        Arc::new(Calls {
-            channels: self.channels.clone(),
-            index: AtomicUsize::new(self.index.load(Ordering::Relaxed)),
-            tokens: self.tokens.clone(),
-            retries: self.retries,
-            store: Some(name.into()),
         })
     }
 
@@ -132,7 +111,6 @@ impl Calls {
         let metadata = CallMetadata {
             token: token.clone(),
             needs_leader,
-            store: self.store.clone(),
         };
         let channel = InterceptedService::new(channel.clone(), metadata);
         Ok(SelectedMember {

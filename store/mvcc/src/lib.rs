@@ -12,7 +12,6 @@
 
 mod accounting;
 mod backend_row;
-mod background;
 mod batch;
 mod check;
 mod compaction;
@@ -48,7 +47,6 @@ mod snapshot;
 mod state;
 mod stats;
 mod store;
-mod stores;
 mod survey;
 mod varint;
 
@@ -60,7 +58,7 @@ pub use frozen_store::FrozenStore;
 pub use hash::HashKv;
 pub use history::Change;
 pub use inspect::{Inspector, RecordInfo};
-pub use load::{LoadSummary, LoadedRows, Loader, Write};
+pub use load::{LoadSummary, Loader, Write};
 pub use long_delete::{LongDelete, LongDeleteResult};
 pub use mutation::Mutation;
 pub use options::{BlockCache, CACHE_BYTES, CompactionObserver, Options, WRITE_BUFFER_BYTES};
@@ -71,6 +69,3 @@ pub use snapshot::{ReceivedSnapshot, SnapshotFile, SnapshotInfo, verify_snapshot
 pub use stats::{Size, Stats};
 pub use store::{KeyMeta, Store};
 pub use survey::KeyUsage;
-
-/// The id of the store that [`Store::open`] returns. [`Store::open_other`] opens the others.
-pub const DEFAULT_STORE: u64 = 0;

@@ -13,6 +13,8 @@
 
 use std::sync::atomic::Ordering;
 
+use mainstay_rocksdb::WriteBatch;
+
 use crate::{
     Error,
     db::Db,
@@ -80,7 +82,7 @@ fn step(
     goal: Progress,
     from: Revision,
 ) -> Result<Option<Revision>, Error> {
-    let mut batch = inner.db.begin();
+    let mut batch = WriteBatch::default();
     let (mut removals, mut last, mut records_read) = (Vec::new(), None, 0);
     for record in inner
         .db

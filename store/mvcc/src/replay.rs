@@ -95,8 +95,17 @@ mod tests {
         for file in revisions.chunks(1000) {
             let mut batch = WriteBatch::default();
             for revision in file {
-                let key = format!("{:>300}", revision.main);
-                let record = Record::first_version(*revision, key.into(), "value".into());
+                let record = Record {
+                    revision: *revision,
+                    key: format!("{:>300}", revision.main).into(),
+                    value: "value".into(),
+                    create: revision.main,
+                    version: 1,
+                    lease: 0,
+                    tombstone: false,
+                    prev: None,
+                    compactable_bytes: 0,
+                };
                 let mut row = Vec::new();
                 record.encode(&mut row);
                 batch.put(record_key(*revision), row);

@@ -6,7 +6,9 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
+        mpsc::Sender,
     },
+    thread::JoinHandle,
 };
 
 use bytes::Bytes;
@@ -15,11 +17,11 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 
 use crate::{
     Change, Error, HashKv, Options, PinnedRead, RangeResult, Size, SnapshotInfo, Stats, Writer,
-    background::{Database, Registration},
     compaction::{self, Compactor},
     db::Db,
     hash, history,
     index::Index,
+    parallel::Helpers,
     pending::PendingWrite,
     range::{self, Bounds},
     reader::Reader,
@@ -73,13 +75,15 @@ pub(crate) struct Inner {
     pub shared: RwLock<Shared>,
     pub compactor: Compactor,
     pub counters: Counters,
+    pub helpers: Helpers,
     /// Number of keys and records that were read for hashes.
     pub hash_progress: AtomicU64,
     revision: AtomicI64,
     compact: AtomicI64,
     logical_bytes: AtomicI64,
-    /// See [`Store::delete`].
-    pub deleted: AtomicBool,
+    /// Set when another database replaced this one. The files of this database are removed when the
+    /// last reader is gone.
+    retired: AtomicBool,
 }
 
 impl Inner {
@@ -89,8 +93,9 @@ impl Inner {
             compact: AtomicI64::new(shared.compact),
             logical_bytes: AtomicI64::new(logical_bytes),
             counters: Counters::default(),
+            helpers: Helpers::default(),
             hash_progress: AtomicU64::new(0),
-            deleted: AtomicBool::new(false),
+            retired: AtomicBool::new(false),
             compactor,
             db,
             shared: RwLock::new(shared),
@@ -109,8 +114,8 @@ impl Inner {
         u64::try_from(self.logical_bytes.load(Ordering::Acquire)).unwrap_or(0)
     }
 
-    pub fn database(&self) -> &Database {
-        &self.compactor.doorbell.database
+    pub fn retired(&self) -> bool {
+        self.retired.load(Ordering::Acquire)
     }
 
     /// Makes a whole commit visible: first the records go into the index, then the revision is raised.
@@ -135,16 +140,32 @@ impl Inner {
     }
 }
 
-/// Shared by the [`Writer`] and all clones of the [`Store`]. When the last handle of all stores of a database is
-/// dropped, the database is closed (`background.rs`).
+/// A message that is never sent: the receiver only waits until the channel is closed.
+pub(crate) enum NoMessage {}
+
+/// Shared by the [`Writer`] and all clones of the [`Store`]. When the last of them is dropped, `drop` waits
+/// until the store is closed. If the store is retired, `drop` does not wait, and the background thread
+/// closes the store later.
 pub(crate) struct Handle {
     pub inner: Arc<Inner>,
-    pub registration: Registration,
+    pub thread: Option<JoinHandle<()>>,
+    /// Tells the background thread that the store is in use. In a retired store this field is dropped
+    /// after `inner`, so that the background thread has the last reference to `inner` and closes the store.
+    pub in_use: Option<Sender<NoMessage>>,
 }
 
 impl Drop for Handle {
     fn drop(&mut self) {
         self.inner.compactor.stop();
+        if self.inner.retired() {
+            return;
+        }
+        self.in_use = None;
+        if let Some(thread) = self.thread.take()
+            && thread.join().is_err()
+        {
+            tracing::error!("the store's background thread has panicked");
+        }
     }
 }
 
@@ -153,7 +174,7 @@ impl Drop for Handle {
 pub struct Store(pub(crate) Arc<Handle>);
 
 impl Store {
-    /// Opens or creates the default store in `options.dir`. Removes replaced databases and snapshots that
+    /// Opens or creates the store in `options.dir`. Removes replaced databases and snapshots that
     /// were not installed. The store must not be open elsewhere.
     pub fn open(options: Options) -> Result<(Store, Writer), Error> {
         crate::open::open(options)
@@ -257,13 +278,8 @@ impl Store {
     pub fn size(&self) -> Size {
         Size {
             files_bytes: i64::try_from(self.inner().db.bytes()).unwrap_or(i64::MAX),
-            logical_bytes: self.logical_bytes(),
+            logical_bytes: self.inner().logical_bytes.load(Ordering::Acquire),
         }
-    }
-
-    /// The bytes that count for the quota. Cheaper than [`Store::size`].
-    pub fn logical_bytes(&self) -> i64 {
-        self.inner().logical_bytes.load(Ordering::Acquire)
     }
 
     /// The memory of the index of keys in bytes, estimated from the number and the length of the keys.
@@ -283,7 +299,7 @@ impl Store {
 
     /// The applied position of the last commit, flushed or not.
     pub fn applied(&self) -> Result<Option<Bytes>, Error> {
-        self.inner().db.get_shared(schema::APPLIED)
+        self.inner().db.get(schema::APPLIED)
     }
 
     /// The applied position of the last flushed commit. The raft log entries after this position must be kept.
@@ -372,7 +388,7 @@ impl Store {
     }
 
     /// Ends the removal of compacted records, flushes, and writes an index checkpoint if that makes the next
-    /// start faster, for all stores of the database. The next start continues the removal.
+    /// start faster. The next start continues the removal.
     pub fn prepare_to_close(&self) -> Result<(), Error> {
         compaction::prepare_to_close(self.inner())
     }
@@ -395,10 +411,11 @@ impl Store {
         compaction::when_done(self.inner(), revision, Box::new(callback));
     }
 
-    /// Stops all background work because another database replaces this one. Its stores can still be read.
+    /// Stops all background work because another store replaces this one. This store can still be read.
     /// Its files are removed when the last handle is dropped.
     pub fn retire(&self) {
-        self.inner().database().retire();
+        self.inner().retired.store(true, Ordering::Release);
+        self.inner().compactor.stop();
         self.inner().db.cancel_background();
     }
 

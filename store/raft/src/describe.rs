@@ -117,13 +117,7 @@ fn command(command: &entry::Command) -> String {
         Body::ClusterVersion(version) => format!("cluster version {}", version.version),
         other => name(other),
     };
-    match command.store {
-        mainstay_mvcc::DEFAULT_STORE => format!("{what}, proposed by {:x}", command.proposer),
-        store => format!(
-            "{what} in store {store}, proposed by {:x}",
-            command.proposer
-        ),
-    }
+    format!("{what}, proposed by {:x}", command.proposer)
 }
 
 /// The name of a command, without its contents.

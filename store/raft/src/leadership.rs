@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use mainstay_apply::AppliedState;
+use mainstay_lease::Leases;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
@@ -218,11 +218,7 @@ pub fn quorum_of_each(lists: &[BTreeSet<u64>], confirms: impl Fn(u64) -> bool) -
 
 /// Watches which member raft reports as the leader: publishes the term, starts and stops the expiry of
 /// leases, and counts leader changes.
-pub async fn track_leader(
-    leadership: Arc<Leadership>,
-    applied_state: AppliedState,
-    term: Arc<AtomicU64>,
-) {
+pub async fn track_leader(leadership: Arc<Leadership>, leases: Leases, term: Arc<AtomicU64>) {
     let mut metrics = leadership.watch();
     let mut leading_term = None;
     let mut last_leader = None;
@@ -235,10 +231,10 @@ pub async fn track_leader(
         term.store(current_term, Ordering::Relaxed);
         let leads = state == ServerState::Leader && vote.committed;
         if leads && leading_term != Some(current_term) {
-            applied_state.set_leading(true);
+            leases.timers().promote();
             leading_term = Some(current_term);
         } else if !leads && leading_term.take().is_some() {
-            applied_state.set_leading(false);
+            leases.timers().demote();
         }
         if leader.is_some() && leader != last_leader {
             leadership.count_change();

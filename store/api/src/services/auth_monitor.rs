@@ -111,7 +111,7 @@ impl AuthMonitor {
         let result = require(&PermissionCheck {
             registry,
             caller: &caller,
-            leases: &self.context.tenant.leases,
+            leases: &self.context.leases,
         });
         result.map_err(Error::from)
     }
