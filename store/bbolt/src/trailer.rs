@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::unix::fs::FileExt;
 
-use sha2::{Digest, Sha256};
+use aws_lc_rs::digest::{Context, SHA256};
 
 use crate::Error;
 
@@ -18,8 +18,15 @@ const SECTOR_BYTES: u64 = 512;
 const READ_BYTES: usize = 256 * 1024;
 
 /// Computes the SHA-256 of bytes while they are written.
-#[derive(Clone, Default)]
-pub struct Hasher(Sha256);
+/// On processors without instructions for SHA, this library is much faster than the crate `sha2`.
+#[derive(Clone)]
+pub struct Hasher(Context);
+
+impl Default for Hasher {
+    fn default() -> Hasher {
+        Hasher(Context::new(&SHA256))
+    }
+}
 
 impl Hasher {
     pub fn add(&mut self, bytes: &[u8]) {
@@ -27,7 +34,9 @@ impl Hasher {
     }
 
     pub fn finish(self) -> [u8; BYTES as usize] {
-        self.0.finalize().into()
+        let mut sum = [0; BYTES as usize];
+        sum.copy_from_slice(self.0.finish().as_ref());
+        sum
     }
 }
 

@@ -1,5 +1,7 @@
 //! Reads the whole store at one commit, while writes continue.
 
+mod read_ahead;
+
 use bytes::Bytes;
 use mainstay_rocksdb::{Direction, IteratorMode, ReadOptions, Snapshot};
 
@@ -104,9 +106,12 @@ impl<'a> FrozenStore<'a> {
         let mut row = BackendRow::default();
         // Stop at the revision of the store: an unfinished long delete may have written tombstones
         // above this revision.
-        let last = Revision::last_of(self.state.revision);
-        for record in self.records(Revision::default(), last) {
-            let record = record?;
+        let extent = (
+            self.state.revision,
+            self.state.accounting.logical_bytes().unsigned_abs(),
+        );
+        let read = |from, to| self.records(from, to);
+        read_ahead::visit_records(extent, read, |record| {
             let main = record.revision.main;
             // A tombstone below the compact revision is compacted. It still exists only because its removal
             // waits for an index checkpoint.
@@ -117,8 +122,8 @@ impl<'a> FrozenStore<'a> {
                 row.set(record);
                 visit(&row.key, &row.value)?;
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     fn records(

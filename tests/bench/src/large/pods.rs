@@ -67,17 +67,14 @@ impl Pods {
     /// Successive numbers are far apart in the order of keys.
     pub fn key(&self, number: u64) -> Bytes {
         let (deployment, pod) = (mix(number) % DEPLOYMENTS, mix(number));
-        format!(
-            "{PREFIX}team-{:03}/app-{deployment:04}-{pod:016x}",
-            deployment / DEPLOYMENTS_PER_NAMESPACE
-        )
-        .into()
+        let namespace = namespace(deployment / DEPLOYMENTS_PER_NAMESPACE);
+        format!("{namespace}/app-{deployment:04}-{pod:016x}").into()
     }
 
     /// The first key and the end of the range of each namespace.
     pub fn namespaces() -> impl Iterator<Item = (Bytes, Bytes)> {
         (0..DEPLOYMENTS / DEPLOYMENTS_PER_NAMESPACE).map(|number| {
-            let name = format!("{PREFIX}team-{number:03}");
+            let name = namespace(number);
             (format!("{name}/").into(), format!("{name}0").into())
         })
     }
@@ -86,6 +83,11 @@ impl Pods {
         let deployment = &self.deployments[(mix(number) % DEPLOYMENTS) as usize];
         fill(deployment, &self.own_digits, mix(number) ^ version).into()
     }
+}
+
+/// The beginning of the keys of a namespace.
+fn namespace(number: u64) -> String {
+    format!("{PREFIX}team-{number:03}")
 }
 
 fn fill(template: &[u8], places: &[usize], mut seed: u64) -> Vec<u8> {
