@@ -5,19 +5,15 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use mainstay_transport::{MemberTlsFiles, Tls, TlsPolicy};
-use rcgen::{CertificateParams, KeyPair, PKCS_RSA_SHA256, RsaKeySize};
+use rcgen::{CertificateParams, KeyPair, PKCS_RSA_SHA256, RsaKeySize, SigningKey};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::authority::open;
 
 const CLIENTS: usize = 50;
-/// Longest CPU time that the listener's thread may spend on one handshake, in microseconds. One
-/// signature with a 4096-bit RSA key takes several times as long.
-const HANDSHAKE_MICROS_MAX: u128 = 1000;
 
 /// Both sides use the same self-signed certificate, which is also the trusted CA.
-fn create_tls(dir: &Path) -> Tls {
-    let key = KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_4096).unwrap();
+fn create_tls(dir: &Path, key: &KeyPair) -> Tls {
     let params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
     let files = MemberTlsFiles {
         cert: dir.join("own.crt"),
@@ -25,7 +21,7 @@ fn create_tls(dir: &Path) -> Tls {
         trusted_ca: Some(dir.join("own.crt")),
         ..MemberTlsFiles::default()
     };
-    fs::write(&files.cert, params.self_signed(&key).unwrap().pem()).unwrap();
+    fs::write(&files.cert, params.self_signed(key).unwrap().pem()).unwrap();
     fs::write(&files.key, key.serialize_pem()).unwrap();
     open(files, TlsPolicy::default())
 }
@@ -36,10 +32,20 @@ fn cpu_nanos() -> u128 {
     text.split(' ').next().unwrap().parse().unwrap()
 }
 
+/// CPU time for one signature with `key` on this machine, in microseconds.
+fn signature_micros(key: &KeyPair) -> u128 {
+    let before = cpu_nanos();
+    for _ in 0..CLIENTS {
+        key.sign(b"handshake").unwrap();
+    }
+    (cpu_nanos() - before) / 1000 / CLIENTS as u128
+}
+
 #[tokio::test]
 async fn the_listener_thread_does_no_cryptography() {
     let dir = tempfile::tempdir().unwrap();
-    let server = create_tls(dir.path());
+    let key = KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, RsaKeySize::_4096).unwrap();
+    let server = create_tls(dir.path(), &key);
     let (to_server, mut from_clients) = tokio::sync::mpsc::unbounded_channel();
     let client = server.clone();
     // The clients run on their own thread.
@@ -85,8 +91,9 @@ async fn the_listener_thread_does_no_cryptography() {
     }
     let micros_each = (cpu_nanos() - before) / 1000 / CLIENTS as u128;
     clients.join().unwrap();
+    let signature = signature_micros(&key);
     assert!(
-        micros_each < HANDSHAKE_MICROS_MAX,
-        "the listener thread used {micros_each} us of CPU time per handshake"
+        micros_each < signature * 3 / 4,
+        "the listener thread used {micros_each} us of CPU time per handshake; a signature takes {signature} us"
     );
 }
