@@ -1,36 +1,28 @@
-//! What all services share: this member's node, store, watch hub, limits and metrics.
+//! What a request works with: the store of its client, and through `Deref` what all stores share.
+
+mod select;
+mod shared;
+mod turns;
 
 use std::io;
-use std::path::PathBuf;
+use std::ops::Deref;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
-use std::time::Duration;
 
-use mainstay_apply::{AppliedState, Outcome, PermissionCheck};
-use mainstay_auth::{Auth, Caller, Error as AuthError, Registry};
-use mainstay_lease::Leases;
+use mainstay_apply::{Outcome, PermissionCheck, Tenant};
+use mainstay_auth::{Caller, Error as AuthError, Registry};
 use mainstay_mvcc::Store;
 use mainstay_proto::{entry::command::Body, etcdserverpb::ResponseHeader};
-use mainstay_raft::{Node, ProposeError};
-use mainstay_threads::{ConnectionSpawner, Pool, cores, names, run_in_own_task};
-use mainstay_transport::Tls;
-use mainstay_watch::Hub;
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep};
+use mainstay_raft::ProposeError;
+use mainstay_threads::run_in_own_task;
 use tonic::Status;
 
+pub use self::select::STORE_HEADER;
+pub use self::shared::{ContextParts, Feature, Shared};
 use crate::error::Error;
-use crate::http::member::feed::MemberFeed;
-use crate::http::page_cache::PageCache;
-use crate::http_access::HttpAccess;
-use crate::limits::{CONCURRENT_BACKUPS, Limits, SCAN_THREADS_MAX, SCAN_THREADS_MIN};
-use crate::logins::{LoginSettings, Logins};
+use crate::fairness::Share;
+use crate::header;
+use crate::logins::Logins;
 use crate::metadata::RequestMetadata;
-use crate::metrics::{RefusalCounters, ServiceMetrics, StorageMetrics};
-use crate::spans::Spans;
-use crate::wire::budget::Budget;
-use crate::wire::grpc::CallMetrics;
-use crate::{header, rights};
 
 /// The etcd version that this server reports. Kubernetes uses it to decide which features to
 /// enable.
@@ -40,91 +32,22 @@ pub const CLUSTER_VERSION: &str = "3.7.0";
 /// The storage version before a cluster version is decided.
 pub const STORAGE_VERSION: &str = "3.7.0";
 
-/// The default quota, as in etcd.
-const QUOTA_BYTES: i64 = 2 << 30;
-
-/// How often a stopping member checks whether its large reads have ended.
-const SCAN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
-
-/// A feature gate of etcd, and whether it is enabled here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Feature {
-    pub name: &'static str,
-    /// `ALPHA` or `BETA`.
-    pub stage: &'static str,
-    pub enabled: bool,
-}
-
-/// The arguments of [`Context::new`].
-pub struct ContextParts {
-    pub node: Node,
-    pub hub: Hub,
-    pub leases: Leases,
-    pub applied_state: AppliedState,
-    pub limits: Limits,
-    pub client_threads: ConnectionSpawner,
-    /// Writes are refused above this many bytes of logical data. 0 means the default. A negative
-    /// value means no quota.
-    pub quota_bytes: i64,
-    /// Above this memory of the index of keys, the member raises NOSPACE.
-    pub index_bytes_max: Option<u64>,
-    /// A directory on the disk of the data directory.
-    pub scratch_dir: PathBuf,
-    /// Metrics of the log, of the store, and of applying entries.
-    pub storage_metrics: Arc<StorageMetrics>,
-    /// Lines of the server log that were dropped because the queue was full.
-    pub log_dropped: Arc<AtomicU64>,
-    /// Counts the refusals of each limit, including the limits of the listeners.
-    pub refusals: RefusalCounters,
-    /// TLS state of the listeners and of outgoing connections, for the metrics. Empty without TLS.
-    pub tls: Vec<Tls>,
-    /// `--metrics=extensive`: measure the duration of every call, by method.
-    pub extensive_metrics: bool,
-    pub features: Vec<Feature>,
-    pub access: HttpAccess,
-    pub auth: Auth,
-    pub logins: LoginSettings,
-    /// `None` if calls are not traced.
-    pub spans: Option<Spans>,
-    /// The `incarnation` in the membership intent file of this member. `None` without such a file.
-    pub incarnation: Option<u64>,
-}
-
-/// Shared by all requests.
 pub struct Context {
-    pub node: Node,
-    pub hub: Hub,
-    pub leases: Leases,
-    pub applied_state: AppliedState,
-    pub limits: Limits,
-    pub client_threads: ConnectionSpawner,
-    pub quota_bytes: i64,
-    pub index_bytes_max: Option<u64>,
-    pub scratch_dir: PathBuf,
-    pub storage_metrics: Arc<StorageMetrics>,
-    pub log_dropped: Arc<AtomicU64>,
-    pub refusals: RefusalCounters,
-    /// The data of `/member?watch=true`.
-    pub member_feed: MemberFeed,
-    /// Limits how many backups run at the same time.
-    pub backup_permits: Arc<Semaphore>,
-    pub tls: Vec<Tls>,
-    pub features: Vec<Feature>,
-    pub calls: Arc<CallMetrics>,
-    pub metrics: ServiceMetrics,
-    pub access: HttpAccess,
-    pub logins: Logins,
-    pub spans: Option<Spans>,
-    pub incarnation: Option<u64>,
-    /// Caches the metrics page.
-    pub metrics_page: PageCache,
-    pub variables_page: PageCache,
-    /// Limits the memory of requests and responses.
-    pub budget: Arc<Budget>,
-    scan_pool: Arc<Pool>,
-    scan_threads: usize,
-    /// Has one permit for each thread of `scan_pool`.
-    scans: Arc<Semaphore>,
+    shared: Arc<Shared>,
+    pub tenant: Arc<Tenant>,
+    pub logins: Arc<Logins>,
+    /// `None` for the clients of the default store.
+    pub(crate) share: Option<Arc<Share>>,
+    /// Whether root of the default store has chosen the store with a header.
+    pub(crate) is_visit: bool,
+}
+
+impl Deref for Context {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.shared
+    }
 }
 
 /// Shows that a read was permitted. Contains the auth revision at which the permission was checked,
@@ -140,62 +63,38 @@ impl Permit {
 }
 
 impl Context {
+    /// The context of the default store.
+    ///
     /// # Errors
     /// If the threads for large reads cannot be created.
     pub fn new(parts: ContextParts) -> io::Result<Arc<Context>> {
-        let scan_threads = cores().clamp(SCAN_THREADS_MIN, SCAN_THREADS_MAX);
-        let budget = Budget::new(parts.refusals.clone());
-        let logins = Logins::new(parts.auth, parts.applied_state.clone(), parts.logins);
+        let (applied_state, settings) = (parts.applied_state.clone(), parts.logins.clone());
         Ok(Arc::new(Context {
-            logins,
-            node: parts.node,
-            hub: parts.hub,
-            leases: parts.leases,
-            applied_state: parts.applied_state,
-            limits: parts.limits,
-            client_threads: parts.client_threads,
-            quota_bytes: if parts.quota_bytes == 0 {
-                QUOTA_BYTES
-            } else {
-                parts.quota_bytes
-            },
-            index_bytes_max: parts.index_bytes_max,
-            scratch_dir: parts.scratch_dir,
-            storage_metrics: parts.storage_metrics,
-            log_dropped: parts.log_dropped,
-            member_feed: MemberFeed::new(&parts.refusals),
-            refusals: parts.refusals,
-            tls: parts.tls,
-            features: parts.features,
-            calls: CallMetrics::new(rights::RPCS.len(), parts.extensive_metrics),
-            metrics: ServiceMetrics::default(),
-            backup_permits: Arc::new(Semaphore::new(CONCURRENT_BACKUPS)),
-            access: parts.access,
-            spans: parts.spans,
-            incarnation: parts.incarnation,
-            metrics_page: PageCache::default(),
-            variables_page: PageCache::default(),
-            budget,
-            scan_pool: Arc::new(Pool::new(names::SCAN, scan_threads)?),
-            scan_threads,
-            scans: Arc::new(Semaphore::new(scan_threads)),
+            tenant: applied_state.default_tenant().clone(),
+            logins: Arc::new(Logins::new(applied_state, settings)),
+            shared: Shared::new(parts)?,
+            share: None,
+            is_visit: false,
         }))
     }
 
-    /// The time limit of a request that starts now.
-    pub fn deadline(&self) -> Instant {
-        Instant::now() + self.limits.request_timeout()
+    /// The bytes that count for the quota, and the quota. For the default store, both are those of the whole cluster.
+    pub fn size_and_quota(&self) -> (i64, i64) {
+        match self.tenant.is_default() {
+            true => (
+                self.applied_state.tenants().logical_bytes(),
+                self.quota_bytes,
+            ),
+            false => (
+                self.store().logical_bytes(),
+                self.tenant.settings().quota_bytes,
+            ),
+        }
     }
 
     /// The current store. Do not keep it: a snapshot from the leader replaces it.
     pub fn store(&self) -> Store {
-        self.applied_state.store()
-    }
-
-    /// The storage version. As in etcd, it equals the cluster version once that is decided.
-    pub fn storage_version(&self) -> String {
-        let decided = self.applied_state.cluster_version();
-        decided.unwrap_or_else(|| STORAGE_VERSION.to_owned())
+        self.tenant.store()
     }
 
     /// A response header with the current revision of the store.
@@ -227,7 +126,7 @@ impl Context {
         let check = PermissionCheck {
             registry: &registry,
             caller: &caller,
-            leases: &self.leases,
+            leases: &self.tenant.leases,
         };
         require(&check).map_err(Error::from)?;
         Ok(Permit::of(&registry))
@@ -251,12 +150,22 @@ impl Context {
         body: Body,
         encoded_bytes: usize,
     ) -> Result<Outcome, Status> {
-        let caller = self.identify(metadata).await?;
+        let mut caller = self.identify(metadata).await?;
+        if self.is_visit {
+            // The store does not know the users of the default store.
+            let _ = Box::pin(self.permit(metadata, |check| check.root())).await?;
+            caller = Caller::Member;
+        }
         if self.limits.exceeds_request_bytes(encoded_bytes) {
             return Err(Error::RequestTooLarge.into());
         }
         metadata.add_event("Send raft proposal");
-        let outcome = self.node.propose_for(caller, body, self.deadline());
+        if let Some(share) = &self.share {
+            return Ok(Box::pin(self.propose_in_turn(share, caller, body)).await?);
+        }
+        let outcome = self
+            .node
+            .propose_for(self.tenant.id, caller, body, self.deadline());
         let outcome = outcome.await;
         if matches!(outcome, Ok(_) | Err(ProposeError::Apply(_))) {
             metadata.add_event("Receive raft result");
@@ -267,24 +176,18 @@ impl Context {
     /// Waits until a read of the local store sees every write that was confirmed before this call.
     pub async fn read_barrier(&self) -> Result<(), Status> {
         let result = self.node.read_barrier(self.deadline()).await;
-        Ok(result.map_err(|error| {
+        result.map_err(|error| {
             self.metrics.read_indexes_failed.inc();
             Error::from(error)
-        })?)
+        })?;
+        self.ensure_store_exists()
     }
 
-    /// The number of large reads that are running now.
-    pub fn active_scans(&self) -> usize {
-        let idle = self.scans.available_permits();
-        self.scan_threads.saturating_sub(idle)
-    }
-
-    /// Refuses further large reads, and waits for those that are running. The process must not exit
-    /// while a thread is inside RocksDB.
-    pub async fn stop_scans(&self) {
-        self.scans.close();
-        while self.active_scans() > 0 {
-            sleep(SCAN_CHECK_INTERVAL).await;
+    /// After a restore, the store that was replaced no longer has the newest data.
+    pub fn ensure_store_exists(&self) -> Result<(), Status> {
+        match self.tenant.is_deleted() {
+            true => Err(Error::StoreDeleted.into()),
+            false => Ok(()),
         }
     }
 
@@ -295,15 +198,19 @@ impl Context {
         F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
     {
         let (scans, budget) = (self.scans.clone(), self.budget.clone());
-        let (pool, applied_state) = (self.scan_pool.clone(), self.applied_state.clone());
+        let (pool, tenant) = (self.scan_pool.clone(), self.tenant.clone());
+        let own_permit = match &self.share {
+            Some(share) => share.scans.clone().acquire_owned().await.ok(),
+            None => None,
+        };
         let scan = run_in_own_task(async move {
             let Ok(permit) = scans.acquire_owned().await else {
                 return Ok(Err(Error::Stopped.into()));
             };
             budget.wait_for_unread_responses().await;
-            let store = applied_state.store();
+            let store = tenant.store();
             let read = move || {
-                let _permit = permit;
+                let _permits = (permit, own_permit);
                 read(&store)
             };
             pool.run(read).await

@@ -19,14 +19,14 @@ use tonic::{Code, Status};
 
 pub use grpc_request::{authenticate, header_bytes, waiting_call_bytes};
 
-use crate::context::Context;
+use crate::context::{Context, STORE_HEADER};
 use crate::error::Error;
 use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
-use crate::rights::{self, Learner, Method, Rpc, RpcKind};
+use crate::rights::{self, Learner, Method, Rpc, RpcKind, Scope};
 use crate::services::{
     auth, cluster, downgrade, election, health, kv, lease, lock, maintenance, reflection, snapshot,
-    usage, watch,
+    stores, usage, watch,
 };
 use crate::shorten::shorten;
 use crate::wire::budget::ConnectionState;
@@ -88,6 +88,16 @@ pub async fn grpc<B: IncomingBody>(
             return response;
         }
     };
+    let mut context = context;
+    if headers.contains_key(STORE_HEADER) {
+        match Box::pin(context.visit(rpc, headers, request.extensions())).await {
+            Ok(visit) => context = visit,
+            Err(status) => {
+                call.end_with(&status);
+                return grpc::error_response(&status);
+            }
+        }
+    }
     // Pinned because the future is large, and would otherwise be stored twice: once for each branch
     // of the `match` below.
     let mut response = pin!(route(GrpcRequest {
@@ -115,6 +125,9 @@ fn admit(
     headers: &HeaderMap,
     extensions: &Extensions,
 ) -> Result<RequestMetadata, Error> {
+    if rpc.scope == Scope::Cluster && !context.tenant.is_default() {
+        return Err(Error::PermissionDenied);
+    }
     if rpc.learner == Learner::Refuses && context.node.is_learner() {
         return Err(Error::NotSupportedForLearner);
     }
@@ -217,6 +230,11 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::Observe => request.stream(election::observe).await,
         Method::Resign => request.unary_with_metadata(election::resign).await,
         Method::Usage => request.unary(usage::usage).await,
+        Method::StoreCreate => request.unary_with_metadata(stores::create).await,
+        Method::StoreUpdate => request.unary_with_metadata(stores::update).await,
+        Method::StoreDelete => request.unary_with_metadata(stores::delete).await,
+        Method::StoreList => request.unary_with_metadata(stores::list).await,
+        Method::StoreRestore => request.stream(stores::restore).await,
         Method::HealthCheck => request.unary(health::check).await,
         Method::HealthWatch => request.stream(health::watch).await,
         Method::Reflection | Method::ReflectionAlpha => {

@@ -130,6 +130,26 @@ errors! {
     // Not in etcd, which has no such call.
     InvalidUsageRequest => InvalidArgument,
         "mainstay: usage needs a separator of one byte, a depth of at most 16, a share from 0.1 to 100 percent and a sample of at most a minute";
+    // Not in etcd, which has one store.
+    InvalidStoreName => InvalidArgument,
+        "mainstay: the name of a store has up to 128 lower-case letters, digits, dashes and dots, like a DNS name, and is not default";
+    InvalidStoreClient => InvalidArgument,
+        "mainstay: a store has up to 32 clients, each with a name of 1 to 256 bytes of text that is not root";
+    StoreExists => AlreadyExists, "mainstay: a store with this name exists";
+    StoreClientExists => AlreadyExists,
+        "mainstay: a name cannot be the client of two stores, or a client of a store and a user of the default store";
+    StoreNotFound => NotFound, "mainstay: store not found";
+    TooManyStores => ResourceExhausted, "mainstay: a cluster has at most 2000 stores";
+    StoresNeedAuth => FailedPrecondition,
+        "mainstay: a cluster with stores needs authentication in its default store";
+    StoreChanged => FailedPrecondition, "mainstay: the store was changed, restored or deleted in the meantime";
+    StoreDeleted => Unavailable, "mainstay: the store was deleted or restored";
+    StoreMemoryExceeded => ResourceExhausted,
+        "mainstay: the keys, leases and users of the store exceed its memory; delete keys and compact";
+    NotInOtherStore => InvalidArgument, "mainstay: this call does not accept the header mainstay-store";
+    RevisionMustRise => InvalidArgument, "mainstay: a backup that replaces a store cannot keep its revision";
+    DamagedBackup => InvalidArgument, "mainstay: the leases, users or alarms of the backup are damaged";
+    NoSpaceForBackup => ResourceExhausted, "mainstay: the disk of this member has no space for the backup";
     // Not in etcd: a failure or a bug of this member. The log has the cause.
     Internal => Internal, "mainstay: internal error, see the log of this member";
 }

@@ -141,6 +141,11 @@ async fn page<B>(
     let method = request.method();
     let is_client_url = matches!(listener, Listener::Client { .. });
     match path {
+        // These pages count the requests of all stores.
+        "/metrics" | "/member" | "/debug/vars" if !context.tenant.is_default() => text(
+            StatusCode::FORBIDDEN,
+            "This certificate is for one store, and this page is about all stores.\n".to_owned(),
+        ),
         "/health" => health::respond(context, method, query).await,
         "/metrics" => metrics::respond(context, request.headers()).await,
         "/member" => member::respond(context, method, query, request.extensions().get()),

@@ -15,7 +15,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Says how large the index is, if it is above its limit. The operator knows the beginning of this text.
 pub fn excess(context: &Context) -> Option<String> {
-    let (limit, bytes) = (context.index_bytes_max?, context.store().index_bytes());
+    let (limit, bytes) = (
+        context.index_bytes_max?,
+        context.applied_state.tenants().index_bytes(),
+    );
     (bytes > limit).then(|| {
         format!(
             "the index of keys needs {bytes} bytes of memory, but its limit is {limit}: delete keys and compact, \

@@ -12,6 +12,7 @@ mod check;
 mod context;
 mod dispatch;
 mod error;
+mod fairness;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;
@@ -44,6 +45,7 @@ pub use metrics::{RefusalCounters, StorageMetrics};
 pub use not_ready::{NotReady, serve_not_ready};
 pub use serve::{Api, ConnectionEnd, ConnectionInfo};
 pub use services::maintenance::alarm_name;
+pub use services::stores::cancel_interrupted_restores;
 pub use services::watch::reasons as watch_reasons;
 pub use spans::Spans;
 pub use wire::grpc::Body;

@@ -29,6 +29,19 @@ pub const INLINE_COMPRESSED_BYTES: usize = 64 * 1024;
 /// The maximum number of backups that are being sent. Others wait.
 pub const CONCURRENT_BACKUPS: usize = 4;
 
+/// The limits of a store whose settings name none. A small Kubernetes cluster stays far below them.
+pub const STORE_QUOTA_BYTES: i64 = 512 << 20;
+pub const STORE_MEMORY_BYTES: i64 = 64 << 20;
+pub const STORE_REQUESTS_PER_SECOND: i64 = 1000;
+pub const STORE_BYTES_PER_SECOND: i64 = 64 << 20;
+pub const STORE_WATCHERS: i64 = 10_000;
+
+/// The upload of a backup fails if the disk has less free space than this, and less than a tenth.
+pub const RESTORE_FREE_BYTES: u64 = 1 << 30;
+
+/// How long a member tries to delete the store of a failed restore. The next restore under that name deletes it too.
+pub const RESTORE_CANCEL_TIME: Duration = Duration::from_secs(60);
+
 /// Bytes of a backup in one message, as in etcd.
 pub const BACKUP_MESSAGE_BYTES: usize = 32 * 1024;
 

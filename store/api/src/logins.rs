@@ -19,7 +19,7 @@ mod throttle;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mainstay_apply::{AppliedState, describe::Text};
+use mainstay_apply::{AppliedState, Tenant, describe::Text};
 use mainstay_auth::{Auth, Caller, Registry, TokenHash};
 use rand::TryRngCore;
 use rand::rngs::OsRng;
@@ -68,14 +68,17 @@ impl std::fmt::Debug for LoginSettings {
     }
 }
 
-/// Authenticates clients of this member.
+/// Authenticates the clients of one store on this member.
 pub struct Logins {
+    /// The id of the store whose users log in here.
+    store: u64,
     auth: Auth,
     applied_state: AppliedState,
     tokens: TokenKind,
-    passwords: Passwords,
+    passwords: Arc<Passwords>,
+    attempts_per_minute: u32,
     throttle: Throttle,
-    pub refusals: Refusals,
+    pub refusals: Arc<Refusals>,
     pub by_certificate: bool,
 }
 
@@ -85,15 +88,33 @@ pub struct VerifiedPassword {
 }
 
 impl Logins {
-    pub fn new(auth: Auth, applied_state: AppliedState, settings: LoginSettings) -> Logins {
+    pub fn new(applied_state: AppliedState, settings: LoginSettings) -> Logins {
+        let default = applied_state.default_tenant();
         Logins {
-            auth,
+            store: default.id,
+            auth: default.auth.clone(),
             applied_state,
             tokens: settings.tokens,
-            passwords: Passwords::new(settings.password_hash),
+            passwords: Arc::new(Passwords::new(settings.password_hash)),
+            attempts_per_minute: settings.attempts_per_minute,
             throttle: Throttle::new(settings.attempts_per_minute),
-            refusals: Refusals::default(),
+            refusals: Arc::default(),
             by_certificate: settings.by_certificate,
+        }
+    }
+
+    /// The logins of another store. Its failed logins do not lock out the users of other stores.
+    pub fn of_store(&self, tenant: &Tenant) -> Logins {
+        Logins {
+            store: tenant.id,
+            auth: tenant.auth.clone(),
+            applied_state: self.applied_state.clone(),
+            tokens: self.tokens.clone(),
+            passwords: self.passwords.clone(),
+            attempts_per_minute: self.attempts_per_minute,
+            throttle: Throttle::new(self.attempts_per_minute),
+            refusals: self.refusals.clone(),
+            by_certificate: self.by_certificate,
         }
     }
 
@@ -165,7 +186,7 @@ impl Logins {
         match &self.tokens {
             TokenKind::None => None,
             TokenKind::Jwt(jwt) => {
-                let (name, revision) = jwt.verify(token)?;
+                let (name, revision) = jwt.verify_for(self.store, token)?;
                 Some(Caller::User { name, revision })
             }
             TokenKind::Simple => {
@@ -193,7 +214,7 @@ impl Logins {
     pub fn name_of(&self, credentials: &Credentials) -> Option<String> {
         match (credentials.token(), &self.tokens) {
             (None, _) => credentials.certificate_name().map(str::to_owned),
-            (Some(token), TokenKind::Jwt(jwt)) => Some(jwt.verify(token?)?.0),
+            (Some(token), TokenKind::Jwt(jwt)) => Some(jwt.verify_for(self.store, token?)?.0),
             (Some(token), TokenKind::Simple) => {
                 let (secret, _) = token?.split_once(SEPARATOR)?;
                 Some(self.auth.tokens().user(&hash(secret))?.to_string())
@@ -281,8 +302,10 @@ impl Logins {
             TokenKind::None => Some(Err(Error::AuthFailed)),
             TokenKind::Jwt(jwt) => {
                 let (jwt, name) = (jwt.clone(), name.to_owned());
-                let revision = verified.auth_revision;
-                let signed = self.passwords.run(move || jwt.sign(&name, revision));
+                let (store, revision) = (self.store, verified.auth_revision);
+                let signed = self
+                    .passwords
+                    .run(move || jwt.sign_for(store, &name, revision));
                 Some(signed.await.and_then(|signed| signed))
             }
         }

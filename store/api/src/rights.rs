@@ -1,7 +1,8 @@
 //! The table of RPCs. An RPC that is not in this table cannot be called.
 //!
 //! A row has what the rest of the crate needs before it decodes a request: the kind of call, the
-//! required permission, and whether a learner serves it. The permissions `Token` and `Root` are checked
+//! required permission, whether a learner serves it, and in which stores it works.
+//! The permissions `Token` and `Root` are checked
 //! before the handler is called, and again at apply if the request becomes a log entry. The other
 //! permissions depend on the request, so the handler checks them.
 
@@ -53,6 +54,19 @@ pub enum Learner {
     Refuses,
 }
 
+/// In which stores the RPC works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// The response does not depend on the data of a store, or it logs the client in. The header `mainstay-store` is ignored.
+    Anywhere,
+    /// It reads or changes only the store of its client.
+    Store,
+    /// Like `Store`. Root of the default store may also choose a store with the header `mainstay-store`.
+    StoreOrRoot,
+    /// It concerns all stores, so only the clients of the default store may call it.
+    Cluster,
+}
+
 /// One RPC.
 #[derive(Clone, Copy, Debug)]
 pub struct Rpc {
@@ -63,10 +77,11 @@ pub struct Rpc {
     pub kind: RpcKind,
     pub right: Right,
     pub learner: Learner,
+    pub scope: Scope,
 }
 
 macro_rules! rpcs {
-    ($($service:literal { $($method:ident $name:literal $kind:ident $right:ident $learner:ident;)*
+    ($($service:literal { $($method:ident $name:literal $kind:ident $right:ident $learner:ident $scope:ident;)*
     })*) => {
         /// All RPCs of the server.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +95,7 @@ macro_rules! rpcs {
             kind: RpcKind::$kind,
             right: Right::$right,
             learner: Learner::$learner,
+            scope: Scope::$scope,
         },)*)*];
 
         /// Finds an RPC by the path of its HTTP/2 request.
@@ -93,85 +109,92 @@ macro_rules! rpcs {
     };
 }
 
-// The columns: method, name in the path, kind, right, learner.
+// The columns: method, name in the path, kind, right, learner, scope.
 rpcs! {
     "etcdserverpb.KV" {
-        Range "Range" Unary Keys Serializable;
-        RangeStream "RangeStream" ServerStream Keys Refuses;
-        Put "Put" Unary Keys Refuses;
-        DeleteRange "DeleteRange" Unary Keys Refuses;
-        Txn "Txn" Unary Keys Refuses;
-        Compact "Compact" Unary Root Refuses;
+        Range "Range" Unary Keys Serializable StoreOrRoot;
+        RangeStream "RangeStream" ServerStream Keys Refuses StoreOrRoot;
+        Put "Put" Unary Keys Refuses Store;
+        DeleteRange "DeleteRange" Unary Keys Refuses Store;
+        Txn "Txn" Unary Keys Refuses Store;
+        Compact "Compact" Unary Root Refuses StoreOrRoot;
     }
     "etcdserverpb.Watch" {
-        Watch "Watch" Bidi Keys Refuses;
+        Watch "Watch" Bidi Keys Refuses StoreOrRoot;
     }
     "etcdserverpb.Lease" {
-        LeaseGrant "LeaseGrant" Unary Token Refuses;
-        LeaseRevoke "LeaseRevoke" Unary LeaseKeys Refuses;
-        LeaseKeepAlive "LeaseKeepAlive" Bidi LeaseKeys Refuses;
-        LeaseTimeToLive "LeaseTimeToLive" Unary LeaseKeys Refuses;
-        LeaseLeases "LeaseLeases" Unary LeaseKeys Refuses;
+        LeaseGrant "LeaseGrant" Unary Token Refuses Store;
+        LeaseRevoke "LeaseRevoke" Unary LeaseKeys Refuses Store;
+        LeaseKeepAlive "LeaseKeepAlive" Bidi LeaseKeys Refuses Store;
+        LeaseTimeToLive "LeaseTimeToLive" Unary LeaseKeys Refuses Store;
+        LeaseLeases "LeaseLeases" Unary LeaseKeys Refuses Store;
     }
     "etcdserverpb.Cluster" {
-        MemberAdd "MemberAdd" Unary Root Refuses;
-        MemberRemove "MemberRemove" Unary Root Refuses;
-        MemberUpdate "MemberUpdate" Unary Root Refuses;
-        MemberList "MemberList" Unary Token Refuses;
-        MemberPromote "MemberPromote" Unary Root Refuses;
+        MemberAdd "MemberAdd" Unary Root Refuses Cluster;
+        MemberRemove "MemberRemove" Unary Root Refuses Cluster;
+        MemberUpdate "MemberUpdate" Unary Root Refuses Cluster;
+        MemberList "MemberList" Unary Token Refuses Anywhere;
+        MemberPromote "MemberPromote" Unary Root Refuses Cluster;
     }
     "etcdserverpb.Maintenance" {
-        Alarm "Alarm" Unary Token Refuses;
-        Status "Status" Unary Token Serves;
-        Defragment "Defragment" Unary Root Refuses;
-        Hash "Hash" Unary Root Refuses;
-        HashKv "HashKV" Unary Root Refuses;
-        Snapshot "Snapshot" ServerStream Root Serves;
-        MoveLeader "MoveLeader" Unary Root Refuses;
-        Downgrade "Downgrade" Unary Root Refuses;
+        Alarm "Alarm" Unary Token Refuses StoreOrRoot;
+        Status "Status" Unary Token Serves StoreOrRoot;
+        Defragment "Defragment" Unary Root Refuses Store;
+        Hash "Hash" Unary Root Refuses Store;
+        HashKv "HashKV" Unary Root Refuses StoreOrRoot;
+        Snapshot "Snapshot" ServerStream Root Serves StoreOrRoot;
+        MoveLeader "MoveLeader" Unary Root Refuses Cluster;
+        Downgrade "Downgrade" Unary Root Refuses Cluster;
     }
     "etcdserverpb.Auth" {
-        AuthEnable "AuthEnable" Unary Root Refuses;
-        AuthDisable "AuthDisable" Unary Root Refuses;
-        AuthStatus "AuthStatus" Unary Public Refuses;
-        Authenticate "Authenticate" Unary Public Refuses;
-        UserAdd "UserAdd" Unary Root Refuses;
-        UserGet "UserGet" Unary RootOrOwn Refuses;
-        UserList "UserList" Unary Root Refuses;
-        UserDelete "UserDelete" Unary Root Refuses;
-        UserChangePassword "UserChangePassword" Unary Root Refuses;
-        UserGrantRole "UserGrantRole" Unary Root Refuses;
-        UserRevokeRole "UserRevokeRole" Unary Root Refuses;
-        RoleAdd "RoleAdd" Unary Root Refuses;
-        RoleGet "RoleGet" Unary RootOrOwn Refuses;
-        RoleList "RoleList" Unary Root Refuses;
-        RoleDelete "RoleDelete" Unary Root Refuses;
-        RoleGrantPermission "RoleGrantPermission" Unary Root Refuses;
-        RoleRevokePermission "RoleRevokePermission" Unary Root Refuses;
+        AuthEnable "AuthEnable" Unary Root Refuses Store;
+        AuthDisable "AuthDisable" Unary Root Refuses Store;
+        AuthStatus "AuthStatus" Unary Public Refuses StoreOrRoot;
+        Authenticate "Authenticate" Unary Public Refuses Anywhere;
+        UserAdd "UserAdd" Unary Root Refuses Store;
+        UserGet "UserGet" Unary RootOrOwn Refuses Store;
+        UserList "UserList" Unary Root Refuses Store;
+        UserDelete "UserDelete" Unary Root Refuses Store;
+        UserChangePassword "UserChangePassword" Unary Root Refuses Store;
+        UserGrantRole "UserGrantRole" Unary Root Refuses Store;
+        UserRevokeRole "UserRevokeRole" Unary Root Refuses Store;
+        RoleAdd "RoleAdd" Unary Root Refuses Store;
+        RoleGet "RoleGet" Unary RootOrOwn Refuses Store;
+        RoleList "RoleList" Unary Root Refuses Store;
+        RoleDelete "RoleDelete" Unary Root Refuses Store;
+        RoleGrantPermission "RoleGrantPermission" Unary Root Refuses Store;
+        RoleRevokePermission "RoleRevokePermission" Unary Root Refuses Store;
     }
     "v3lockpb.Lock" {
-        Lock "Lock" Unary Keys Refuses;
-        Unlock "Unlock" Unary Keys Refuses;
+        Lock "Lock" Unary Keys Refuses Store;
+        Unlock "Unlock" Unary Keys Refuses Store;
     }
     "v3electionpb.Election" {
-        Campaign "Campaign" Unary Keys Refuses;
-        Proclaim "Proclaim" Unary Keys Refuses;
-        Leader "Leader" Unary Keys Refuses;
-        Observe "Observe" ServerStream Keys Refuses;
-        Resign "Resign" Unary Keys Refuses;
+        Campaign "Campaign" Unary Keys Refuses Store;
+        Proclaim "Proclaim" Unary Keys Refuses Store;
+        Leader "Leader" Unary Keys Refuses Store;
+        Observe "Observe" ServerStream Keys Refuses Store;
+        Resign "Resign" Unary Keys Refuses Store;
     }
     "mainstay.admin.Admin" {
-        Usage "Usage" Unary Root Serves;
+        Usage "Usage" Unary Root Serves StoreOrRoot;
+    }
+    "mainstay.admin.Stores" {
+        StoreCreate "Create" Unary Root Refuses Cluster;
+        StoreUpdate "Update" Unary Root Refuses Cluster;
+        StoreDelete "Delete" Unary Root Refuses Cluster;
+        StoreList "List" Unary Root Refuses Cluster;
+        StoreRestore "Restore" Bidi Root Refuses Cluster;
     }
     "grpc.health.v1.Health" {
-        HealthCheck "Check" Unary Public Serves;
-        HealthWatch "Watch" ServerStream Public Serves;
+        HealthCheck "Check" Unary Public Serves Anywhere;
+        HealthWatch "Watch" ServerStream Public Serves Anywhere;
     }
     "grpc.reflection.v1.ServerReflection" {
-        Reflection "ServerReflectionInfo" Bidi Public Serves;
+        Reflection "ServerReflectionInfo" Bidi Public Serves Anywhere;
     }
     "grpc.reflection.v1alpha.ServerReflection" {
-        ReflectionAlpha "ServerReflectionInfo" Bidi Public Serves;
+        ReflectionAlpha "ServerReflectionInfo" Bidi Public Serves Anywhere;
     }
 }
 

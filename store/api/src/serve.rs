@@ -94,6 +94,8 @@ impl Api {
     /// Serves one accepted connection until it closes. When `stop` is ready, the connection takes
     /// no new request and closes after the last one. There is no time limit for that: the caller
     /// can drop the future.
+    ///
+    /// The certificate selects the store of the connection. The connection is cut when it selects another one.
     pub async fn serve<I>(
         &self,
         io: I,
@@ -104,7 +106,34 @@ impl Api {
     where
         I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let context = self.context.clone();
+        let name = info.certificate_name.clone();
+        let context = name
+            .as_ref()
+            .map_or_else(|| self.context.clone(), |name| self.context.of_client(name));
+        let moved = async {
+            match &name {
+                Some(name) => context.wait_until_moved(name).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            () = moved => ConnectionEnd::Closed,
+            end = self.serve_store(context.clone(), io, listener, info, stop) => end,
+        }
+    }
+
+    async fn serve_store<I>(
+        &self,
+        context: Arc<Context>,
+        io: I,
+        listener: Listener,
+        info: ConnectionInfo,
+        stop: impl Future<Output = ()>,
+    ) -> ConnectionEnd
+    where
+        I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
         let connection = ConnectionState::of_client(context.budget.clone(), info.remote);
         if info.certificate_name.is_some() {
             connection.mark_authenticated();

@@ -2,6 +2,7 @@
 //! passed `dispatch::admit`. The handler checks the request, proposes or reads, and adds the response header.
 
 pub mod auth;
+pub mod auth_monitor;
 pub mod cluster;
 pub mod downgrade;
 pub mod election;
@@ -13,10 +14,10 @@ pub mod lock;
 pub mod maintenance;
 pub mod reflection;
 pub mod snapshot;
+pub mod stores;
 pub mod usage;
 pub mod watch;
 
-mod auth_monitor;
 mod contest;
 mod key_watch;
 mod leader;

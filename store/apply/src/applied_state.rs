@@ -11,7 +11,7 @@ use mainstay_proto::{etcdserverpb::AlarmMember, peer::Membership};
 
 use tokio::sync::watch;
 
-use crate::{LogPosition, sync::RwLock};
+use crate::{LogPosition, Tenant, Tenants, sync::RwLock};
 
 /// What a member publishes about itself after it started.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -29,11 +29,14 @@ struct Shared {
     tables: RwLock<Tables>,
     applied: watch::Sender<LogPosition>,
     membership_changed: watch::Sender<()>,
+    tenants_changed: watch::Sender<()>,
+    default: Arc<Tenant>,
 }
 
 struct Tables {
-    store: Store,
-    alarms: Vec<AlarmMember>,
+    tenants: Arc<Tenants>,
+    /// Whether the leases of all stores expire on this member.
+    is_leading: bool,
     membership: Arc<Membership>,
     removed_ids: Arc<HashSet<u64>>,
     attributes: HashMap<u64, Attributes>,
@@ -42,11 +45,11 @@ struct Tables {
 }
 
 impl AppliedState {
-    pub(crate) fn new(store: Store) -> AppliedState {
-        let attributes = HashMap::new();
+    pub(crate) fn new(tenants: Arc<Tenants>) -> AppliedState {
+        let (attributes, default) = (HashMap::new(), tenants.default.clone());
         let tables = Tables {
-            store,
-            alarms: Vec::new(),
+            tenants,
+            is_leading: false,
             membership: Arc::default(),
             removed_ids: Arc::default(),
             attributes,
@@ -58,18 +61,28 @@ impl AppliedState {
             tables: RwLock::new(tables),
             applied,
             membership_changed: watch::Sender::new(()),
+            tenants_changed: watch::Sender::new(()),
+            default,
         }))
     }
 
-    /// The current store. When a snapshot is installed, the store is replaced. So do not keep the
-    /// returned store for longer than one request.
-    pub fn store(&self) -> Store {
-        self.0.tables.read().store.clone()
+    pub fn default_tenant(&self) -> &Arc<Tenant> {
+        &self.0.default
     }
 
-    /// Active alarms, sorted by type and member.
+    /// The stores at this moment. Do not keep the list: it keeps the rows of deleted stores on disk.
+    pub fn tenants(&self) -> Arc<Tenants> {
+        self.0.tables.read().tenants.clone()
+    }
+
+    /// The keys of the default store. See [`Tenant::store`].
+    pub fn store(&self) -> Store {
+        self.0.default.store()
+    }
+
+    /// The alarms of the cluster, sorted by type and member.
     pub fn alarms(&self) -> Vec<AlarmMember> {
-        self.0.tables.read().alarms.clone()
+        self.0.default.alarms()
     }
 
     /// The last applied membership; empty before the first one.
@@ -133,12 +146,34 @@ impl AppliedState {
         while !self.is_removed(member) && changes.changed().await.is_ok() {}
     }
 
-    pub(crate) fn set_store(&self, store: Store) {
-        self.0.tables.write().store = store;
+    /// Waits until `condition` returns true for the stores. It does not wake the calling thread for every commit.
+    pub async fn wait_for_tenants(&self, mut condition: impl FnMut(&Tenants) -> bool) {
+        let mut changes = self.0.tenants_changed.subscribe();
+        while !condition(&self.tenants()) && changes.changed().await.is_ok() {}
     }
 
-    pub(crate) fn set_alarms(&self, alarms: Vec<AlarmMember>) {
-        self.0.tables.write().alarms = alarms;
+    /// Call this when the member begins to lead in a term, and when it stops. Only the leader lets leases expire.
+    pub fn set_leading(&self, is_leading: bool) {
+        let mut tables = self.0.tables.write();
+        tables.is_leading = is_leading;
+        for tenant in tables.tenants.all() {
+            match is_leading {
+                true => tenant.leases.timers().promote(),
+                false => tenant.leases.timers().demote(),
+            }
+        }
+    }
+
+    pub(crate) fn set_tenants(&self, tenants: Arc<Tenants>) {
+        let mut tables = self.0.tables.write();
+        for timers in tenants.all().map(|tenant| tenant.leases.timers()) {
+            if tables.is_leading && !timers.is_leading() {
+                timers.promote();
+            }
+        }
+        let old = std::mem::replace(&mut tables.tenants, tenants);
+        drop((tables, old));
+        self.0.tenants_changed.send_replace(());
     }
 
     pub(crate) fn set_membership(

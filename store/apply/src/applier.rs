@@ -1,31 +1,22 @@
 //! Applies committed entries: one commit, then notifications.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
-use mainstay_auth::{Auth, AuthUpdate, Caller};
-use mainstay_lease::{LeaseUpdate, Leases};
-use mainstay_mvcc::{Batch, Change, Store, Writer};
+use mainstay_mvcc::{Change, DEFAULT_STORE, Store, Writer};
 use mainstay_proto::entry::command::Body;
 use mainstay_threads::{assert_not_consensus_thread, wake_together};
-use mainstay_watch::Hub;
 
 use crate::{
-    AppliedPosition, AppliedState, CommittedEntry, Error, LogPosition, Outcome, Reply, Waiters,
-    alarm::{self, Alarms},
-    auth,
-    authorize::PermissionCheck,
-    changes, compact,
-    context::Context,
-    delete,
-    entry::{DecodedCommand, DecodedEntries, DecodedEntry, Payload},
-    error::{Failure, SplitRefusal},
-    lease,
-    publish::{self, Members},
-    put,
-    quota::Quota,
+    AppliedPosition, AppliedState, CommittedEntry, Error, LogPosition, Reply, StoreRefusal,
+    TenantOptions, Tenants, Waiters,
+    command::BatchContext,
+    entry::{DecodedEntries, DecodedEntry, Payload},
+    error::SplitRefusal,
+    publish::Members,
+    quota::{Quota, Space},
     request_counts::RequestCounts,
-    txn,
+    writers::Writers,
 };
 
 /// The applier checks only one in this many keys to find out whether the old values of a batch are in
@@ -46,66 +37,67 @@ pub struct ApplyOptions {
     /// [`crate::LONG_DELETE_KEYS`], tests use less. The result of a delete does not depend on this value,
     /// so members may have different values.
     pub long_delete_keys: u64,
+    pub tenants: TenantOptions,
 }
 
-/// Applies entries and owns the only writer of the store. After an error the member must stop.
+/// Applies entries and owns the only writer of each store. After an error the member must stop.
 pub struct Applier {
     pub(crate) member_id: u64,
-    quota: Quota,
+    pub(crate) quota: Quota,
     pub(crate) long_delete_keys: u64,
-    pub(crate) writer: Writer,
-    pub(crate) hub: Hub,
-    pub(crate) leases: Leases,
-    pub(crate) auth: Auth,
+    pub(crate) tenant_options: TenantOptions,
+    pub(crate) writers: Writers,
+    /// The list that readers have too.
+    pub(crate) tenants: Arc<Tenants>,
     waiters: Waiters,
     applied_state: AppliedState,
     pub(crate) applied: AppliedPosition,
-    pub(crate) alarms: Alarms,
     members: Members,
+    /// Planted fault: the commands of all other stores go to the first of them.
+    #[cfg(feature = "planted-faults")]
+    pub ignores_store_ids: bool,
 }
 
 impl Applier {
-    /// Loads the applied position, leases, users, alarms and members from the store.
+    /// Loads the applied position, the members and all stores from the database of this default store.
     pub fn open(
         options: ApplyOptions,
         store: Store,
         writer: Writer,
-        hub: Hub,
-        leases: Leases,
-        auth: Auth,
         waiters: Waiters,
     ) -> Result<Applier, Error> {
+        let writers = Writers::open(store.clone(), writer, &options.tenants, None)?;
+        let tenants = writers.list();
         let mut applier = Applier {
             member_id: options.member_id,
             quota: Quota::new(options.quota_bytes),
             long_delete_keys: options.long_delete_keys,
-            writer,
-            hub,
-            leases,
-            auth,
+            tenant_options: options.tenants,
+            applied_state: AppliedState::new(tenants.clone()),
+            writers,
+            tenants,
             waiters,
-            applied_state: AppliedState::new(store.clone()),
             applied: AppliedPosition::default(),
-            alarms: Alarms::default(),
             members: Members::default(),
+            #[cfg(feature = "planted-faults")]
+            ignores_store_ids: false,
         };
-        applier.load(&store)?;
-        applier.publish_position();
+        applier.load_cluster(&store)?;
         Ok(applier)
     }
 
-    /// Applies entries in log order. Normally they share one commit. A long delete has its own commit,
-    /// and a change of users or roles ends a commit. When this function returns, the effects can be
+    /// Applies entries in log order. Successive entries of one store share a commit. A long delete has its own
+    /// commit, and a change of users or roles ends a commit. When this function returns, the effects can be
     /// read, and the requests that this member received have their replies.
     pub fn apply(&mut self, entries: &[CommittedEntry]) -> Result<RequestCounts, Error> {
         self.apply_decoded(DecodedEntries::of(entries)?)
     }
 
-    /// The keys whose old values the entries need. Returns no keys if the values seem to be in memory.
+    /// The keys of the default store whose old values the entries need. Returns no keys if the values seem to be in memory.
     /// Other threads can read the values in parallel ([`Store::read_ahead`]); without them, the applier would
     /// wait for the disk once for each value.
     pub fn keys_to_read_ahead(&self, decoded: &DecodedEntries) -> Vec<Bytes> {
-        let keys = decoded.value_reads(self.hub.wants_prev());
+        let keys = decoded.value_reads(self.tenants.default.hub.wants_prev());
         let store = self.applied_state.store();
         let mut sample = keys.iter().step_by(CACHE_CHECK_STEP);
         match keys.len() > 1 && sample.any(|key| !store.is_cached(key)) {
@@ -120,6 +112,20 @@ impl Applier {
         let mut requests = RequestCounts::default();
         let mut batch = Vec::with_capacity(decoded.entries.len());
         for entry in decoded.entries {
+            #[cfg(feature = "planted-faults")]
+            let entry = self.plant_store_id(entry);
+            let is_alone = self.needs_own_commit(&entry);
+            if is_alone
+                || batch
+                    .last()
+                    .is_some_and(|last: &DecodedEntry| last.store() != entry.store())
+            {
+                self.apply_batch(std::mem::take(&mut batch), &mut requests)?;
+            }
+            if is_alone {
+                self.apply_alone(&entry, &mut requests)?;
+                continue;
+            }
             if self.may_be_long_delete(&entry) {
                 // The number of keys to delete is only known after all earlier entries are applied.
                 self.apply_batch(std::mem::take(&mut batch), &mut requests)?;
@@ -140,24 +146,88 @@ impl Applier {
         Ok(requests)
     }
 
+    #[cfg(feature = "planted-faults")]
+    fn plant_store_id(&self, mut entry: DecodedEntry) -> DecodedEntry {
+        if let (true, Payload::Command(command)) = (self.ignores_store_ids, &mut entry.payload) {
+            command.store = command.store.min(1);
+        }
+        entry
+    }
+
+    /// True for a change of the stores, and for a command whose store is gone.
+    fn needs_own_commit(&self, entry: &DecodedEntry) -> bool {
+        matches!(&entry.payload, Payload::Command(command)
+            if matches!(command.body, Body::StoreChange(_)) || self.tenants.get(command.store).is_none())
+    }
+
+    fn apply_alone(
+        &mut self,
+        entry: &DecodedEntry,
+        requests: &mut RequestCounts,
+    ) -> Result<(), Error> {
+        let Payload::Command(command) = &entry.payload else {
+            return Ok(());
+        };
+        let applied = self.position_after(entry)?;
+        let reply = match &command.body {
+            Body::StoreChange(request) => self
+                .change_stores(command, request.change.as_ref(), &applied)
+                .split_refusal()?,
+            _ => Err(StoreRefusal::Deleted.into()),
+        };
+        if reply.is_err() {
+            self.writers
+                .default
+                .writer
+                .begin()
+                .commit(applied.encode())?;
+        }
+        self.applied = applied;
+        requests.add(&command.body, &reply);
+        let is_own = command.proposer == self.member_id;
+        let replies = Vec::from_iter(is_own.then_some((command.request_number, reply)));
+        self.publish(DEFAULT_STORE, 0, Vec::new(), replies);
+        Ok(())
+    }
+
+    pub(crate) fn position_after(
+        &self,
+        &DecodedEntry { term, index, .. }: &DecodedEntry,
+    ) -> Result<AppliedPosition, Error> {
+        let log = Some(check_next(&self.applied, LogPosition { term, index })?);
+        Ok(AppliedPosition {
+            log,
+            ..self.applied.clone()
+        })
+    }
+
+    /// All entries must belong to one store, which serves.
     fn apply_batch(
         &mut self,
         entries: Vec<DecodedEntry>,
         requests: &mut RequestCounts,
     ) -> Result<(), Error> {
-        if entries.is_empty() {
+        let Some(store) = entries.first().map(DecodedEntry::store) else {
             return Ok(());
-        }
-        self.writer.set_want_prev(self.hub.wants_prev());
+        };
+        let mut space = Space::of(&self.writers, store);
+        let target = self
+            .writers
+            .serving(store)
+            .ok_or(mainstay_mvcc::Error::Failed)?;
+        target.writer.set_want_prev(target.tenant.hub.wants_prev());
         let mut applied = self.applied.clone();
         let mut replies = Vec::new();
-        let mut batch = self.writer.begin();
-        let mut leases = self.leases.begin_update();
-        let mut auth = self.auth.begin_update();
+        let mut batch = target.writer.begin();
+        space.bytes_of_others -= batch.logical_bytes();
+        let mut leases = target.tenant.leases.begin_update();
+        let mut auth = target.tenant.auth.begin_update();
         let mut context = BatchContext {
             member_id: self.member_id,
             quota: self.quota,
-            alarms: &mut self.alarms,
+            space,
+            tenants: &self.tenants,
+            alarms: &mut target.alarms,
             members: &mut self.members,
             requests,
         };
@@ -184,12 +254,13 @@ impl Applier {
             }
             applied.log = Some(position);
         }
-        let revision = batch.revision();
+        let (revision, bytes) = (batch.revision(), batch.logical_bytes());
         let changes = batch.commit(applied.encode())?;
         drop(leases);
         auth.after_commit();
+        self.writers.bytes = space.bytes_of_others + bytes;
         self.applied = applied;
-        self.publish(revision, changes, replies);
+        self.publish(store, revision, changes, replies);
         Ok(())
     }
 
@@ -206,25 +277,27 @@ impl Applier {
     /// Continues with the store of an installed snapshot: reloads all state in memory and moves the
     /// watchers to the new store.
     pub fn reset(&mut self, store: Store, writer: Writer) -> Result<(), Error> {
-        self.writer = writer;
-        self.load(&store)?;
-        wake_together(|| {
-            self.hub.reset(store);
-            self.publish_position();
-        });
+        self.writers = Writers::open(
+            store.clone(),
+            writer,
+            &self.tenant_options,
+            Some(&self.tenants),
+        )?;
+        self.publish_tenants();
+        self.load_cluster(&store)
+    }
+
+    fn load_cluster(&mut self, store: &Store) -> Result<(), Error> {
+        self.applied = AppliedPosition::decode(store.applied()?.as_deref())?;
+        self.members = Members::load(store, &self.applied)?;
+        self.members.publish_to(&self.applied_state);
+        self.publish_position();
         Ok(())
     }
 
-    fn load(&mut self, store: &Store) -> Result<(), Error> {
-        self.applied = AppliedPosition::decode(store.applied()?.as_deref())?;
-        self.leases.load(store).map_err(Error::Lease)?;
-        self.auth.load(store)?;
-        self.alarms = Alarms::load(store)?;
-        self.members = Members::load(store, &self.applied)?;
-        self.applied_state.set_store(store.clone());
-        self.applied_state.set_alarms(self.alarms.list());
-        self.members.publish_to(&self.applied_state);
-        Ok(())
+    pub(crate) fn publish_tenants(&mut self) {
+        self.tenants = self.writers.list();
+        self.applied_state.set_tenants(self.tenants.clone());
     }
 
     fn publish_position(&self) {
@@ -238,16 +311,17 @@ impl Applier {
     /// of that write. Waiters come last: a client that gets a reply must be able to read all effects.
     pub(crate) fn publish(
         &mut self,
+        store: u64,
         revision: i64,
         changes: Vec<Change>,
         replies: Vec<(u64, Reply)>,
     ) {
         wake_together(|| {
-            if !changes.is_empty() {
-                self.hub.publish(revision, changes);
-            }
-            if self.alarms.take_changed() {
-                self.applied_state.set_alarms(self.alarms.list());
+            if let Some(target) = self.writers.serving(store) {
+                if !changes.is_empty() {
+                    target.tenant.hub.publish(revision, changes);
+                }
+                target.publish_alarms();
             }
             if self.members.take_changed() {
                 self.members.publish_to(&self.applied_state);
@@ -266,132 +340,9 @@ impl fmt::Debug for Applier {
     }
 }
 
-/// State that all commands of a batch share, in addition to leases and users.
-struct BatchContext<'a> {
-    member_id: u64,
-    quota: Quota,
-    alarms: &'a mut Alarms,
-    members: &'a mut Members,
-    requests: &'a mut RequestCounts,
-}
-
-impl BatchContext<'_> {
-    /// Applies one command. Returns the reply if this member received the request.
-    fn apply_command<'l>(
-        &mut self,
-        batch: &mut Batch<'_>,
-        (leases, auth): &mut (&mut LeaseUpdate<'l>, &mut AuthUpdate<'l>),
-        LogPosition { term, index }: LogPosition,
-        command: DecodedCommand,
-    ) -> Result<Option<(u64, Reply)>, Error> {
-        let DecodedCommand {
-            proposer,
-            request_number,
-            caller,
-            quota,
-            body,
-        } = command;
-        let quota = quota.unwrap_or(self.quota);
-        let alarms = &mut *self.alarms;
-        let mut context = Context {
-            batch,
-            leases,
-            alarms,
-            auth,
-            proposer,
-            term,
-            index,
-        };
-        let auth_before = context.auth_state();
-        // Check permissions first: a denied write must not raise an alarm.
-        let reply = context
-            .authorize(&caller, &body)
-            .and_then(|()| quota.admit(&mut context, &body))
-            .and_then(|()| dispatch(&mut context, self.members, &body))
-            .split_refusal()?;
-        if context.auth_state() != auth_before {
-            changes::log_auth(index, &caller, &body);
-        }
-        self.requests.add(&body, &reply);
-        Ok((proposer == self.member_id).then_some((request_number, reply)))
-    }
-}
-
-impl Context<'_, '_, '_> {
-    /// Changes with every change of users or roles, and when authentication is switched.
-    fn auth_state(&self) -> (bool, u64) {
-        let registry = self.auth.registry();
-        (registry.is_enabled(), registry.revision())
-    }
-
-    fn authorize(&self, caller: &Caller, body: &Body) -> Result<(), Failure> {
-        let check = PermissionCheck {
-            registry: self.auth.registry(),
-            caller,
-            leases: &*self.leases,
-        };
-        Ok(check.command(body)?)
-    }
-}
-
-fn dispatch(
-    context: &mut Context<'_, '_, '_>,
-    members: &mut Members,
-    body: &Body,
-) -> Result<Outcome, Failure> {
-    match body {
-        Body::Put(request) => put::apply(context, request),
-        Body::DeleteRange(request) => delete::apply(context, request),
-        Body::Txn(request) => txn::apply(context, request),
-        Body::Compact(request) => compact::apply(context, request),
-        Body::LeaseGrant(request) => lease::grant(context, request),
-        Body::LeaseRevoke(request) => lease::revoke(context, request),
-        Body::Alarm(request) => alarm::apply(context, request),
-        Body::Publish(request) => publish::set_attributes(context, members, request),
-        Body::ClusterVersion(request) => publish::set_cluster_version(context, members, request),
-        Body::Downgrade(request) => publish::set_downgrade(context, members, request),
-        Body::Authenticate(request) => auth::authenticate(context, request),
-        Body::AuthEnable(_) => auth::change(context, |auth, batch| auth.enable(batch)),
-        Body::AuthDisable(_) => auth::change(context, |auth, batch| {
-            auth.disable(batch);
-            Ok(())
-        }),
-        Body::UserAdd(request) => {
-            auth::change(context, |auth, batch| auth.add_user(batch, request))
-        }
-        Body::UserChangePassword(request) => {
-            auth::change(context, |auth, batch| auth.change_password(batch, request))
-        }
-        Body::UserDelete(request) => auth::change(context, |auth, batch| {
-            auth.delete_user(batch, &request.name)
-        }),
-        Body::UserGrantRole(request) => {
-            auth::change(context, |auth, batch| auth.grant_role(batch, request))
-        }
-        Body::UserRevokeRole(request) => {
-            auth::change(context, |auth, batch| auth.revoke_role(batch, request))
-        }
-        Body::RoleAdd(request) => {
-            auth::change(context, |auth, batch| auth.add_role(batch, &request.name))
-        }
-        Body::RoleDelete(request) => auth::change(context, |auth, batch| {
-            auth.delete_role(batch, &request.role)
-        }),
-        Body::RoleGrantPermission(request) => {
-            auth::change(context, |auth, batch| auth.grant_permission(batch, request))
-        }
-        Body::RoleRevokePermission(request) => auth::change(context, |auth, batch| {
-            auth.revoke_permission(batch, request)
-        }),
-    }
-}
-
 /// Returns `position` if its entry directly follows the last applied entry. Applying an entry twice
 /// or skipping one would make this member differ from the others forever.
-pub(crate) fn check_next(
-    applied: &AppliedPosition,
-    position: LogPosition,
-) -> Result<LogPosition, Error> {
+fn check_next(applied: &AppliedPosition, position: LogPosition) -> Result<LogPosition, Error> {
     match applied.log {
         Some(last) if Some(position.index) != last.index.checked_add(1) => Err(Error::Gap {
             index: position.index,

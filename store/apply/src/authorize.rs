@@ -81,6 +81,7 @@ impl PermissionCheck<'_> {
             },
             Body::Compact(_)
             | Body::Downgrade(_)
+            | Body::StoreChange(_)
             | Body::AuthEnable(_)
             | Body::AuthDisable(_)
             | Body::UserAdd(_)

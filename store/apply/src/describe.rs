@@ -169,6 +169,9 @@ fn command(f: &mut Formatter<'_>, command: &DecodedCommand) -> fmt::Result {
         _ => {}
     }
     f.write_str(">")?;
+    if command.store != mainstay_mvcc::DEFAULT_STORE {
+        write!(f, " store:{}", command.store)?;
+    }
     match command.caller.name() {
         Some(name) => write!(f, " user:\"{}\"", Text(name.as_bytes())),
         None => Ok(()),

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use mainstay_auth::Caller;
+use mainstay_mvcc::DEFAULT_STORE;
 use mainstay_proto::{
     entry::{
         self, Command,
@@ -15,8 +16,9 @@ use crate::quota::{self, Quota};
 use crate::value_reads::ValueReads;
 use crate::{ApplyError, Error};
 
-/// The supported format of a [`Command`].
-pub const FORMAT: u32 = 1;
+/// The newest format of a [`Command`]. Only commands for other stores than the default store need it.
+pub const FORMAT: u32 = 2;
+const FIRST_FORMAT: u32 = 1;
 
 /// One committed entry of the log.
 #[derive(Debug, Clone)]
@@ -54,13 +56,26 @@ pub fn encode(
     quota: i64,
     body: Body,
 ) -> Result<Bytes, ApplyError> {
+    encode_for(DEFAULT_STORE, proposer, request_number, caller, quota, body)
+}
+
+/// Like [`encode`], for the store with this id.
+pub fn encode_for(
+    store: u64,
+    proposer: u64,
+    request_number: u64,
+    caller: Caller,
+    quota: i64,
+    body: Body,
+) -> Result<Bytes, ApplyError> {
     if let Body::Txn(txn) = &body
         && !nests_within(txn, TXN_DEPTH_MAX)
     {
         return Err(ApplyError::TooDeep);
     }
     let command = Command {
-        format: FORMAT,
+        format: format_of(store, &body),
+        store,
         proposer,
         request: request_number,
         origin: origin(caller),
@@ -68,6 +83,14 @@ pub fn encode(
         body: Some(body),
     };
     Ok(Bytes::from(command.encode_to_vec()))
+}
+
+/// A release that knows only the first format would ignore the id of the store.
+fn format_of(store: u64, body: &Body) -> u32 {
+    match store != DEFAULT_STORE || matches!(body, Body::StoreChange(_)) {
+        true => FORMAT,
+        false => FIRST_FORMAT,
+    }
 }
 
 fn origin(caller: Caller) -> Option<Origin> {
@@ -158,7 +181,7 @@ impl DecodedEntries {
             keys: Vec::new(),
         };
         for entry in &self.entries {
-            if let Payload::Command(command) = &entry.payload {
+            if let (Payload::Command(command), DEFAULT_STORE) = (&entry.payload, entry.store()) {
                 reads.add_command(&command.body);
             }
         }
@@ -167,6 +190,13 @@ impl DecodedEntries {
 }
 
 impl DecodedEntry {
+    pub fn store(&self) -> u64 {
+        match &self.payload {
+            Payload::Command(command) => command.store,
+            Payload::Blank | Payload::Membership(_) => DEFAULT_STORE,
+        }
+    }
+
     /// Whether the entry may change what a client is allowed to do.
     pub fn changes_permissions(&self) -> bool {
         let Payload::Command(command) = &self.payload else {
@@ -194,6 +224,7 @@ impl DecodedEntry {
             | Body::Publish(_)
             | Body::ClusterVersion(_)
             | Body::Downgrade(_)
+            | Body::StoreChange(_)
             | Body::Authenticate(_) => false,
         }
     }
@@ -208,6 +239,7 @@ pub(crate) struct DecodedCommand {
     pub caller: Caller,
     /// `None` if the entry has no quota.
     pub quota: Option<Quota>,
+    pub store: u64,
     pub body: Body,
 }
 
@@ -216,7 +248,7 @@ pub(crate) struct DecodedCommand {
 pub(crate) fn decode(index: u64, bytes: &Bytes) -> Result<DecodedCommand, Error> {
     let command =
         Command::decode(bytes.clone()).map_err(|source| Error::Undecodable { index, source })?;
-    if command.format != FORMAT {
+    if !(FIRST_FORMAT..=FORMAT).contains(&command.format) {
         return Err(Error::UnknownFormat {
             index,
             format: command.format,
@@ -227,6 +259,7 @@ pub(crate) fn decode(index: u64, bytes: &Bytes) -> Result<DecodedCommand, Error>
         request: request_number,
         origin,
         quota,
+        store,
         body,
         ..
     } = command;
@@ -236,6 +269,7 @@ pub(crate) fn decode(index: u64, bytes: &Bytes) -> Result<DecodedCommand, Error>
         request_number,
         caller: caller(origin),
         quota: (quota != 0).then(|| Quota::new(quota)),
+        store,
         body,
     })
 }
@@ -307,13 +341,13 @@ mod tests {
             Err(Error::Undecodable { index: 9, .. })
         ));
         let newer = Command {
-            format: 2,
+            format: 3,
             ..Command::decode(good).expect("valid bytes")
         };
         let newer = Bytes::from(newer.encode_to_vec());
         assert!(matches!(
             decode(9, &newer),
-            Err(Error::UnknownFormat { format: 2, .. })
+            Err(Error::UnknownFormat { format: 3, .. })
         ));
         let empty = Command {
             format: FORMAT,

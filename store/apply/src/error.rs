@@ -35,6 +35,8 @@ pub enum ApplyError {
     /// The caller has no permission, or the change of users or roles is invalid.
     #[error(transparent)]
     Auth(#[from] mainstay_auth::Error),
+    #[error(transparent)]
+    Stores(#[from] crate::StoreRefusal),
     /// The store could not be read. Only a request without a log entry gets this error. If a member cannot
     /// read the store while it applies an entry, it stops.
     #[error("store failed: {0}")]
@@ -61,6 +63,16 @@ pub enum Error {
     Store(#[from] mainstay_mvcc::Error),
     #[error(transparent)]
     Lease(mainstay_lease::Error),
+}
+
+impl Error {
+    /// Whether rows of the store have a wrong content.
+    pub(crate) fn is_corrupt(&self) -> bool {
+        let (Error::Store(error) | Error::Lease(mainstay_lease::Error::Store(error))) = self else {
+            return false;
+        };
+        matches!(error, mainstay_mvcc::Error::Corrupt { .. })
+    }
 }
 
 /// Why a command failed: either the client gets an error, or the member must stop.

@@ -11,7 +11,7 @@ use shuttle::{
     thread,
 };
 
-use crate::{AppliedState, LogPosition, Outcome, Waiters};
+use crate::{AppliedState, LogPosition, Outcome, Tenant, TenantOptions, Tenants, Waiters};
 
 /// Number of orders that each of the two schedulers tests.
 const ORDERS: usize = 2_000;
@@ -33,8 +33,13 @@ fn position(index: u64) -> LogPosition {
 fn the_last_entry_wakes_all_waiters() {
     let dir = tempfile::tempdir().expect("a directory");
     let (store, _writer) = Store::open(Options::new(dir.path())).expect("a store");
+    let tenants = Arc::new(Tenants::new(
+        Tenant::new(store, &TenantOptions::default()),
+        [],
+        false,
+    ));
     explore(move || {
-        let applied_state = AppliedState::new(store.clone());
+        let applied_state = AppliedState::new(tenants.clone());
         let (by_index, by_state) = (applied_state.clone(), applied_state.clone());
         let first = thread::spawn(move || {
             block_on(by_index.wait_applied(3));

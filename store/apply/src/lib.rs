@@ -9,7 +9,7 @@
 //! All code here must be deterministic, so that every member gets the same result: it uses no
 //! clock, random number, environment or file. `store/api` validates requests before they are
 //! proposed, but an invalid entry must still not cause a panic. An entry that cannot be decoded is
-//! never skipped: it stops the member. Read `applier.rs` next, then `txn.rs`.
+//! never skipped: it stops the member. Read `applier.rs` next, then `tenant.rs` and `txn.rs`.
 
 mod alarm;
 mod applied_state;
@@ -17,6 +17,7 @@ mod applier;
 mod auth;
 mod authorize;
 mod changes;
+mod command;
 mod compact;
 mod compare;
 mod context;
@@ -36,16 +37,22 @@ mod quota;
 mod read;
 mod request_counts;
 pub mod rows;
+mod settings;
+mod store_change;
 mod sync;
+mod tenant;
+mod tenants;
 mod txn;
 mod value_reads;
 mod waiters;
+mod writers;
 
 pub use applied_state::{AppliedState, Attributes};
 pub use applier::{Applier, ApplyOptions};
 pub use authorize::{LeaseKeys, PermissionCheck};
 pub use entry::{
     CommittedEntry, DecodedEntries, EntryPayload, FORMAT, TXN_DEPTH_MAX, can_decode, encode,
+    encode_for,
 };
 pub use error::{ApplyError, Error};
 pub use long_delete::LONG_DELETE_KEYS;
@@ -54,4 +61,7 @@ pub use position::{AppliedPosition, LogPosition};
 pub use quota::cost;
 pub use read::{is_read_only, range_response, read_txn};
 pub use request_counts::{Operation, RequestCount, RequestCounts};
+pub use settings::{DEFAULT_STORE_NAME, STORES_MAX, StoreRefusal, check_settings, limit};
+pub use tenant::{Tenant, TenantOptions};
+pub use tenants::Tenants;
 pub use waiters::Waiters;

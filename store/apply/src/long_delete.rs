@@ -1,7 +1,6 @@
 //! Deletes of very many keys, each in its own commit. In a normal batch all tombstones would be in
 //! memory together, about a kilobyte each.
 
-use mainstay_mvcc::LongDeleteResult;
 use mainstay_proto::{
     entry::command::Body,
     etcdserverpb::{AlarmType, DeleteRangeRequest, DeleteRangeResponse},
@@ -9,12 +8,12 @@ use mainstay_proto::{
 use mainstay_threads::wake_together;
 
 use crate::{
-    Applier, Error, LogPosition, Outcome, Reply,
-    applier::check_next,
+    Applier, Error, Outcome, Reply,
     authorize::PermissionCheck,
     context::header,
     entry::{DecodedCommand, DecodedEntry, Payload},
     request_counts::RequestCounts,
+    tenant::TenantWriter,
 };
 
 /// A delete of at least this many keys gets its own commit. The events of a smaller delete fit into
@@ -26,10 +25,14 @@ impl Applier {
     /// are not applied yet can change the answer.
     pub(crate) fn may_be_long_delete(&mut self, entry: &DecodedEntry) -> bool {
         let keys_min = self.long_delete_keys;
-        delete_of(entry).is_some_and(|(_, delete)| {
-            self.writer
-                .long_delete(&delete.key, &delete.range_end, keys_min)
-                .is_some()
+        delete_of(entry).is_some_and(|(command, delete)| {
+            let target = self.writers.serving(command.store);
+            target.is_some_and(|target| {
+                target
+                    .writer
+                    .long_delete(&delete.key, &delete.range_end, keys_min)
+                    .is_some()
+            })
         })
     }
 
@@ -43,27 +46,27 @@ impl Applier {
         let Some((command, delete)) = delete_of(entry) else {
             return Ok(false);
         };
-        if !self.permits(command) {
-            return Ok(false);
-        }
-        let keys_min = self.long_delete_keys;
-        let long_delete = self
-            .writer
-            .long_delete(&delete.key, &delete.range_end, keys_min);
-        let Some(long_delete) = long_delete else {
+        let (applied, keys_min) = (self.position_after(entry)?, self.long_delete_keys);
+        let is_corrupt = self.writers.default.alarms.is_active(AlarmType::Corrupt);
+        let target = self.writers.serving(command.store);
+        let Some(target) = target.filter(|target| !is_corrupt && target.permits(command)) else {
             return Ok(false);
         };
-        let position = LogPosition {
-            term: entry.term,
-            index: entry.index,
-        };
-        let mut applied = self.applied.clone();
-        applied.log = Some(check_next(&applied, position)?);
-        let deleted = long_delete.commit(&applied.encode())?;
-        self.applied = applied;
-        self.detach_from_leases(&deleted);
         let (key, range_end) = (&delete.key, &delete.range_end);
-        wake_together(|| self.hub.publish_deleted(deleted.revision, key, range_end));
+        let Some(long_delete) = target.writer.long_delete(key, range_end, keys_min) else {
+            return Ok(false);
+        };
+        let (tenant, store) = (&target.tenant, target.tenant.store());
+        let bytes_before = store.logical_bytes();
+        let deleted = long_delete.commit(&applied.encode())?;
+        let mut leases = tenant.leases.begin_update();
+        for (key, lease) in &deleted.leased {
+            leases.attach(key, *lease, 0);
+        }
+        drop(leases);
+        wake_together(|| tenant.hub.publish_deleted(deleted.revision, key, range_end));
+        self.writers.bytes += store.logical_bytes() - bytes_before;
+        self.applied = applied;
         let reply = Ok(Outcome::DeleteRange(DeleteRangeResponse {
             header: header(deleted.revision),
             deleted: deleted.keys,
@@ -75,26 +78,21 @@ impl Applier {
             .then_some((command.request_number, reply))
             .into_iter()
             .collect();
-        self.publish(deleted.revision, Vec::new(), replies);
+        self.publish(command.store, deleted.revision, Vec::new(), replies);
         Ok(true)
     }
+}
 
+impl TenantWriter {
     /// Whether the sender of the command has permission and no alarm forbids the delete.
     fn permits(&self, command: &DecodedCommand) -> bool {
-        let registry = self.auth.registry();
+        let registry = self.tenant.auth.registry();
         let check = PermissionCheck {
             registry: &registry,
             caller: &command.caller,
-            leases: &self.leases,
+            leases: &self.tenant.leases,
         };
         !self.alarms.is_active(AlarmType::Corrupt) && check.command(&command.body).is_ok()
-    }
-
-    fn detach_from_leases(&self, deleted: &LongDeleteResult) {
-        let mut leases = self.leases.begin_update();
-        for (key, lease) in &deleted.leased {
-            leases.attach(key, *lease, 0);
-        }
     }
 }
 

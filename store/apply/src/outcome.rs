@@ -1,5 +1,6 @@
 //! Results of commands.
 
+use mainstay_proto::entry::StoreRow;
 use mainstay_proto::etcdserverpb::{
     AlarmMember, DeleteRangeResponse, LeaseGrantResponse, PutResponse, TxnResponse,
 };
@@ -35,6 +36,8 @@ pub enum Outcome {
         index: u64,
         revision: i64,
     },
+    /// The store that was created, changed or deleted.
+    Store(Box<StoreRow>),
     /// The command has no result. It sets the attributes of a member, the cluster version or a downgrade
     /// job, or it is a `LeaseRevoke` from an old term, which is ignored.
     Done,

@@ -5,7 +5,7 @@ use mainstay_proto::{
     etcdserverpb::{AlarmType, PutRequest, RequestOp, TxnRequest, request_op::Request},
 };
 
-use crate::{ApplyError, context::Context, error::Failure};
+use crate::{ApplyError, context::Context, error::Failure, writers::Writers};
 
 /// The quota in bytes that applies if the configured quota is 0 (etcd's default).
 const QUOTA_DEFAULT: i64 = 2 << 30;
@@ -33,29 +33,63 @@ impl Quota {
         Quota { bytes }
     }
 
+    pub(crate) fn allows(self, bytes: i64) -> bool {
+        self.bytes.is_none_or(|quota| bytes < quota)
+    }
+}
+
+/// What limits the commands of one store, apart from its own alarms.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Space {
+    /// The logical bytes of all other stores.
+    pub bytes_of_others: i64,
+    /// `None` for the default store, whose quota and alarms are those of the cluster.
+    own_quota: Option<Quota>,
+    is_cluster_full: bool,
+    is_cluster_corrupt: bool,
+}
+
+impl Space {
+    /// The caller must subtract the bytes of this store from `bytes_of_others`.
+    pub(crate) fn of(writers: &Writers, store: u64) -> Space {
+        let other = writers.others.get(&store);
+        let is_active = |alarm| other.is_some() && writers.default.alarms.is_active(alarm);
+        Space {
+            bytes_of_others: writers.bytes,
+            own_quota: other.map(|other| Quota::new(other.tenant.settings().quota_bytes)),
+            is_cluster_full: is_active(AlarmType::Nospace),
+            is_cluster_corrupt: is_active(AlarmType::Corrupt),
+        }
+    }
+
     /// Refuses a command that an active alarm forbids or that would exceed the quota. If the command
     /// would exceed the quota, this also raises a NOSPACE alarm for the member that received the
-    /// request. The alarm stays active until it is disarmed, even if space is freed.
+    /// request. The alarm stays active until it is disarmed, even if space is freed. A store that has space
+    /// of its own gets no alarm when the cluster is full.
     pub(crate) fn admit(
         self,
+        of_cluster: Quota,
         context: &mut Context<'_, '_, '_>,
         body: &Body,
     ) -> Result<(), Failure> {
-        if is_forbidden_by_corrupt(body) && context.alarms.is_active(AlarmType::Corrupt) {
+        let is_corrupt = || self.is_cluster_corrupt || context.alarms.is_active(AlarmType::Corrupt);
+        if is_forbidden_by_corrupt(body) && is_corrupt() {
             return Err(ApplyError::Corrupt.into());
         }
         let cost = cost(body);
         if cost == 0 {
             return Ok(());
         }
-        if context.alarms.is_active(AlarmType::Nospace) {
+        if self.is_cluster_full || context.alarms.is_active(AlarmType::Nospace) {
             return Err(ApplyError::NoSpace.into());
         }
-        let Some(quota) = self.bytes else {
-            return Ok(());
-        };
-        if context.batch.logical_bytes().saturating_add(cost) < quota {
-            return Ok(());
+        let bytes = context.batch.logical_bytes().saturating_add(cost);
+        let fits_cluster = of_cluster.allows(bytes.saturating_add(self.bytes_of_others));
+        if self
+            .own_quota
+            .map_or(fits_cluster, |quota| quota.allows(bytes))
+        {
+            return fits_cluster.then_some(()).ok_or(ApplyError::NoSpace.into());
         }
         context
             .alarms
@@ -113,6 +147,7 @@ fn is_forbidden_by_corrupt(body: &Body) -> bool {
         | Body::LeaseGrant(_)
         | Body::LeaseRevoke(_) => true,
         Body::Alarm(_)
+        | Body::StoreChange(_)
         | Body::Publish(_)
         | Body::ClusterVersion(_)
         | Body::Downgrade(_)

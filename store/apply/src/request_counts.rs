@@ -29,11 +29,12 @@ pub enum Operation {
     RoleDelete,
     RoleGrantPermission,
     RoleRevokePermission,
+    StoreChange,
 }
 
 impl Operation {
     /// All operations, in the order of their discriminants.
-    pub const ALL: [Operation; 22] = [
+    pub const ALL: [Operation; 23] = [
         Operation::Put,
         Operation::DeleteRange,
         Operation::Txn,
@@ -56,6 +57,7 @@ impl Operation {
         Operation::RoleDelete,
         Operation::RoleGrantPermission,
         Operation::RoleRevokePermission,
+        Operation::StoreChange,
     ];
 
     pub(crate) fn of(body: &Body) -> Operation {
@@ -66,6 +68,7 @@ impl Operation {
             Body::Compact(_) => Operation::Compaction,
             Body::LeaseGrant(_) => Operation::LeaseGrant,
             Body::LeaseRevoke(_) => Operation::LeaseRevoke,
+            Body::StoreChange(_) => Operation::StoreChange,
             Body::Alarm(_) => Operation::Alarm,
             Body::Publish(_) => Operation::ClusterMemberAttrSet,
             Body::ClusterVersion(_) => Operation::ClusterVersionSet,

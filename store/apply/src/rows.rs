@@ -2,7 +2,7 @@
 //! these rows too.
 
 use bytes::{BufMut, Bytes, BytesMut};
-use mainstay_proto::entry::Publish;
+use mainstay_proto::entry::{Publish, StoreRow};
 use prost::Message;
 
 use crate::Error;
@@ -17,6 +17,10 @@ pub const REMOVED: &[u8] = b"removed/";
 pub const CLUSTER_VERSION: &[u8] = b"cluster_version";
 /// Row of a downgrade job: the target version as text. Missing if there is no job.
 pub const DOWNGRADE: &[u8] = b"downgrade";
+/// Rows of the other stores: this prefix, then the id in big-endian. The value is the encoded [`StoreRow`].
+pub const STORES: &[u8] = b"store/";
+/// Row of the highest id that a store has ever had, in big-endian.
+pub const LAST_STORE: &[u8] = b"last_store";
 
 /// Key of an alarm's row.
 pub fn alarm_key(kind: i32, member: u64) -> Bytes {
@@ -59,6 +63,28 @@ pub fn removed_of(key: &[u8]) -> Result<u64, Error> {
     let id = id.and_then(|id| <[u8; 8]>::try_from(id).ok());
     let id = id.ok_or_else(|| corrupt(format!("removal record {key:02x?} cannot be read")))?;
     Ok(u64::from_be_bytes(id))
+}
+
+pub(crate) fn store_key(id: u64) -> Bytes {
+    key_with_id(STORES, id)
+}
+
+/// The row of a store, and that of the highest id.
+pub fn store(row: &StoreRow, last_id: u64) -> [(Bytes, Bytes); 2] {
+    [
+        (store_key(row.id), row.encode_to_vec().into()),
+        (Bytes::from_static(LAST_STORE), key_with_id(&[], last_id)),
+    ]
+}
+
+/// Decodes the row of a store. The key is only used in the error.
+pub fn store_of(key: &[u8], value: Bytes) -> Result<StoreRow, Error> {
+    StoreRow::decode(value).map_err(|error| corrupt(format!("store record {key:02x?}: {error}")))
+}
+
+pub(crate) fn id_of(value: &[u8]) -> Result<u64, Error> {
+    let id = value.try_into().map(u64::from_be_bytes);
+    id.map_err(|_| corrupt("the last id of a store cannot be read".to_owned()))
 }
 
 fn key_with_id(prefix: &[u8], id: u64) -> Bytes {

@@ -1,11 +1,13 @@
 //! The archiver. It never holds back a compaction, because a broken bucket would then fill the cluster.
 //!
 //! For one timeline, four parts run side by side: `collect.rs` cuts the feed into segments, `upload.rs`
-//! seals and stores them, and `bases.rs` makes bases and deletes expired files.
+//! seals and stores them, and `bases.rs` makes bases and deletes expired files. `stores.rs` runs all this for each
+//! other store of the cluster.
 
 mod bases;
 mod collect;
 mod start;
+mod stores;
 mod upload;
 
 use std::path::PathBuf;
@@ -27,6 +29,7 @@ use start::Start;
 
 /// After a request to stop, the last segments get this long to be stored.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
+const DEFAULT_STORE: &str = "default";
 const STORE_SEGMENT: &str = "store a segment";
 
 #[derive(Clone, Debug, Args)]
@@ -42,7 +45,8 @@ pub struct Settings {
     pub scratch_dir: PathBuf,
 }
 
-fn duration(text: &str) -> Result<Duration> {
+/// Parses a time such as `5s`, `36h` or `30d`.
+pub fn duration(text: &str) -> Result<Duration> {
     let span: Span = text
         .parse()
         .ok()
@@ -121,8 +125,22 @@ pub async fn run(
         stopping.cancel();
         tokio::time::sleep(STOP_LIMIT).await;
     };
+    let follow_default = async {
+        let listed = archiver.retry("start", || archiver.list_stores());
+        let Some(listed) = stopping.run_until_cancelled(listed).await.transpose()? else {
+            return Ok(());
+        };
+        // Without this name, each base would have all stores.
+        let only_default = listed.map(|_| client.in_store(DEFAULT_STORE));
+        let client = only_default.as_ref().unwrap_or(client);
+        Archiver { client, ..archiver }
+            .follow_timelines(&stopping)
+            .await
+    };
+    let follow_all =
+        async { tokio::try_join!(follow_default, archiver.follow_stores(&stopping).map(Ok)) };
     tokio::select! {
-        outcome = archiver.follow_timelines(&stopping) => outcome,
+        outcome = follow_all => outcome.map(drop),
         () = limit => anyhow::bail!("stopped before the last writes were stored; the next start reads them again"),
     }
 }

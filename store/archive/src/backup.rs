@@ -151,6 +151,8 @@ impl Backup {
             .buckets()?
             .into_iter()
             .map(|bucket| bucket.name)
+            // The other stores have archives of their own.
+            .filter(|name| schema::split_store(name).is_none())
         {
             let mut bucket = writer.bucket(&name);
             let rows = match &name[..] {
@@ -171,6 +173,18 @@ impl Backup {
         writer.finish()?;
         trailer::append_in_place(to)?;
         Ok(live.len())
+    }
+
+    /// Copies all buckets, with `prefix` before their names.
+    pub fn copy_to(&self, writer: &mut Writer, prefix: &[u8]) -> Result<()> {
+        let mut scan = self.0.scan();
+        for source in scan.buckets()? {
+            let name = [prefix, &source.name].concat();
+            let mut bucket = writer.bucket(&name);
+            scan.rows(&source, |key, value| bucket.put(key, value))?;
+            bucket.finish()?;
+        }
+        Ok(())
     }
 
     /// The rows of the leases that have keys, each with its full TTL.

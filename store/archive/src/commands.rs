@@ -73,6 +73,9 @@ impl<L: Args> Query<L> {
                     "wrote {keys} keys of revision {revision}{time} of timeline {timeline} to {}",
                     file.display()
                 )?;
+                if restored.stores > 0 {
+                    writeln!(out, "it also has {} other stores", restored.stores)?;
+                }
                 writeln!(
                     out,
                     "a cluster that is restored from it starts at revision {}",
@@ -172,6 +175,21 @@ pub(crate) async fn status(archive: &Archive, out: &mut impl Write) -> Result<()
             .max()
             .unwrap_or(first);
         complete = complete.and(timeline.deltas_between(first, archived).map(drop));
+    }
+    for name in archive.store_names().await? {
+        let timelines = archive.of_store(&name).timelines().await?;
+        let usable = timelines
+            .iter()
+            .filter(|timeline| !timeline.bases.is_empty());
+        let until = usable
+            .map(|timeline| format!("until {}", timestamp(timeline.last_time())))
+            .next_back();
+        writeln!(
+            out,
+            "store {}: {}",
+            name.escape_debug(),
+            until.unwrap_or("no base yet".to_owned())
+        )?;
     }
     ensure!(!newest.bases.is_empty(), "timeline {} {NO_BASE}", newest.id);
     if archive.key.is_some() {

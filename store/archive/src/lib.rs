@@ -17,6 +17,7 @@ mod history;
 mod restore;
 mod retention;
 mod segment;
+mod stores;
 mod target;
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,7 @@
 //! Writes an ordinary backup from an archive. No server runs meanwhile, so no lease can expire.
 
+mod stores;
+
 use std::fs::File;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -14,7 +16,7 @@ use tempfile::TempPath;
 use crate::backup::Backup;
 use crate::catalogue::{Base, Timeline};
 use crate::changes::Changes;
-use crate::{Archive, Target, blocking, timestamp};
+use crate::{Archive, Millis, Target, blocking, timestamp};
 
 #[derive(Clone, Debug, Default, Args)]
 #[group(skip)]
@@ -27,6 +29,9 @@ pub struct Restore {
     /// Does not raise the revision. Use this only if no client knew the old cluster.
     #[arg(long)]
     pub keep_revision: bool,
+    /// Restores only the default store. Each other store is a complete archive in `stores/NAME`.
+    #[arg(long)]
+    pub without_stores: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -38,6 +43,8 @@ pub struct Restored {
     /// The revision at which the restored cluster starts.
     pub new_revision: i64,
     pub keys: usize,
+    /// The number of other stores. The fields above describe the default store.
+    pub stores: usize,
 }
 
 impl Restore {
@@ -45,27 +52,14 @@ impl Restore {
     pub async fn write(&self, archive: &Archive, path: &Path) -> Result<Restored> {
         let shown = path.display();
         ensure!(!path.exists(), "{shown} already exists");
-        let timelines = archive.timelines().await?;
-        let found = self.target.find(archive, &timelines).await?;
-        let (base, revision) = (found.base()?, found.revision);
-        ensure!(
-            self.accept_older_users || found.mark.is_none_or(|mark| mark.users <= base.users),
-            "users or roles changed after the base of {}, and the archive has only those of the base. A deleted \
-             user may come back. To restore anyway, accept older users",
-            timestamp(base.time)
-        );
-        let highest = timelines
-            .iter()
-            .map(Timeline::last_revision)
-            .max()
-            .unwrap_or(revision);
-        let raised =
-            (!self.keep_revision).then(|| revision_after_restore(highest, SystemTime::now()));
         let dir = path
             .parent()
             .filter(|dir| !dir.as_os_str().is_empty())
             .unwrap_or(Path::new("."));
-        let (file, keys) = rebuild(archive, found.timeline, base, revision, raised, dir).await?;
+        let (mut file, mut restored, time) = self.rebuild_at(archive, &self.target, dir).await?;
+        if !self.without_stores {
+            (file, restored.stores) = self.add_stores(archive, file, time, dir).await?;
+        }
         let save = || -> Result<()> {
             // `tempfile` cannot give a name to a file that has none. The next attempt replaces what a crash leaves.
             let mut part = path.as_os_str().to_owned();
@@ -84,7 +78,46 @@ impl Restore {
             Ok(File::open(dir)?.sync_all()?)
         };
         save().with_context(|| format!("cannot write {shown}"))?;
-        Ok(Restored {
+        Ok(restored)
+    }
+
+    /// A temporary backup of one store. Also returns the time of the target, or `None` for the newest state.
+    async fn rebuild_at(
+        &self,
+        archive: &Archive,
+        target: &Target,
+        scratch: &Path,
+    ) -> Result<(File, Restored, Option<Millis>)> {
+        let timelines = archive.timelines().await?;
+        let found = target.find(archive, &timelines).await?;
+        let (base, revision) = (found.base()?, found.revision);
+        ensure!(
+            self.accept_older_users || found.mark.is_none_or(|mark| mark.users <= base.users),
+            "users or roles changed after the base of {}, and the archive has only those of the base. A deleted \
+             user may come back. To restore anyway, accept older users",
+            timestamp(base.time)
+        );
+        let highest = timelines
+            .iter()
+            .map(Timeline::last_revision)
+            .max()
+            .unwrap_or(revision);
+        let raised =
+            (!self.keep_revision).then(|| revision_after_restore(highest, SystemTime::now()));
+        let (file, keys) =
+            rebuild(archive, found.timeline, base, revision, raised, scratch).await?;
+        let time = match target {
+            Target {
+                time: Some(time), ..
+            } => Some(time.as_millisecond()),
+            Target {
+                revision: None,
+                timeline: None,
+                ..
+            } => None,
+            _ => Some(found.mark.map_or(base.time, |mark| mark.time)),
+        };
+        let restored = Restored {
             timeline: found.timeline.id.clone(),
             revision,
             time: found
@@ -93,7 +126,9 @@ impl Restore {
                 .map(|mark| timestamp(mark.time)),
             new_revision: raised.unwrap_or(revision),
             keys,
-        })
+            stores: 0,
+        };
+        Ok((file, restored, time))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use mainstay_mvcc::{Batch, Error as StoreError, Store};
@@ -31,6 +32,7 @@ pub struct Auth(Arc<Shared>);
 struct Shared {
     registry: watch::Sender<Arc<Registry>>,
     tokens: Tokens,
+    bytes: AtomicU64,
 }
 
 impl Auth {
@@ -39,6 +41,7 @@ impl Auth {
         Auth(Arc::new(Shared {
             registry,
             tokens: Tokens::new(options.now, options.token_ttl),
+            bytes: AtomicU64::new(0),
         }))
     }
 
@@ -47,6 +50,7 @@ impl Auth {
     pub fn load(&self, store: &Store) -> Result<(), StoreError> {
         let registry = Registry::load(store)?;
         self.0.tokens.clear();
+        self.0.bytes.store(registry.bytes(), Relaxed);
         self.0.registry.send_replace(Arc::new(registry));
         Ok(())
     }
@@ -65,6 +69,11 @@ impl Auth {
     /// contain logins whose tokens had already expired.
     pub fn forget_tokens(&self) {
         self.0.tokens.clear();
+    }
+
+    /// The estimated memory of users and roles.
+    pub fn bytes(&self) -> u64 {
+        self.0.bytes.load(Relaxed)
     }
 
     pub fn tokens(&self) -> &Tokens {
@@ -224,6 +233,7 @@ impl AuthUpdate<'_> {
         // together with a token from before a password change. That token would then count as verified at
         // the new auth revision, and the password change would not end the watches that use it.
         let mut registry = self.registry;
+        shared.bytes.store(registry.bytes(), Relaxed);
         shared.registry.send_modify(|published| {
             change_tokens(&shared.tokens, self.token_changes);
             // The old registry is dropped outside the lock.

@@ -7,9 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mainstay_mvcc::{Error as StoreError, Store};
 use mainstay_proto::authpb::{self, permission};
+use prost::Message;
 
 use crate::row::{self, State};
 use crate::{Caller, Error, Interval, KeySet, ROOT};
+
+/// The estimated memory of a user or role, in addition to its encoding.
+const RECORD_OVERHEAD: u64 = 256;
 
 /// The kind of access to keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +63,16 @@ impl Registry {
             registry.users.insert(name, Arc::new(user));
         }
         Ok(registry)
+    }
+
+    /// The estimated memory.
+    pub(crate) fn bytes(&self) -> u64 {
+        let users = self.users.values().map(|user| user.record.encoded_len());
+        let roles = self.roles.values().map(|role| role.encoded_len());
+        users
+            .chain(roles)
+            .map(|bytes| bytes as u64 + RECORD_OVERHEAD)
+            .sum()
     }
 
     /// Whether authentication is enabled.

@@ -14,8 +14,8 @@ const DEPTH_MAX: usize = 32;
 /// Maximum size of a page with its overflow pages. bbolt puts at least two values on a page, even if
 /// they are long. Each value is at most as large as a request, so this limit leaves enough room.
 const NODE_BYTES_MAX: u64 = 1 << 30;
-/// Maximum number of buckets in a file; etcd has ten.
-const BUCKETS_MAX: usize = 256;
+/// Maximum number of buckets in a file. etcd has ten, and each other store adds eleven.
+const BUCKETS_MAX: usize = 32_768;
 
 /// An open file.
 pub struct Db {

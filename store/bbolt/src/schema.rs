@@ -10,6 +10,24 @@ pub const LEASE: &[u8] = b"lease";
 pub const MEMBERS: &[u8] = b"members";
 pub const MEMBERS_REMOVED: &[u8] = b"members_removed";
 pub const META: &[u8] = b"meta";
+/// Not in etcd. The bucket with the settings of a store, and the key of its only row.
+pub const SETTINGS: &[u8] = b"settings";
+
+const STORES: &str = "store/";
+
+/// What stands before the names of the buckets of another store than the default store.
+pub fn store_prefix(store: &str) -> Vec<u8> {
+    format!("{STORES}{store}/").into()
+}
+
+/// The store and the bucket in a name that has a [`store_prefix`].
+pub fn split_store(name: &[u8]) -> Option<(&str, &[u8])> {
+    let (store, bucket) = str::from_utf8(name)
+        .ok()?
+        .strip_prefix(STORES)?
+        .split_once('/')?;
+    Some((store, bucket.as_bytes()))
+}
 
 /// Rows of `auth`.
 pub const AUTH_ENABLED: &[u8] = b"authEnabled";

@@ -36,6 +36,7 @@ pub(crate) type MemberChannel = InterceptedService<Channel, CallMetadata>;
 pub(crate) struct CallMetadata {
     pub(crate) token: Token,
     needs_leader: bool,
+    store: Option<Arc<str>>,
 }
 
 impl Interceptor for CallMetadata {
@@ -46,6 +47,12 @@ impl Interceptor for CallMetadata {
         }
         if self.needs_leader {
             metadata.insert("hasleader", MetadataValue::from_static("true"));
+        }
+        if let Some(store) = &self.store {
+            let name = store
+                .parse()
+                .map_err(|_| Status::invalid_argument("the name of the store is invalid"))?;
+            metadata.insert("mainstay-store", name);
         }
         Ok(request)
     }
@@ -65,8 +72,10 @@ pub(crate) enum CallKind {
 pub(crate) struct Calls {
     channels: Vec<Channel>,
     index: AtomicUsize,
-    tokens: Tokens,
+    tokens: Arc<Tokens>,
     retries: bool,
+    /// See [`crate::Client::in_store`].
+    store: Option<Arc<str>>,
 }
 
 /// The member for one attempt.
@@ -92,8 +101,20 @@ impl Calls {
         Arc::new(Calls {
             channels,
             index,
-            tokens,
+            tokens: Arc::new(tokens),
             retries,
+            store: None,
+        })
+    }
+
+    /// Calls over the same connections, with the same login.
+    pub(crate) fn in_store(&self, name: &str) -> Arc<Calls> {
+        Arc::new(Calls {
+            channels: self.channels.clone(),
+            index: AtomicUsize::new(self.index.load(Ordering::Relaxed)),
+            tokens: self.tokens.clone(),
+            retries: self.retries,
+            store: Some(name.into()),
         })
     }
 
@@ -111,6 +132,7 @@ impl Calls {
         let metadata = CallMetadata {
             token: token.clone(),
             needs_leader,
+            store: self.store.clone(),
         };
         let channel = InterceptedService::new(channel.clone(), metadata);
         Ok(SelectedMember {

@@ -179,6 +179,17 @@ impl Client {
         }
     }
 
+    /// Returns a client with which root of the default store reads another store: its keys, events, status, usage and
+    /// backup. It can also compact the store and disarm its alarms. The member refuses other calls.
+    ///
+    /// etcd and the first releases of Mainstay ignore the name, so find the store with [`Client::stores`] first.
+    pub fn in_store(&self, name: &str) -> Client {
+        Client {
+            calls: self.calls.in_store(name),
+            ..self.clone()
+        }
+    }
+
     pub fn get(&self, key: impl AsRef<[u8]>) -> Get {
         Get::new(self.clone(), key.as_ref())
     }
@@ -273,6 +284,10 @@ impl Client {
 
     pub(crate) fn deadline(&self) -> Duration {
         self.deadline
+    }
+
+    pub(crate) fn max_response_bytes(&self) -> usize {
+        self.max_response_bytes
     }
 
     pub(crate) fn kv(&self, channel: MemberChannel) -> KvClient<MemberChannel> {

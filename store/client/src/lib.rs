@@ -26,6 +26,7 @@
 //! - [`Feed`]: whole revisions of all keys, without a gap, for copies and archives.
 //! - [`access`]: users, roles and permissions.
 //! - [`cluster`] and [`maintenance`]: members, status, alarms and backups.
+//! - [`stores`]: many separate stores in one cluster.
 //! - [`concurrency`]: locks and elections, with the same keys as `etcdctl lock` and `etcdctl elect`.
 //! - [`reflector`]: a local copy of a range of keys.
 //! - [`resource`]: typed objects stored in keys, with status, finalizers and optimistic locking.
@@ -49,6 +50,7 @@ mod lease;
 pub mod maintenance;
 pub mod reflector;
 pub mod resource;
+pub mod stores;
 mod tls;
 mod token;
 pub mod watch;

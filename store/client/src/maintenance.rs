@@ -28,7 +28,7 @@ use crate::error::Error;
 
 pub use responses::{Alarm, AlarmKind, Hash, Status};
 pub use snapshot::Snapshot;
-pub use usage::{PrefixUsage, Usage, UsageOptions};
+pub use usage::{PrefixUsage, StoreUsage, Usage, UsageOptions};
 
 /// Use [`Client::maintenance`] to create one.
 #[derive(Clone, Debug)]

@@ -181,6 +181,11 @@ impl Timers {
         ids
     }
 
+    /// Whether [`Timers::expired`] has leases to check now.
+    pub fn has_due(&self) -> bool {
+        self.next_deadline().is_some_and(|due| due <= (self.now)())
+    }
+
     /// When to call [`Timers::expired`] next, or `None` if this member is not the leader. That call
     /// may return nothing.
     pub fn next_deadline(&self) -> Option<Duration> {

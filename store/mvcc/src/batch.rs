@@ -4,11 +4,10 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_proto::{etcdserverpb::RangeRequest, mvccpb::KeyValue};
-use mainstay_rocksdb::WriteBatch;
 
 use crate::{
     Change, Error, KeyFilter, KeyMeta, Mutation, RangeResult,
-    db::after_prefix,
+    db::{RowChanges, after_prefix},
     index::Latest,
     pending::{Pending, PendingWrite},
     previous::PrevBudget,
@@ -38,6 +37,7 @@ pub struct Batch<'a> {
     writer: &'a mut Writer,
     core: Core,
     meta_rows: BTreeMap<Bytes, Option<Bytes>>,
+    raises_format: bool,
 }
 
 /// The part of a batch that mutations work on.
@@ -100,6 +100,7 @@ impl Writer {
             writer: self,
             core,
             meta_rows: BTreeMap::new(),
+            raises_format: false,
         }
     }
 
@@ -198,6 +199,11 @@ impl Batch<'_> {
         self.meta_rows.insert(key, value);
     }
 
+    /// Marks the database as one with several stores. Releases that know only the default store then refuse it.
+    pub fn raise_format(&mut self) {
+        self.raises_format = true;
+    }
+
     pub fn meta(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         match self.meta_rows.get(key) {
             Some(value) => Ok(value.clone()),
@@ -244,6 +250,7 @@ impl Batch<'_> {
             writer,
             core,
             meta_rows,
+            raises_format,
         } = self;
         let Core {
             pending,
@@ -252,7 +259,10 @@ impl Batch<'_> {
             ..
         } = core;
         writer.begin_write()?;
-        let mut batch = WriteBatch::default();
+        let mut batch = writer.inner().db.begin();
+        if raises_format {
+            batch.put_shared(schema::FORMAT, &[schema::NEWEST_FORMAT]);
+        }
         for write in pending.writes() {
             writer.buffer.clear();
             write.record.encode(&mut writer.buffer);
@@ -322,28 +332,34 @@ impl Writer {
         inner.counters.count_writes(puts, deletes, txns);
     }
 
+    /// Like [`Writer::end_write`], but starts no background work.
+    pub(crate) fn end_load(&mut self, state: State) {
+        self.state = state;
+        self.failed = false;
+    }
+
     pub(crate) fn state(&self) -> State {
         self.state
     }
 
     #[cfg(not(feature = "planted-faults"))]
-    pub(crate) fn write(&self, mut batch: WriteBatch, applied: &[u8]) -> Result<(), Error> {
-        batch.put(schema::APPLIED, applied);
+    pub(crate) fn write(&self, mut batch: RowChanges, applied: &[u8]) -> Result<(), Error> {
+        batch.put_shared(schema::APPLIED, applied);
         self.inner().db.write(batch)
     }
 
     /// With the planted fault, the batch and the applied position are two separate writes. A crash between
     /// them loses the applied position, and the log entries are applied again.
     #[cfg(feature = "planted-faults")]
-    pub(crate) fn write(&self, mut batch: WriteBatch, applied: &[u8]) -> Result<(), Error> {
+    pub(crate) fn write(&self, mut batch: RowChanges, applied: &[u8]) -> Result<(), Error> {
         if !self.fault_split_applied {
-            batch.put(schema::APPLIED, applied);
+            batch.put_shared(schema::APPLIED, applied);
             return self.inner().db.write(batch);
         }
         self.inner().db.write(batch)?;
         self.inner().db.flush()?;
-        let mut second_batch = WriteBatch::default();
-        second_batch.put(schema::APPLIED, applied);
+        let mut second_batch = self.inner().db.begin();
+        second_batch.put_shared(schema::APPLIED, applied);
         self.inner().db.write(second_batch)
     }
 }

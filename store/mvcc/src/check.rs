@@ -43,10 +43,9 @@ pub fn check(dir: &Path) -> Result<Option<CheckedStore>, Error> {
 
 /// Fails if a newer release has written the database.
 pub(crate) fn check_format(db: &Db) -> Result<(), Error> {
-    match (db.get(schema::FORMAT)?.as_deref(), schema::FORMAT_VERSION) {
-        (Some(&[found]), &[supported]) if found > supported => {
-            Err(Error::NewerFormat { found, supported })
-        }
+    let supported = schema::NEWEST_FORMAT;
+    match db.get(schema::FORMAT)?.as_deref() {
+        Some(&[found]) if found > supported => Err(Error::NewerFormat { found, supported }),
         _ => Ok(()),
     }
 }
@@ -174,7 +173,7 @@ mod tests {
     fn raise_format(database: &Path) -> Db {
         let db = Db::open(database, &Options::new(database)).unwrap();
         let mut batch = WriteBatch::default();
-        batch.put(schema::FORMAT, [2]);
+        batch.put(schema::FORMAT, [3]);
         db.write(batch).unwrap();
         db.flush().unwrap();
         db
@@ -187,7 +186,7 @@ mod tests {
         let before = files(dir.path());
         let error = Store::open(Options::new(dir.path())).map(drop).unwrap_err();
         let expected =
-            "a newer release wrote this store: it has format 2, this program reads format 1";
+            "a newer release wrote this store: it has format 3, this program reads format 2";
         assert_eq!(error.to_string(), expected);
         assert!(before == files(dir.path()));
     }
@@ -210,7 +209,7 @@ mod tests {
             files: files_of_snapshot.collect(),
         };
         let opened = ReceivedSnapshot::open(Options::new(receiver.path()), &received, &info);
-        assert!(matches!(opened, Err(Error::NewerFormat { found: 2, .. })));
+        assert!(matches!(opened, Err(Error::NewerFormat { found: 3, .. })));
         assert!(received.exists());
     }
 }

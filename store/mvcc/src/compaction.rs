@@ -1,4 +1,4 @@
-//! The background thread of a store, and its queue. The thread removes compacted records (`removal.rs`), writes
+//! The background work of a store. The thread of `background.rs` removes compacted records (`removal.rs`), writes
 //! checkpoints of the index, and rewrites files that have much garbage (`reclaim.rs`), in this order of priority.
 
 use std::{
@@ -11,7 +11,9 @@ use std::{
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::{
-    Error, HashKv, Options, hash,
+    DEFAULT_STORE, Error, HashKv, Options,
+    background::Doorbell,
+    hash,
     index::{checkpoint, checkpoint_schedule::CheckpointSchedule},
     reclaim::{self, Removed},
     removal::{Progress, progress, remove},
@@ -102,14 +104,16 @@ impl fmt::Debug for Waiters {
 }
 
 /// State shared with the background thread.
-#[derive(Debug, Default)]
 pub(crate) struct Compactor {
+    pub doorbell: Doorbell,
+    /// The store may have only a part of its last revision, so it must not get a checkpoint.
+    pub is_loading: AtomicBool,
     work: Mutex<Work>,
     changed: Condvar,
     /// No record is removed while a thread holds this lock for reading.
     pub removal_lock: RwLock<()>,
     failed: AtomicBool,
-    /// The directory of the database whose index is checkpointed; `None` if checkpoints are off.
+    /// The path of the index checkpoint without its extension; `None` if checkpoints are off.
     database: Option<PathBuf>,
     /// Revision of the newest durable index checkpoint. Tombstones after it must not be removed.
     pub checkpoint_revision: AtomicI64,
@@ -122,6 +126,8 @@ const NO_CHECKPOINT: i64 = i64::MAX;
 impl Compactor {
     /// `checkpoint_revision` is the revision of the index checkpoint that was read at the start.
     pub fn new(
+        doorbell: Doorbell,
+        store: u64,
         progress: Progress,
         database: Option<PathBuf>,
         checkpoint_revision: Option<i64>,
@@ -134,8 +140,19 @@ impl Compactor {
             work: Mutex::new(work),
             database,
             checkpoint_revision: AtomicI64::new(checkpoint_revision.unwrap_or(NO_CHECKPOINT)),
-            ..Compactor::default()
+            checkpoint_schedule: CheckpointSchedule::of_store(store),
+            doorbell,
+            is_loading: AtomicBool::new(false),
+            changed: Condvar::new(),
+            removal_lock: RwLock::new(()),
+            failed: AtomicBool::new(false),
         }
+    }
+
+    pub fn finish_loading(&self, compact: i64) {
+        self.is_loading.store(false, Ordering::Release);
+        self.resume(compact, compact);
+        self.request_checkpoint();
     }
 
     /// Counts the records of a commit, or those that were replayed when the store was opened.
@@ -149,7 +166,7 @@ impl Compactor {
     fn request_checkpoint(&self) -> u64 {
         let mut work = self.work.lock();
         work.checkpoints_requested += 1;
-        self.changed.notify_all();
+        self.doorbell.ring();
         work.checkpoints_requested
     }
 
@@ -165,7 +182,7 @@ impl Compactor {
                 resumed: false,
             }),
         }
-        self.changed.notify_all();
+        self.doorbell.ring();
     }
 
     /// Continues a compaction that was not finished when the last process ended.
@@ -176,7 +193,7 @@ impl Compactor {
             previous_compact,
             resumed: true,
         });
-        self.changed.notify_all();
+        self.doorbell.ring();
     }
 
     pub fn stop(&self) {
@@ -210,7 +227,7 @@ impl Compactor {
         }
         work.rewrite_waiters.0.push((0, callback));
         work.rewrite.request_check();
-        self.changed.notify_all();
+        self.doorbell.ring();
     }
 
     /// No record is removed while the guard exists, even if compactions are committed.
@@ -229,23 +246,18 @@ impl Compactor {
 
     fn next_task(&self) -> Option<Task> {
         let mut work = self.work.lock();
-        loop {
-            if work.stop {
-                return None;
-            }
-            if !work.closing
-                && let Some(job) = work.jobs.pop_front()
-            {
-                return Some(Task::Compact(job));
-            }
-            if work.checkpoints_written < work.checkpoints_requested {
-                return Some(Task::Checkpoint(work.checkpoints_requested));
-            }
-            if !work.closing && !matches!(work.rewrite, Rewrite::NotDue) {
-                return Some(Task::Rewrite);
-            }
-            self.changed.wait(&mut work);
+        if work.stop || work.failed {
+            return None;
         }
+        if !work.closing
+            && let Some(job) = work.jobs.pop_front()
+        {
+            return Some(Task::Compact(job));
+        }
+        if work.checkpoints_written < work.checkpoints_requested {
+            return Some(Task::Checkpoint(work.checkpoints_requested));
+        }
+        (!work.closing && !matches!(work.rewrite, Rewrite::NotDue)).then_some(Task::Rewrite)
     }
 
     fn keep_hash(&self, hash: HashKv) {
@@ -315,13 +327,19 @@ pub(crate) fn checkpoint_index(inner: &Inner) -> Result<(), Error> {
 }
 
 pub(crate) fn prepare_to_close(inner: &Inner) -> Result<(), Error> {
-    inner.compactor.work.lock().closing = true;
-    inner.db.flush()?;
-    let keys = inner.shared.read().index.tree.len();
-    match inner.compactor.checkpoint_schedule.is_useful_at_close(keys) {
-        true => checkpoint_index(inner),
-        false => Ok(()),
+    let mut stores = inner.database().stores();
+    stores.retain(|store| !store.compactor.stopped());
+    for store in &stores {
+        store.compactor.work.lock().closing = true;
     }
+    inner.db.flush()?;
+    for store in &stores {
+        let keys = store.shared.read().index.tree.len();
+        if store.compactor.checkpoint_schedule.is_useful_at_close(keys) {
+            checkpoint_index(store)?;
+        }
+    }
+    Ok(())
 }
 
 enum Task {
@@ -331,52 +349,52 @@ enum Task {
     Rewrite,
 }
 
-/// The background thread. A failure stops it and makes the writer refuse further writes.
-pub(crate) fn run(inner: &Inner, options: &Options) {
-    while let Some(task) = inner.compactor.next_task() {
-        let removed_before = inner.counters.compacted();
-        let result = match &task {
-            Task::Compact(job) => {
-                (options.on_compaction.0)(true);
-                let result = compact(inner, *job, options.hash_large_compactions);
-                (options.on_compaction.0)(false);
-                result
-            }
-            Task::Checkpoint(_) => write_checkpoint(inner),
-            Task::Rewrite => rewrite(inner).map(|()| true),
-        };
-        let mut work = inner.compactor.work.lock();
-        work.removed.records += inner.counters.compacted() - removed_before;
-        match (result, task) {
-            (Ok(true), Task::Compact(job)) => {
-                work.done = work.done.max(job.revision);
-                work.rewrite.request_check();
-            }
-            (Ok(_), Task::Checkpoint(request_number)) => work.checkpoints_written = request_number,
-            (Ok(_), _) => {}
-            (Err(error), _) => {
-                tracing::error!(%error, "the store's background work failed");
-                work.failed = true;
-                inner.compactor.failed.store(true, Ordering::Release);
-            }
+/// Does one task. Returns false if there was none. A failure ends all work, and makes the writer refuse further writes.
+pub(crate) fn run_next(inner: &Inner, options: &Options) -> bool {
+    let Some(task) = inner.compactor.next_task() else {
+        return false;
+    };
+    let removed_before = inner.counters.compacted();
+    let result = match &task {
+        Task::Compact(job) => {
+            (options.on_compaction.0)(true);
+            let result = compact(inner, *job, options.hash_large_compactions);
+            (options.on_compaction.0)(false);
+            result
         }
-        let finished = take_finished(&mut work);
-        drop(work);
-        inner.compactor.changed.notify_all();
-        let failed = inner.compactor.failed();
-        for callback in finished {
-            callback(if failed { Err(Error::Failed) } else { Ok(()) });
+        Task::Checkpoint(_) => write_checkpoint(inner),
+        Task::Rewrite => rewrite(inner).map(|()| true),
+    };
+    let mut work = inner.compactor.work.lock();
+    work.removed.records += inner.counters.compacted() - removed_before;
+    match (result, task) {
+        (Ok(true), Task::Compact(job)) => {
+            work.done = work.done.max(job.revision);
+            work.rewrite.request_check();
         }
-        if failed {
-            return;
+        (Ok(_), Task::Checkpoint(request_number)) => work.checkpoints_written = request_number,
+        (Ok(_), _) => {}
+        (Err(error), _) => {
+            tracing::error!(%error, "the store's background work failed");
+            work.failed = true;
+            inner.compactor.failed.store(true, Ordering::Release);
         }
     }
+    let finished = take_finished(&mut work);
+    drop(work);
+    inner.compactor.changed.notify_all();
+    let failed = inner.compactor.failed();
+    for callback in finished {
+        callback(if failed { Err(Error::Failed) } else { Ok(()) });
+    }
+    true
 }
 
 /// Writes an index checkpoint, then removes the compacted tombstones that only the previous checkpoint
 /// needed. Returns false if the store is closing.
 fn write_checkpoint(inner: &Inner) -> Result<bool, Error> {
-    let Some(database) = &inner.compactor.database else {
+    let is_loading = inner.compactor.is_loading.load(Ordering::Acquire);
+    let (Some(database), false) = (&inner.compactor.database, is_loading) else {
         return Ok(true);
     };
     inner.compactor.checkpoint_schedule.begin();
@@ -442,7 +460,10 @@ fn rewrite(inner: &Inner) -> Result<(), Error> {
 /// If a rewrite is due, what was removed so far no longer counts for the next one.
 fn begin_rewrite_if_due(inner: &Inner) -> Result<bool, Error> {
     let removed = inner.compactor.work.lock().removed;
-    let is_due = reclaim::is_due(removed, inner.db.row_counts()?, inner.logical_bytes());
+    // The counts of rows are those of all stores. So each of the many stores waits for garbage of its own.
+    let may_be_due = inner.db.prefix.store() == DEFAULT_STORE || removed.is_worth_a_rewrite();
+    let is_due =
+        may_be_due && reclaim::is_due(removed, inner.db.row_counts()?, inner.logical_bytes());
     if is_due {
         let mut work = inner.compactor.work.lock();
         work.removed.bytes -= removed.bytes;

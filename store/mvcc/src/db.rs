@@ -2,10 +2,14 @@
 
 mod copy;
 mod record_reader;
+mod rows;
 mod space;
 mod tuning;
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use mainstay_rocksdb::{
@@ -13,12 +17,16 @@ use mainstay_rocksdb::{
     ReadOptions, ReadTier, SstFileWriter, WriteBatch, WriteOptions,
 };
 
-pub(crate) use self::{record_reader::RecordReader, space::RowCounts};
+pub(crate) use self::{
+    record_reader::RecordReader,
+    rows::{Prefix, RowChanges},
+    space::RowCounts,
+};
 use crate::{
     Error, Options, links,
     record::Record,
     revision::Revision,
-    schema::{self, record_key, record_revision},
+    schema::{self, record_key},
 };
 
 /// Read-ahead when a whole database is read, in bytes.
@@ -26,11 +34,18 @@ const READAHEAD_BYTES: usize = 2 * 1024 * 1024;
 /// Name of a table file that is still being written, in the directory of the database.
 const TABLE_NEW: &str = "table.new";
 
-/// Key and value as stored.
-type Row = (Box<[u8]>, Box<[u8]>);
+/// Key and value. The key is without the prefix of its store.
+pub(crate) type Row = (Bytes, Bytes);
 
+/// The rows of one store. Keys are those of `schema.rs`.
+#[derive(Clone)]
 pub(crate) struct Db {
-    rocks: DB,
+    rocks: Arc<DB>,
+    settings: Arc<Settings>,
+    pub prefix: Prefix,
+}
+
+struct Settings {
     /// The options of the database, also used for the table files that [`Db::begin_table`] creates.
     options: RocksOptions,
     write_options: WriteOptions,
@@ -51,7 +66,7 @@ impl Db {
         write_options.set_memtable_insert_hint_per_batch(true);
         let db = Db::new(rocks, options, write_options);
         match db.get(schema::FORMAT)? {
-            Some(format) if format == schema::FORMAT_VERSION => {}
+            Some(format) if matches!(*format, [schema::FIRST_FORMAT..=schema::NEWEST_FORMAT]) => {}
             Some(format) => {
                 return Err(Error::corrupt(format!(
                     "unknown format of the store: {format:?}"
@@ -59,7 +74,7 @@ impl Db {
             }
             None => {
                 let mut batch = WriteBatch::default();
-                batch.put(schema::FORMAT, schema::FORMAT_VERSION);
+                batch.put(schema::FORMAT, [schema::FIRST_FORMAT]);
                 db.write(batch)?;
             }
         }
@@ -79,12 +94,23 @@ impl Db {
     fn new(rocks: DB, options: RocksOptions, write_options: WriteOptions) -> Db {
         let mut memory_only = ReadOptions::default();
         memory_only.set_read_tier(ReadTier::BlockCache);
-        Db {
-            rocks,
+        let settings = Settings {
             options,
             write_options,
             read_options: ReadOptions::default(),
             memory_only,
+        };
+        Db {
+            rocks: Arc::new(rocks),
+            settings: Arc::new(settings),
+            prefix: Prefix::default(),
+        }
+    }
+
+    pub fn of_store(&self, id: u64) -> Db {
+        Db {
+            prefix: Prefix::of(id),
+            ..self.clone()
         }
     }
 
@@ -95,7 +121,7 @@ impl Db {
         Db::open_read_only(dir)
     }
 
-    /// Reads every block with keys in `from..end`, or in `from..`; RocksDB verifies their checksums.
+    /// Reads every block, of any store, with keys in `from..end`, or in `from..`; RocksDB verifies their checksums.
     pub fn verify_checksums(&self, from: &[u8], end: Option<&[u8]>) -> Result<(), Error> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
@@ -112,18 +138,26 @@ impl Db {
     }
 
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        self.get_shared(&self.prefix.add(key))
+    }
+
+    /// Reads a row that all stores share.
+    pub fn get_shared(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         Ok(self
             .rocks
-            .get_pinned_opt(key, &self.read_options)?
+            .get_pinned_opt(key, &self.settings.read_options)?
             .map(|bytes| Bytes::copy_from_slice(&bytes)))
     }
 
     /// Whether a row can be read without waiting for the disk.
     pub fn is_cached(&self, key: &[u8]) -> bool {
-        self.rocks.get_pinned_opt(key, &self.memory_only).is_ok()
+        let key = self.prefix.add(key);
+        self.rocks
+            .get_pinned_opt(key, &self.settings.memory_only)
+            .is_ok()
     }
 
-    /// Reads only flushed data, not the memtables.
+    /// Like [`Db::get_shared`], but reads only flushed data, not the memtables.
     pub fn get_flushed(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let mut options = ReadOptions::default();
         options.set_read_tier(ReadTier::Persisted);
@@ -141,13 +175,14 @@ impl Db {
     /// The last record with a main revision of at most `main`.
     pub fn last_record(&self, main: i64) -> Result<Option<Record>, Error> {
         let last = record_key(Revision::last_of(main));
+        let last = self.prefix.add(&last);
         let mode = IteratorMode::From(&last, Direction::Reverse);
         let mut options = ReadOptions::default();
-        options.set_iterate_lower_bound(vec![schema::RECORDS]);
+        options.set_iterate_lower_bound(self.prefix.add(&[schema::RECORDS]));
         match self.rocks.iterator_opt(mode, options).next() {
             Some(row) => {
                 let (key, value) = row?;
-                Record::decode(record_revision(&key)?, value.into()).map(Some)
+                Record::decode(self.prefix.revision(&key)?, value.into()).map(Some)
             }
             None => Ok(None),
         }
@@ -181,7 +216,8 @@ impl Db {
         mut options: ReadOptions,
     ) -> impl Iterator<Item = Result<Record, Error>> + '_ {
         let first = record_key(from);
-        let mut end = record_key(to).to_vec();
+        let first = self.prefix.add(&first);
+        let mut end = self.prefix.add(&record_key(to)).into_owned();
         end.push(0);
         options.set_iterate_upper_bound(end);
         let rows = self
@@ -189,7 +225,7 @@ impl Db {
             .iterator_opt(IteratorMode::From(&first, Direction::Forward), options);
         rows.map(|row| {
             let (key, value) = row?;
-            Record::decode(record_revision(&key)?, value.into())
+            Record::decode(self.prefix.revision(&key)?, value.into())
         })
     }
 
@@ -199,17 +235,17 @@ impl Db {
         // Without a prefix this reads the whole store, which must not evict blocks that others read
         // often.
         options.fill_cache(!prefix.is_empty());
-        if let Some(end) = after_prefix(prefix) {
-            options.set_iterate_upper_bound(end);
-        }
-        let mode = IteratorMode::From(prefix, Direction::Forward);
-        self.rocks
-            .iterator_opt(mode, options)
-            .map(|row| row.map_err(Error::from))
+        options.set_iterate_upper_bound(self.prefix.end(prefix));
+        let first = self.prefix.add(prefix);
+        let mode = IteratorMode::From(&first, Direction::Forward);
+        let rows = self.rocks.iterator_opt(mode, options);
+        rows.map(|row| Ok(self.prefix.row(row?)))
     }
 
-    pub fn write(&self, batch: WriteBatch) -> Result<(), Error> {
-        Ok(self.rocks.write_opt(batch, &self.write_options)?)
+    pub fn write(&self, batch: impl Into<WriteBatch>) -> Result<(), Error> {
+        Ok(self
+            .rocks
+            .write_opt(batch.into(), &self.settings.write_options)?)
     }
 
     /// Begins a table file. Use it when there are too many rows for the memtables.
@@ -221,15 +257,21 @@ impl Db {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
             _ => {}
         }
-        let writer = SstFileWriter::create(&self.options);
+        let writer = SstFileWriter::create(&self.settings.options);
         writer.open(&path)?;
-        Ok(Table { writer, path })
+        Ok(Table {
+            writer,
+            path,
+            prefix: self.prefix,
+        })
     }
 
     /// Adds the rows of a table file to the database. They are durable immediately, even if earlier
     /// writes are not.
     pub fn add_table(&self, table: Table<'_>) -> Result<(), Error> {
-        let Table { mut writer, path } = table;
+        let Table {
+            mut writer, path, ..
+        } = table;
         writer.finish()?;
         let ingest = |by_link: bool| {
             let mut options = IngestExternalFileOptions::default();
@@ -270,11 +312,12 @@ impl Db {
 pub(crate) struct Table<'a> {
     writer: SstFileWriter<'a>,
     path: PathBuf,
+    prefix: Prefix,
 }
 
 impl Table<'_> {
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
-        Ok(self.writer.put(key, value)?)
+        Ok(self.writer.put(self.prefix.add(key), value)?)
     }
 }
 

@@ -2,13 +2,15 @@
 
 mod read_ahead;
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use mainstay_rocksdb::{Direction, IteratorMode, ReadOptions, Snapshot};
 
 use crate::{
     Error, Store,
     backend_row::BackendRow,
-    db::{Db, after_prefix},
+    db::{Prefix, Row},
     record::Record,
     removal::Progress,
     revision::Revision,
@@ -16,13 +18,11 @@ use crate::{
     state::State,
 };
 
-/// Key and value as stored.
-type Row = (Box<[u8]>, Box<[u8]>);
-
 /// All rows of the store at one commit. RocksDB cannot free overwritten data while a `FrozenStore`
 /// exists, so callers drop it as soon as they have copied the rows.
 pub struct FrozenStore<'a> {
-    snapshot: Snapshot<'a>,
+    snapshot: Arc<Snapshot<'a>>,
+    prefix: Prefix,
     state: State,
     /// Sorted revisions of superseded records that are compacted but not removed yet.
     superseded: Vec<Revision>,
@@ -32,20 +32,26 @@ impl Store {
     /// Freezes the store at the latest commit. If a compaction is still removing records, this reads the
     /// rest of them, so do not call it on a thread that other tasks need.
     pub fn freeze(&self) -> Result<FrozenStore<'_>, Error> {
-        FrozenStore::of(&self.inner().db)
+        let db = &self.inner().db;
+        FrozenStore::of(Arc::new(db.snapshot()), db.prefix)
     }
 }
 
 impl<'a> FrozenStore<'a> {
-    fn of(db: &'a Db) -> Result<FrozenStore<'a>, Error> {
-        let snapshot = db.snapshot();
-        let state = match snapshot.get(schema::STATE)? {
+    /// Another store of the same database, at the same commit.
+    pub fn other(&self, id: u64) -> Result<FrozenStore<'a>, Error> {
+        FrozenStore::of(self.snapshot.clone(), Prefix::of(id))
+    }
+
+    fn of(snapshot: Arc<Snapshot<'a>>, prefix: Prefix) -> Result<FrozenStore<'a>, Error> {
+        let state = match snapshot.get(prefix.add(schema::STATE))? {
             Some(row) => State::decode(&row)?,
             None => State::default(),
         };
-        let progress = Progress::decode(snapshot.get(schema::PROGRESS)?.as_deref())?;
+        let progress = Progress::decode(snapshot.get(prefix.add(schema::PROGRESS))?.as_deref())?;
         let mut frozen = FrozenStore {
             snapshot,
+            prefix,
             state,
             superseded: Vec::new(),
         };
@@ -79,20 +85,23 @@ impl<'a> FrozenStore<'a> {
         self.state.compact
     }
 
-    /// The applied position of the commit.
+    /// The applied position of the commit. Only the default store has one.
     pub fn applied(&self) -> Result<Option<Bytes>, Error> {
-        Ok(self.snapshot.get(schema::APPLIED)?.map(Bytes::from))
+        Ok(self
+            .snapshot
+            .get(self.prefix.add(schema::APPLIED))?
+            .map(Bytes::from))
     }
 
     pub fn meta(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        let row = self.snapshot.get(schema::meta_key(key))?;
+        let row = self.snapshot.get(self.prefix.add(&schema::meta_key(key)))?;
         Ok(row.map(Bytes::from))
     }
 
     /// Metadata rows whose key begins with `prefix`, in order.
     pub fn meta_scan(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>, Error> {
         let first = schema::meta_key(prefix);
-        let rows = self.rows(&first, after_prefix(&first));
+        let rows = self.rows(&first, self.prefix.end(&first));
         rows.map(|row| row.map(schema::meta_row)).collect()
     }
 
@@ -131,28 +140,27 @@ impl<'a> FrozenStore<'a> {
         from: Revision,
         to: Revision,
     ) -> impl Iterator<Item = Result<Record, Error>> + '_ {
-        let mut end = record_key(to).to_vec();
+        let mut end = self.prefix.add(&record_key(to)).into_owned();
         end.push(0);
-        self.rows(&record_key(from), Some(end)).map(|row| {
+        self.rows(&record_key(from), end).map(|row| {
             let (key, value) = row?;
-            Record::decode(record_revision(&key)?, value.into())
+            Record::decode(record_revision(&key)?, value)
         })
     }
 
     fn rows<'s>(
         &'s self,
         from: &[u8],
-        end: Option<Vec<u8>>,
+        end: Vec<u8>,
     ) -> impl Iterator<Item = Result<Row, Error>> + use<'s, 'a> {
         let mut options = ReadOptions::default();
         // A backup reads every row once. These reads must not evict blocks that others read often.
         options.fill_cache(false);
-        if let Some(end) = end {
-            options.set_iterate_upper_bound(end);
-        }
-        let mode = IteratorMode::From(from, Direction::Forward);
+        options.set_iterate_upper_bound(end);
+        let from = self.prefix.add(from);
+        let mode = IteratorMode::From(&from, Direction::Forward);
         let rows = self.snapshot.iterator_opt(mode, options);
-        rows.map(|row| row.map_err(Error::from))
+        rows.map(|row| Ok(self.prefix.row(row?)))
     }
 }
 

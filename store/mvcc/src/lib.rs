@@ -12,6 +12,7 @@
 
 mod accounting;
 mod backend_row;
+mod background;
 mod batch;
 mod check;
 mod compaction;
@@ -47,6 +48,7 @@ mod snapshot;
 mod state;
 mod stats;
 mod store;
+mod stores;
 mod survey;
 mod varint;
 
@@ -58,7 +60,7 @@ pub use frozen_store::FrozenStore;
 pub use hash::HashKv;
 pub use history::Change;
 pub use inspect::{Inspector, RecordInfo};
-pub use load::{LoadSummary, Loader, Write};
+pub use load::{LoadSummary, LoadedRows, Loader, Write};
 pub use long_delete::{LongDelete, LongDeleteResult};
 pub use mutation::Mutation;
 pub use options::{BlockCache, CACHE_BYTES, CompactionObserver, Options, WRITE_BUFFER_BYTES};
@@ -69,3 +71,6 @@ pub use snapshot::{ReceivedSnapshot, SnapshotFile, SnapshotInfo, verify_snapshot
 pub use stats::{Size, Stats};
 pub use store::{KeyMeta, Store};
 pub use survey::KeyUsage;
+
+/// The id of the store that [`Store::open`] returns. [`Store::open_other`] opens the others.
+pub const DEFAULT_STORE: u64 = 0;

@@ -2,10 +2,9 @@
 
 use bytes::Bytes;
 use mainstay_proto::mvccpb::KeyValue;
-use mainstay_rocksdb::WriteBatch;
 
 use crate::{
-    Error, Options,
+    DEFAULT_STORE, Error, Options,
     accounting::Accounting,
     db::Db,
     directory,
@@ -17,8 +16,16 @@ use crate::{
     state::State,
 };
 
-/// Bytes of records in one batch.
-const BATCH_BYTES: usize = 1 << 20;
+/// Rows are passed on in groups of at most this many bytes, or alone if they are larger.
+const GROUP_BYTES: usize = 256 << 10;
+
+/// Keys and values, for [`crate::Writer::load`].
+pub type LoadedRows = Vec<(Bytes, Bytes)>;
+
+enum Target {
+    Database(Db),
+    Function(Box<dyn FnMut(LoadedRows) -> Result<(), Error>>),
+}
 
 /// One write to load.
 #[derive(Debug, Clone, PartialEq)]
@@ -42,9 +49,9 @@ pub struct LoadSummary {
 /// Writes a new store. Like an open store, the loader keeps every key in memory, but no values.
 /// The store must not be used before [`Loader::finish`].
 pub struct Loader {
-    db: Db,
-    batch: WriteBatch,
-    buffer: Vec<u8>,
+    target: Target,
+    rows: LoadedRows,
+    row_bytes: usize,
     /// The newest record of every key.
     newest: Tree,
     /// Revision of the last write.
@@ -66,16 +73,39 @@ impl Loader {
             )));
         }
         let database = directory::open_current(&options.dir)?;
-        Ok(Loader {
-            db: Db::open(&database, options)?,
-            batch: WriteBatch::default(),
-            buffer: Vec::new(),
+        Ok(Loader::new(
+            Target::Database(Db::open(&database, options)?),
+            compact,
+        ))
+    }
+
+    /// Like [`Loader::create`], but passes the rows to `take`. After an error of `take`, the load fails with that error.
+    pub fn for_rows(
+        compact: i64,
+        take: impl FnMut(LoadedRows) -> Result<(), Error> + 'static,
+    ) -> Loader {
+        Loader::new(Target::Function(Box::new(take)), compact)
+    }
+
+    /// A loader for another store in the database of a loader from [`Loader::create`]. Finish it before this one.
+    pub fn other(&self, id: u64, compact: i64) -> Result<Loader, Error> {
+        match &self.target {
+            Target::Database(db) => Ok(Loader::new(Target::Database(db.of_store(id)), compact)),
+            Target::Function(_) => Err(Error::Failed),
+        }
+    }
+
+    fn new(target: Target, compact: i64) -> Loader {
+        Loader {
+            target,
+            rows: Vec::new(),
+            row_bytes: 0,
             newest: Tree::default(),
             last: None,
             accounting: Accounting::default(),
             compact: compact.max(NEVER_COMPACTED),
             freed: 0,
-        })
+        }
     }
 
     /// Adds a write. Writes must arrive in order of their revisions.
@@ -127,10 +157,9 @@ impl Loader {
         };
         self.update_freed(&record);
         self.newest.set(&record.key, |_| Latest::of(&record));
-        self.buffer.clear();
-        record.encode(&mut self.buffer);
-        self.batch.put(schema::record_key(revision), &self.buffer);
-        self.write_batch(BATCH_BYTES)
+        let mut row = Vec::new();
+        record.encode(&mut row);
+        self.put(&schema::record_key(revision), row)
     }
 
     /// Updates `freed` for the record that was just loaded.
@@ -157,8 +186,7 @@ impl Loader {
 
     /// Sets a metadata row.
     pub fn put_meta(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
-        self.batch.put(schema::meta_key(key), value);
-        self.write_batch(BATCH_BYTES)
+        self.put(&schema::meta_key(key), value.to_vec())
     }
 
     /// Every existing key that has a lease, in the same form as [`crate::Store::leased_keys`].
@@ -173,7 +201,7 @@ impl Loader {
         leased
     }
 
-    /// Completes the store and makes it durable. `applied` is its applied position. Compacted
+    /// Completes the store and makes it durable. `applied` is its applied position, if it has a directory. Compacted
     /// records up to the revision `removed_through` are already missing from the loaded data; the store
     /// removes the other compacted records after it is opened.
     pub fn finish(mut self, applied: &[u8], removed_through: i64) -> Result<LoadSummary, Error> {
@@ -190,11 +218,21 @@ impl Loader {
             superseded_through: removed_through,
             tombstones_below: removed_through,
         };
-        self.batch.put(schema::STATE, state.encode());
-        self.batch.put(schema::PROGRESS, progress.encode());
-        self.batch.put(schema::APPLIED, applied);
-        self.write_batch(0)?;
-        self.db.flush()?;
+        self.put(schema::PROGRESS, progress.encode())?;
+        self.put(schema::STATE, state.encode())?;
+        self.pass_on()?;
+        if let Target::Database(db) = &self.target {
+            let mut changes = db.begin();
+            let is_default = db.prefix.store() == DEFAULT_STORE;
+            match is_default {
+                true => changes.put_shared(schema::APPLIED, applied),
+                false => changes.put_shared(schema::FORMAT, &[schema::NEWEST_FORMAT]),
+            }
+            db.write(changes)?;
+            if is_default {
+                db.flush()?;
+            }
+        }
         Ok(LoadSummary {
             revision: state.revision,
             compact_revision: state.compact,
@@ -202,12 +240,27 @@ impl Loader {
         })
     }
 
-    /// Writes the batch to the database if it has at least `bytes_min` bytes.
-    fn write_batch(&mut self, bytes_min: usize) -> Result<(), Error> {
-        if self.batch.size_in_bytes() < bytes_min {
-            return Ok(());
+    fn put(&mut self, key: &[u8], value: Vec<u8>) -> Result<(), Error> {
+        let bytes = key.len() + value.len();
+        if self.row_bytes + bytes > GROUP_BYTES && !self.rows.is_empty() {
+            self.pass_on()?;
         }
-        self.db.write(std::mem::take(&mut self.batch))
+        self.row_bytes += bytes;
+        self.rows.push((Bytes::copy_from_slice(key), value.into()));
+        Ok(())
+    }
+
+    fn pass_on(&mut self) -> Result<(), Error> {
+        let rows = std::mem::take(&mut self.rows);
+        self.row_bytes = 0;
+        match &mut self.target {
+            Target::Function(take) => take(rows),
+            Target::Database(db) => {
+                let mut changes = db.begin();
+                rows.iter().for_each(|(key, value)| changes.put(key, value));
+                db.write(changes)
+            }
+        }
     }
 }
 

@@ -10,7 +10,6 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use mainstay_rocksdb::WriteBatch;
 use parking_lot::RwLockWriteGuard;
 
 use crate::{
@@ -91,7 +90,7 @@ impl LongDelete<'_, '_> {
             ..
         } = tombstones;
         state.revision = next.main;
-        let mut batch = WriteBatch::default();
+        let mut batch = writer.inner().db.begin();
         batch.put(schema::STATE, state.encode());
         writer.write(batch, applied)?;
         writer.inner().publish_deleted(&state, (from, end));
@@ -222,8 +221,8 @@ pub(crate) fn remove_unfinished(db: &Db, state: &State) -> Result<(), Error> {
         to = last,
         "removing the tombstones of long deletes that a crash interrupted"
     );
-    let mut batch = WriteBatch::default();
-    batch.delete_range(record_key(first), record_key(Revision::new(last + 1, 0)));
+    let mut batch = db.begin();
+    batch.delete_range(&record_key(first), &record_key(Revision::new(last + 1, 0)));
     db.write(batch)
 }
 

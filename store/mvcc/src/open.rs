@@ -1,17 +1,15 @@
-//! Opens a store: reads the state row, loads the index, starts the background thread.
+//! Opens a store: reads the state row and loads the index.
 
 use std::{
     fs,
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        mpsc::{Receiver, channel},
-    },
+    sync::Arc,
 };
 
 use crate::{
     Error, Options, Store, Writer,
-    compaction::{self, Compactor},
+    background::Background,
+    compaction::Compactor,
     db::Db,
     directory,
     index::{
@@ -24,7 +22,8 @@ use crate::{
     revision::{EMPTY_STORE, Revision},
     schema,
     state::State,
-    store::{Handle, Inner, NoMessage, Shared},
+    store::{Handle, Inner, Shared},
+    stores::checkpoint_stem,
 };
 
 pub(crate) fn open(options: Options) -> Result<(Store, Writer), Error> {
@@ -36,6 +35,17 @@ pub(crate) fn open(options: Options) -> Result<(Store, Writer), Error> {
 /// Opens one of the databases in the store's directory. It need not be the current database.
 pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Store, Writer), Error> {
     let db = Db::open(&database, &options)?;
+    let background = Background::start(db.clone(), database, options)?;
+    open_store(&background, db, false)
+}
+
+pub(crate) fn open_store(
+    background: &Arc<Background>,
+    db: Db,
+    is_loading: bool,
+) -> Result<(Store, Writer), Error> {
+    let options = &background.database.options;
+    let database = checkpoint_stem(&background.database.path, db.prefix.store());
     let state = match db.get(schema::STATE)? {
         Some(row) => State::decode(&row)?,
         None => State::default(),
@@ -62,51 +72,34 @@ pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Stor
         compact: state.compact,
     };
     let logical_bytes = state.accounting.logical_bytes();
-    let compactor = Compactor::new(
-        progress,
-        options.checkpoint.then(|| database.clone()),
-        checkpoint_revision,
-    );
-    compactor.checkpoint_schedule.finish(checkpoint_keys);
-    compactor.count_records(record_count, record_bytes);
-    let inner = Arc::new(Inner::new(db, shared, compactor, logical_bytes));
+    let (inner, registration) = background.register(|doorbell| {
+        let mut compactor = Compactor::new(
+            doorbell,
+            db.prefix.store(),
+            progress,
+            options.checkpoint.then_some(database),
+            checkpoint_revision,
+        );
+        compactor.is_loading = is_loading.into();
+        Inner::new(db, shared, compactor, logical_bytes)
+    });
+    inner.compactor.checkpoint_schedule.finish(checkpoint_keys);
+    inner.compactor.count_records(record_count, record_bytes);
     if state.compact > progress.superseded_through {
         // The previous process ended before it had removed all compacted records.
         inner
             .compactor
             .resume(state.compact, progress.superseded_through);
     }
-    let (thread_inner, thread_options) = (inner.clone(), options.clone());
-    // This channel carries no messages. It closes when the last handle of the store is dropped.
-    let (in_use, last_handle_dropped) = channel();
-    let thread = std::thread::Builder::new()
-        .name("mvcc-background".into())
-        .spawn(move || {
-            compaction::run(&thread_inner, &thread_options);
-            close(thread_inner, &last_handle_dropped, &database);
-        })?;
     let handle = Arc::new(Handle {
         inner,
-        thread: Some(thread),
-        in_use: Some(in_use),
+        registration,
     });
     #[allow(unused_mut)]
     let mut writer = Writer::new(handle.clone(), state);
     #[cfg(feature = "planted-faults")]
     writer.plant_split_applied(options.fault_split_applied);
     Ok((Store(handle), writer))
-}
-
-/// Waits until every handle is dropped, then closes the store. Removes the files if the store is retired.
-/// This work can take seconds, so it must not run on the thread of the last reader.
-fn close(inner: Arc<Inner>, last_handle_dropped: &Receiver<NoMessage>, database: &Path) {
-    // No message is ever sent: this returns when the last handle is dropped.
-    let Err(_) = last_handle_dropped.recv();
-    let retired = inner.retired();
-    drop(inner);
-    if retired {
-        directory::remove(database);
-    }
 }
 
 /// Reads the index checkpoint. Returns `None` if it cannot be used. A usable checkpoint is undamaged,
@@ -139,7 +132,7 @@ fn read_checkpoint(
     }
 }
 
-fn remove_checkpoint(database: &Path) -> Result<(), Error> {
+pub(crate) fn remove_checkpoint(database: &Path) -> Result<(), Error> {
     match fs::remove_file(checkpoint::path(database)) {
         Ok(()) => match database.parent() {
             Some(dir) => directory::sync_dir(dir),

@@ -17,7 +17,7 @@ pub(crate) const PART_ITEMS: usize = 64;
 /// The most helper threads of all lists together.
 const HELPERS_MAX: usize = 15;
 
-/// Counts the helper threads of a store.
+/// Counts the helper threads of a database.
 #[derive(Debug, Default)]
 pub(crate) struct Helpers(AtomicUsize);
 

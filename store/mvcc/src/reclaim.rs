@@ -16,6 +16,12 @@ pub(crate) struct Removed {
     pub bytes: u64,
 }
 
+impl Removed {
+    pub fn is_worth_a_rewrite(self) -> bool {
+        self.bytes >= GARBAGE_BYTES_MIN
+    }
+}
+
 /// Whether the garbage is at least half as large as the data. So a rewrite reads at most three bytes for
 /// each byte that it frees.
 pub(crate) fn is_due(removed: Removed, rows: RowCounts, logical_bytes: u64) -> bool {

@@ -163,6 +163,23 @@ pub(crate) fn logical_bytes(key_len: usize, value_len: u64) -> u64 {
 }
 
 #[cfg(test)]
+impl Record {
+    pub fn first_version(revision: Revision, key: Bytes, value: Bytes) -> Record {
+        Record {
+            revision,
+            key,
+            value,
+            create: revision.main,
+            version: 1,
+            lease: 0,
+            tombstone: false,
+            prev: None,
+            compactable_bytes: 0,
+        }
+    }
+}
+
+#[cfg(test)]
 mod tests {
     use super::*;
 

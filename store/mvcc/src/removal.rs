@@ -13,8 +13,6 @@
 
 use std::sync::atomic::Ordering;
 
-use mainstay_rocksdb::WriteBatch;
-
 use crate::{
     Error,
     db::Db,
@@ -82,7 +80,7 @@ fn step(
     goal: Progress,
     from: Revision,
 ) -> Result<Option<Revision>, Error> {
-    let mut batch = WriteBatch::default();
+    let mut batch = inner.db.begin();
     let (mut removals, mut last, mut records_read) = (Vec::new(), None, 0);
     for record in inner
         .db

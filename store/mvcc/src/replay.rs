@@ -95,17 +95,8 @@ mod tests {
         for file in revisions.chunks(1000) {
             let mut batch = WriteBatch::default();
             for revision in file {
-                let record = Record {
-                    revision: *revision,
-                    key: format!("{:>300}", revision.main).into(),
-                    value: "value".into(),
-                    create: revision.main,
-                    version: 1,
-                    lease: 0,
-                    tombstone: false,
-                    prev: None,
-                    compactable_bytes: 0,
-                };
+                let key = format!("{:>300}", revision.main);
+                let record = Record::first_version(*revision, key.into(), "value".into());
                 let mut row = Vec::new();
                 record.encode(&mut row);
                 batch.put(record_key(*revision), row);

@@ -9,8 +9,10 @@ use crate::{Error, revision::Revision};
 pub(crate) const RECORDS: u8 = b'r';
 /// Metadata rows of other crates (leases, alarms, ...): `m`, then the key that the other crate has chosen.
 pub(crate) const META: u8 = b'm';
+/// Rows of other stores than the default store: `t`, the id (8 bytes, big-endian), then one of the keys of this file.
+pub(crate) const STORES: u8 = b't';
 
-/// The applied position of the last commit. This crate does not interpret its bytes.
+/// The applied position of the last commit of any store. This crate does not interpret its bytes.
 pub(crate) const APPLIED: &[u8] = b"sapplied";
 /// Revision, compact revision and byte accounting.
 pub(crate) const STATE: &[u8] = b"sstate";
@@ -19,8 +21,10 @@ pub(crate) const PROGRESS: &[u8] = b"sprogress";
 /// Version of the format of all rows.
 pub(crate) const FORMAT: &[u8] = b"sformat";
 
-/// The only format so far.
-pub(crate) const FORMAT_VERSION: &[u8] = &[1];
+/// The format of a database that has only ever had the default store.
+pub(crate) const FIRST_FORMAT: u8 = 1;
+/// The format of a database with rows of [`STORES`].
+pub(crate) const NEWEST_FORMAT: u8 = 2;
 
 pub(crate) const RECORD_KEY_BYTES: usize = 13;
 
@@ -51,8 +55,8 @@ pub(crate) fn record_revision(key: &[u8]) -> Result<Revision, Error> {
 }
 
 /// Key and value of a metadata row, without the prefix of the key.
-pub(crate) fn meta_row((key, value): (Box<[u8]>, Box<[u8]>)) -> (Bytes, Bytes) {
-    (Bytes::from(key).slice(1..), Bytes::from(value))
+pub(crate) fn meta_row((key, value): (Bytes, Bytes)) -> (Bytes, Bytes) {
+    (key.slice(1..), value)
 }
 
 pub(crate) fn meta_key(key: &[u8]) -> Vec<u8> {

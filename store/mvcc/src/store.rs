@@ -6,9 +6,7 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
-        mpsc::Sender,
     },
-    thread::JoinHandle,
 };
 
 use bytes::Bytes;
@@ -17,11 +15,11 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 
 use crate::{
     Change, Error, HashKv, Options, PinnedRead, RangeResult, Size, SnapshotInfo, Stats, Writer,
+    background::{Database, Registration},
     compaction::{self, Compactor},
     db::Db,
     hash, history,
     index::Index,
-    parallel::Helpers,
     pending::PendingWrite,
     range::{self, Bounds},
     reader::Reader,
@@ -75,15 +73,13 @@ pub(crate) struct Inner {
     pub shared: RwLock<Shared>,
     pub compactor: Compactor,
     pub counters: Counters,
-    pub helpers: Helpers,
     /// Number of keys and records that were read for hashes.
     pub hash_progress: AtomicU64,
     revision: AtomicI64,
     compact: AtomicI64,
     logical_bytes: AtomicI64,
-    /// Set when another database replaced this one. The files of this database are removed when the
-    /// last reader is gone.
-    retired: AtomicBool,
+    /// See [`Store::delete`].
+    pub deleted: AtomicBool,
 }
 
 impl Inner {
@@ -93,9 +89,8 @@ impl Inner {
             compact: AtomicI64::new(shared.compact),
             logical_bytes: AtomicI64::new(logical_bytes),
             counters: Counters::default(),
-            helpers: Helpers::default(),
             hash_progress: AtomicU64::new(0),
-            retired: AtomicBool::new(false),
+            deleted: AtomicBool::new(false),
             compactor,
             db,
             shared: RwLock::new(shared),
@@ -114,8 +109,8 @@ impl Inner {
         u64::try_from(self.logical_bytes.load(Ordering::Acquire)).unwrap_or(0)
     }
 
-    pub fn retired(&self) -> bool {
-        self.retired.load(Ordering::Acquire)
+    pub fn database(&self) -> &Database {
+        &self.compactor.doorbell.database
     }
 
     /// Makes a whole commit visible: first the records go into the index, then the revision is raised.
@@ -140,32 +135,16 @@ impl Inner {
     }
 }
 
-/// A message that is never sent: the receiver only waits until the channel is closed.
-pub(crate) enum NoMessage {}
-
-/// Shared by the [`Writer`] and all clones of the [`Store`]. When the last of them is dropped, `drop` waits
-/// until the store is closed. If the store is retired, `drop` does not wait, and the background thread
-/// closes the store later.
+/// Shared by the [`Writer`] and all clones of the [`Store`]. When the last handle of all stores of a database is
+/// dropped, the database is closed (`background.rs`).
 pub(crate) struct Handle {
     pub inner: Arc<Inner>,
-    pub thread: Option<JoinHandle<()>>,
-    /// Tells the background thread that the store is in use. In a retired store this field is dropped
-    /// after `inner`, so that the background thread has the last reference to `inner` and closes the store.
-    pub in_use: Option<Sender<NoMessage>>,
+    pub registration: Registration,
 }
 
 impl Drop for Handle {
     fn drop(&mut self) {
         self.inner.compactor.stop();
-        if self.inner.retired() {
-            return;
-        }
-        self.in_use = None;
-        if let Some(thread) = self.thread.take()
-            && thread.join().is_err()
-        {
-            tracing::error!("the store's background thread has panicked");
-        }
     }
 }
 
@@ -174,7 +153,7 @@ impl Drop for Handle {
 pub struct Store(pub(crate) Arc<Handle>);
 
 impl Store {
-    /// Opens or creates the store in `options.dir`. Removes replaced databases and snapshots that
+    /// Opens or creates the default store in `options.dir`. Removes replaced databases and snapshots that
     /// were not installed. The store must not be open elsewhere.
     pub fn open(options: Options) -> Result<(Store, Writer), Error> {
         crate::open::open(options)
@@ -278,8 +257,13 @@ impl Store {
     pub fn size(&self) -> Size {
         Size {
             files_bytes: i64::try_from(self.inner().db.bytes()).unwrap_or(i64::MAX),
-            logical_bytes: self.inner().logical_bytes.load(Ordering::Acquire),
+            logical_bytes: self.logical_bytes(),
         }
+    }
+
+    /// The bytes that count for the quota. Cheaper than [`Store::size`].
+    pub fn logical_bytes(&self) -> i64 {
+        self.inner().logical_bytes.load(Ordering::Acquire)
     }
 
     /// The memory of the index of keys in bytes, estimated from the number and the length of the keys.
@@ -299,7 +283,7 @@ impl Store {
 
     /// The applied position of the last commit, flushed or not.
     pub fn applied(&self) -> Result<Option<Bytes>, Error> {
-        self.inner().db.get(schema::APPLIED)
+        self.inner().db.get_shared(schema::APPLIED)
     }
 
     /// The applied position of the last flushed commit. The raft log entries after this position must be kept.
@@ -388,7 +372,7 @@ impl Store {
     }
 
     /// Ends the removal of compacted records, flushes, and writes an index checkpoint if that makes the next
-    /// start faster. The next start continues the removal.
+    /// start faster, for all stores of the database. The next start continues the removal.
     pub fn prepare_to_close(&self) -> Result<(), Error> {
         compaction::prepare_to_close(self.inner())
     }
@@ -411,11 +395,10 @@ impl Store {
         compaction::when_done(self.inner(), revision, Box::new(callback));
     }
 
-    /// Stops all background work because another store replaces this one. This store can still be read.
+    /// Stops all background work because another database replaces this one. Its stores can still be read.
     /// Its files are removed when the last handle is dropped.
     pub fn retire(&self) {
-        self.inner().retired.store(true, Ordering::Release);
-        self.inner().compactor.stop();
+        self.inner().database().retire();
         self.inner().db.cancel_background();
     }
 

@@ -5,7 +5,6 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use mainstay_apply::{AppliedState, Waiters};
-use mainstay_lease::Leases;
 use mainstay_wal::Wal;
 use openraft::{Config, SnapshotPolicy};
 use tokio::sync::Semaphore;
@@ -125,7 +124,7 @@ impl Consensus {
         Ok(Consensus {
             proposer: Arc::new(shared.proposer(settings, parts.waiters)),
             read_index: Arc::new(shared.read_index()),
-            local_leases: Arc::new(shared.local_leases(parts.leases)),
+            local_leases: Arc::new(shared.local_leases()),
             hasher: Arc::new(KeyHasher::new(shared.applied_state.clone())),
             changer: Arc::new(changer),
             wal: parts.wal,
@@ -184,9 +183,9 @@ impl Consensus {
     /// Starts the background tasks.
     pub fn spawn(&self, settings: &Settings, tasks: &Tasks) {
         let (leadership, proposer) = (self.leadership.clone(), self.proposer.clone());
-        let leases = self.local_leases.leases.clone();
-        let track_leader = track_leader(leadership.clone(), leases.clone(), self.term.clone());
-        let revoke_expired = lease::revoke_expired(leadership, leases, proposer.clone());
+        let state = &self.applied_state;
+        let track_leader = track_leader(leadership.clone(), state.clone(), self.term.clone());
+        let revoke_expired = lease::revoke_expired(leadership, state.clone(), proposer.clone());
         let log_compaction = LogCompaction {
             raft: self.raft.clone(),
             applied_state: self.applied_state.clone(),
@@ -307,11 +306,10 @@ impl Shared {
         )
     }
 
-    fn local_leases(&self, leases: Leases) -> LocalLeases {
+    fn local_leases(&self) -> LocalLeases {
         LocalLeases {
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),
-            leases,
             list_lock: Arc::default(),
             applied_state: self.applied_state.clone(),
         }

@@ -10,12 +10,13 @@ mod counts;
 mod hasher;
 mod progress;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::join_all;
-use mainstay_apply::AppliedState;
+use mainstay_apply::{AppliedState, Tenant};
 use mainstay_proto::peer::{HashRequest, HashResponse};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -39,10 +40,10 @@ pub struct CorruptionChecker {
     pub hasher: Arc<KeyHasher>,
     pub applied_state: AppliedState,
     pub counts: CheckCounts,
-    pub checked_compaction: Mutex<CheckedCompaction>,
+    pub checked_compaction: Mutex<HashMap<u64, CheckedCompaction>>,
 }
 
-/// What [`CorruptionChecker::check_compaction`] remembers between calls.
+/// What [`CorruptionChecker::check_compaction`] remembers about a store between calls.
 #[derive(Clone, Debug, Default)]
 pub struct CheckedCompaction {
     revision: i64,
@@ -52,24 +53,37 @@ pub struct CheckedCompaction {
 
 impl CorruptionChecker {
     pub async fn check_at_start(&self) -> HashComparison {
-        self.report(CheckKind::Initial, self.compare_latest().await)
+        self.report(CheckKind::Initial, self.compare_stores().await)
     }
 
     pub async fn check_periodically(&self) -> HashComparison {
-        self.report(CheckKind::Periodic, self.compare_latest().await)
+        self.report(CheckKind::Periodic, self.compare_stores().await)
+    }
+
+    /// Compares one store after the other. Returns the comparison that has ended the check, or that of the default store.
+    async fn compare_stores(&self) -> HashComparison {
+        let tenants = self.applied_state.tenants();
+        let of_default = self.compare_latest(&tenants.default).await;
+        for tenant in tenants.others().filter(|_| !of_default.ends_check()) {
+            let found = self.compare_latest(tenant).await;
+            if found.ends_check() {
+                return found;
+            }
+        }
+        of_default
     }
 
     /// Compares the keys at the latest revision.
-    async fn compare_latest(&self) -> HashComparison {
-        let request = self.request_latest();
+    async fn compare_latest(&self, tenant: &Tenant) -> HashComparison {
+        let request = self.request_latest(tenant);
         let first = self.compare(request).await;
         if !first.lacks_revision() {
             return first;
         }
-        let again = self.request_latest();
+        let again = self.request_latest(tenant);
         let second = if again.compact_revision == request.compact_revision {
             // If the latest revision is compacted, older releases return the hash of that compaction.
-            self.request_kept(request.revision)
+            self.request_kept(tenant, request.revision)
         } else {
             // The compaction may have reached some members before they began.
             Some(again)
@@ -86,8 +100,27 @@ impl CorruptionChecker {
     /// The hashes that the compaction has computed cost nothing. But a store has no such hash if it
     /// is very large, was restarted, or came from a snapshot. Then the latest revision is compared.
     pub async fn check_compaction(&self) -> Option<HashComparison> {
-        let last = self.checked_compaction.lock().clone();
-        let revision = self.applied_state.store().compact_revision();
+        let (tenants, mut last) = (self.applied_state.tenants(), None);
+        self.checked_compaction
+            .lock()
+            .retain(|id, _| tenants.get(*id).is_some());
+        for tenant in std::iter::once(&tenants.default).chain(tenants.others()) {
+            last = self.check_compaction_of(tenant).await.or(last);
+            if last.as_ref().is_some_and(HashComparison::ends_check) {
+                break;
+            }
+        }
+        last
+    }
+
+    async fn check_compaction_of(&self, tenant: &Tenant) -> Option<HashComparison> {
+        let last = self
+            .checked_compaction
+            .lock()
+            .get(&tenant.id)
+            .cloned()
+            .unwrap_or_default();
+        let revision = tenant.store().compact_revision();
         let can_retry = self.members.others().iter().any(|(member, node)| {
             let client = self.peers.client(*member, node);
             last.skipped.contains(member) && !client.target().reachability.is_unreachable()
@@ -96,15 +129,16 @@ impl CorruptionChecker {
         if revision <= 0 || (revision == last.revision && !must_retry) {
             return None;
         }
-        let found = match self.request_kept(revision) {
+        let found = match self.request_kept(tenant, revision) {
             Some(request) => match self.compare(request).await {
-                kept if kept.lacks_revision() => kept.or_better(self.compare_latest().await),
+                kept if kept.lacks_revision() => kept.or_better(self.compare_latest(tenant).await),
                 kept => kept,
             },
-            None => self.compare_latest().await,
+            None => self.compare_latest(tenant).await,
         };
         let skipped = found.skipped().map(|(member, _)| member).collect();
-        *self.checked_compaction.lock() = CheckedCompaction { revision, skipped };
+        let checked = CheckedCompaction { revision, skipped };
+        self.checked_compaction.lock().insert(tenant.id, checked);
         Some(self.report(CheckKind::Compaction, found))
     }
 
@@ -131,9 +165,10 @@ impl CorruptionChecker {
         found
     }
 
-    fn request_latest(&self) -> HashRequest {
-        let stats = self.applied_state.store().stats();
+    fn request_latest(&self, tenant: &Tenant) -> HashRequest {
+        let stats = tenant.store().stats();
         HashRequest {
+            store: tenant.id,
             revision: stats.revision,
             applied_index: self.applied_state.applied_index(),
             compact_revision: Some(stats.compact_revision),
@@ -141,9 +176,10 @@ impl CorruptionChecker {
     }
 
     /// The request for the hash that the compaction to `revision` has computed on this member.
-    fn request_kept(&self, revision: i64) -> Option<HashRequest> {
-        let kept = self.applied_state.store().compaction_hash(revision)?;
+    fn request_kept(&self, tenant: &Tenant, revision: i64) -> Option<HashRequest> {
+        let kept = tenant.store().compaction_hash(revision)?;
         Some(HashRequest {
+            store: tenant.id,
             revision,
             applied_index: self.applied_state.applied_index(),
             compact_revision: Some(kept.compact_revision),
@@ -173,6 +209,7 @@ impl CorruptionChecker {
         let ((hash, _), others) = tokio::join!(own.clone(), join_all(others));
         let member = self.members.own_id();
         HashComparison {
+            store: request.store,
             revision: request.revision,
             hashes: [MemberHash { member, hash }]
                 .into_iter()

@@ -117,7 +117,13 @@ fn command(command: &entry::Command) -> String {
         Body::ClusterVersion(version) => format!("cluster version {}", version.version),
         other => name(other),
     };
-    format!("{what}, proposed by {:x}", command.proposer)
+    match command.store {
+        mainstay_mvcc::DEFAULT_STORE => format!("{what}, proposed by {:x}", command.proposer),
+        store => format!(
+            "{what} in store {store}, proposed by {:x}",
+            command.proposer
+        ),
+    }
 }
 
 /// The name of a command, without its contents.

@@ -136,15 +136,24 @@ impl Handler {
             }
             MessageKind::LeaseRenew => {
                 let message = peer::LeaseRenewRequest::decode(payload)?;
-                Ok(self.leases.renew(message.id).await.encode_to_vec())
+                Ok(self
+                    .leases
+                    .renew(message.store, message.id)
+                    .await
+                    .encode_to_vec())
             }
             MessageKind::LeaseTtl => {
                 let message = peer::LeaseTtlRequest::decode(payload)?;
-                Ok(self.leases.ttl(message.id).await.encode_to_vec())
+                Ok(self
+                    .leases
+                    .ttl(message.store, message.id)
+                    .await
+                    .encode_to_vec())
             }
             MessageKind::LeaseList => {
                 // There may be a million leases, so encode the list on a blocking thread.
-                let list = self.leases.list().await;
+                let message = peer::LeaseListRequest::decode(payload)?;
+                let list = self.leases.list(message.store).await;
                 let encoded = spawn_blocking(move || list.encode_to_vec()).await;
                 // An empty message means "not leading".
                 Ok(encoded.unwrap_or_default())

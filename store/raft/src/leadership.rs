@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use mainstay_lease::Leases;
+use mainstay_apply::AppliedState;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
@@ -218,7 +218,11 @@ pub fn quorum_of_each(lists: &[BTreeSet<u64>], confirms: impl Fn(u64) -> bool) -
 
 /// Watches which member raft reports as the leader: publishes the term, starts and stops the expiry of
 /// leases, and counts leader changes.
-pub async fn track_leader(leadership: Arc<Leadership>, leases: Leases, term: Arc<AtomicU64>) {
+pub async fn track_leader(
+    leadership: Arc<Leadership>,
+    applied_state: AppliedState,
+    term: Arc<AtomicU64>,
+) {
     let mut metrics = leadership.watch();
     let mut leading_term = None;
     let mut last_leader = None;
@@ -231,10 +235,10 @@ pub async fn track_leader(leadership: Arc<Leadership>, leases: Leases, term: Arc
         term.store(current_term, Ordering::Relaxed);
         let leads = state == ServerState::Leader && vote.committed;
         if leads && leading_term != Some(current_term) {
-            leases.timers().promote();
+            applied_state.set_leading(true);
             leading_term = Some(current_term);
         } else if !leads && leading_term.take().is_some() {
-            leases.timers().demote();
+            applied_state.set_leading(false);
         }
         if leader.is_some() && leader != last_leader {
             leadership.count_change();

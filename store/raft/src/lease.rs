@@ -6,7 +6,7 @@ pub mod local;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mainstay_lease::Leases;
+use mainstay_apply::{AppliedState, Tenant};
 use mainstay_proto::entry::{self, command::Body};
 use mainstay_proto::peer;
 use mainstay_threads::run_in_own_task;
@@ -50,13 +50,13 @@ pub struct LeaseCalls {
 
 impl LeaseCalls {
     /// Renews a lease. Returns its new time to live in seconds; 0 if it does not exist.
-    pub async fn renew(&self, id: i64, deadline: Instant) -> Result<i64, LeaseError> {
+    pub async fn renew(&self, store: u64, id: i64, deadline: Instant) -> Result<i64, LeaseError> {
         loop {
-            let local = self.local.renew(id).await;
+            let local = self.local.renew(store, id).await;
             let response = if local.leading {
                 local
             } else {
-                let request = peer::LeaseRenewRequest { id };
+                let request = peer::LeaseRenewRequest { id, store };
                 self.ask_leader(MessageKind::LeaseRenew, request).await
             };
             match response {
@@ -68,13 +68,18 @@ impl LeaseCalls {
     }
 
     /// Returns the remaining seconds (-1 if there is no such lease) and the granted seconds.
-    pub async fn ttl(&self, id: i64, deadline: Instant) -> Result<(i64, i64), LeaseError> {
+    pub async fn ttl(
+        &self,
+        store: u64,
+        id: i64,
+        deadline: Instant,
+    ) -> Result<(i64, i64), LeaseError> {
         loop {
-            let local = self.local.ttl(id).await;
+            let local = self.local.ttl(store, id).await;
             let response = if local.leading {
                 local
             } else {
-                self.ask_leader(MessageKind::LeaseTtl, peer::LeaseTtlRequest { id })
+                self.ask_leader(MessageKind::LeaseTtl, peer::LeaseTtlRequest { id, store })
                     .await
             };
             match response {
@@ -86,13 +91,13 @@ impl LeaseCalls {
     }
 
     /// Returns the lease ids, ordered by remaining time.
-    pub async fn list(&self, deadline: Instant) -> Result<Vec<i64>, LeaseError> {
+    pub async fn list(&self, store: u64, deadline: Instant) -> Result<Vec<i64>, LeaseError> {
         loop {
-            let local = self.local.list().await;
+            let local = self.local.list(store).await;
             let response = if local.leading {
                 local
             } else {
-                self.ask_leader(MessageKind::LeaseList, peer::Empty {})
+                self.ask_leader(MessageKind::LeaseList, peer::LeaseListRequest { store })
                     .await
             };
             match response {
@@ -133,7 +138,11 @@ impl LeaseCalls {
 
 /// Revokes expired leases while this member leads. The log entry of each revocation contains the leader's term.
 /// So if a leader was suspended and replaced, it revokes nothing when it runs again (etcd issue 15247).
-pub async fn revoke_expired(leadership: Arc<Leadership>, leases: Leases, proposer: Arc<Proposer>) {
+pub async fn revoke_expired(
+    leadership: Arc<Leadership>,
+    applied_state: AppliedState,
+    proposer: Arc<Proposer>,
+) {
     let mut ticks = interval(EXPIRY_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -141,19 +150,28 @@ pub async fn revoke_expired(leadership: Arc<Leadership>, leases: Leases, propose
         let Some(term) = leadership.leading_term() else {
             continue;
         };
-        let expired = leases.timers().expired(REVOKES_MAX);
-        if expired.is_empty() {
-            continue;
+        let revokes = revokes(&applied_state, term);
+        if !revokes.is_empty() {
+            proposer.propose_as_leader(term, revokes).await;
         }
-        let revokes = expired
-            .into_iter()
-            .map(|id| {
-                Body::LeaseRevoke(entry::LeaseRevoke {
-                    id,
-                    expired_in_term: term,
-                })
-            })
-            .collect();
-        proposer.propose_as_leader(term, revokes).await;
     }
+}
+
+/// The stores with expired leases share [`REVOKES_MAX`], so that none waits for another.
+fn revokes(applied_state: &AppliedState, term: u64) -> Vec<(u64, Body)> {
+    let tenants = applied_state.tenants();
+    let is_due = |tenant: &&Arc<Tenant>| tenant.leases.timers().has_due() && !tenant.is_loading();
+    let due: Vec<_> = tenants.all().filter(is_due).collect();
+    let share = REVOKES_MAX.div_ceil(due.len().max(1));
+    let mut revokes = Vec::new();
+    for tenant in due {
+        for id in tenant.leases.timers().expired(share) {
+            let revoke = entry::LeaseRevoke {
+                id,
+                expired_in_term: term,
+            };
+            revokes.push((tenant.id, Body::LeaseRevoke(revoke)));
+        }
+    }
+    revokes
 }

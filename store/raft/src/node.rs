@@ -7,6 +7,7 @@ use std::time::Duration;
 use mainstay_apply::{AppliedState, Outcome};
 use mainstay_auth::Caller;
 use mainstay_lease::Leases;
+use mainstay_mvcc::DEFAULT_STORE;
 use mainstay_proto::entry::{self, command::Body};
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -98,24 +99,26 @@ impl Node {
     }
 
     pub fn leases(&self) -> &Leases {
-        &self.0.lease_calls.local.leases
+        &self.0.applied_state.default_tenant().leases
     }
 
     /// Replicates one of this member's own commands, without permission checks, and waits until this
     /// member has applied it. After [`ProposeError::Timeout`] and [`ProposeError::TimeoutLeaderFail`]
     /// the command may still be applied. For requests of clients use [`Node::propose_for`].
     pub async fn propose(&self, body: Body, deadline: Instant) -> Result<Outcome, ProposeError> {
-        self.propose_for(Caller::Member, body, deadline).await
+        self.propose_for(DEFAULT_STORE, Caller::Member, body, deadline)
+            .await
     }
 
-    /// Like [`Node::propose`], for a client. The client's permissions are checked when the entry is applied.
+    /// Like [`Node::propose`], for a client of any store. Its permissions are checked when the entry is applied.
     pub async fn propose_for(
         &self,
+        store: u64,
         caller: Caller,
         body: Body,
         deadline: Instant,
     ) -> Result<Outcome, ProposeError> {
-        self.0.proposer.propose(caller, body, deadline).await
+        self.0.proposer.propose(store, caller, body, deadline).await
     }
 
     /// Returns once a read of the local store is linearizable: it sees every write that any member
@@ -189,19 +192,29 @@ impl Node {
     }
 
     /// Renews a lease. Returns its new time to live in seconds; 0 if the lease does not exist.
-    pub async fn lease_renew(&self, id: i64, deadline: Instant) -> Result<i64, LeaseError> {
-        self.0.lease_calls.renew(id, deadline).await
+    pub async fn lease_renew(
+        &self,
+        store: u64,
+        id: i64,
+        deadline: Instant,
+    ) -> Result<i64, LeaseError> {
+        self.0.lease_calls.renew(store, id, deadline).await
     }
 
     /// Returns the remaining and the granted time to live of a lease, in seconds. The remaining time is -1
     /// if the lease does not exist.
-    pub async fn lease_ttl(&self, id: i64, deadline: Instant) -> Result<(i64, i64), LeaseError> {
-        self.0.lease_calls.ttl(id, deadline).await
+    pub async fn lease_ttl(
+        &self,
+        store: u64,
+        id: i64,
+        deadline: Instant,
+    ) -> Result<(i64, i64), LeaseError> {
+        self.0.lease_calls.ttl(store, id, deadline).await
     }
 
     /// All lease ids, ordered by expiry.
-    pub async fn lease_list(&self, deadline: Instant) -> Result<Vec<i64>, LeaseError> {
-        self.0.lease_calls.list(deadline).await
+    pub async fn lease_list(&self, store: u64, deadline: Instant) -> Result<Vec<i64>, LeaseError> {
+        self.0.lease_calls.list(store, deadline).await
     }
 
     /// Compares the data of this member with the other members.

@@ -71,6 +71,8 @@ const STATE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Size of the header that etcd adds to a request in its log. We add it too when we check the size of
 /// a request, so that the limit is exactly that of etcd.
 const ETCD_HEADER_BYTES: usize = 14;
+/// The rows of a restore may be this much larger than a request: they come in groups, and each has more than its value.
+const RESTORE_EXTRA_BYTES: usize = 512 << 10;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
@@ -171,11 +173,17 @@ impl Proposer {
     /// not be.
     pub async fn propose(
         &self,
+        store: u64,
         caller: Caller,
         body: Body,
         deadline: Instant,
     ) -> Result<Outcome, ProposeError> {
-        if body.encoded_len() + ETCD_HEADER_BYTES > self.request_bytes_max {
+        let extra = if matches!(body, Body::StoreChange(_)) {
+            RESTORE_EXTRA_BYTES
+        } else {
+            0
+        };
+        if body.encoded_len() + ETCD_HEADER_BYTES > self.request_bytes_max.saturating_add(extra) {
             return Err(ProposeError::TooLarge);
         }
         if self.health.is_disk_hung() {
@@ -183,7 +191,14 @@ impl Proposer {
             return Err(ProposeError::NoLeader);
         }
         let request = self.next_request.fetch_add(1, Ordering::Relaxed);
-        let bytes = mainstay_apply::encode(self.own_id, request, caller, self.quota_bytes, body)?;
+        let bytes = mainstay_apply::encode_for(
+            store,
+            self.own_id,
+            request,
+            caller,
+            self.quota_bytes,
+            body,
+        )?;
         let permit = self.limits.acquire(bytes.len())?;
         let mut reply = self.waiters.register(request);
         let state = ProposalState::default();
@@ -212,19 +227,27 @@ impl Proposer {
         }
     }
 
-    /// Appends commands of this member that have no waiter, but only if this member leads in `term`.
+    /// Appends commands of this member, each with the id of its store. They have no waiter. Does so
+    /// only if this member leads in `term`.
     /// Returns when the commands are applied. If this function returned earlier, the caller could propose to
     /// revoke the same lease twice. The second command could then revoke a new lease with the same id.
-    pub async fn propose_as_leader(&self, term: u64, bodies: Vec<Body>) {
+    pub async fn propose_as_leader(&self, term: u64, bodies: Vec<(u64, Body)>) {
         if self.leadership.leading_term() != Some(term) {
             return;
         }
         let commands = bodies
             .into_iter()
-            .map(|body| {
+            .map(|(store, body)| {
                 let quota = self.quota_bytes;
-                mainstay_apply::encode(self.own_id, NO_WAITER, Caller::Member, quota, body)
-                    .map(Command)
+                mainstay_apply::encode_for(
+                    store,
+                    self.own_id,
+                    NO_WAITER,
+                    Caller::Member,
+                    quota,
+                    body,
+                )
+                .map(Command)
             })
             .collect::<Result<Vec<_>, _>>();
         let Ok(commands) = commands else {

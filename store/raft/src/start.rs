@@ -6,7 +6,6 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use mainstay_apply::{AppliedState, Applier, Waiters};
-use mainstay_lease::Leases;
 use mainstay_mvcc::Store;
 use mainstay_wal::Wal;
 use tokio_util::sync::CancellationToken;
@@ -60,7 +59,6 @@ pub struct Parts {
     pub applier: Applier,
     pub applied_state: AppliedState,
     pub waiters: Waiters,
-    pub leases: Leases,
     pub peer_listeners: Vec<PeerListener>,
     /// Connects to the other members.
     pub dialler: Dialler,

@@ -87,6 +87,13 @@ pub enum FormatError {
     Unknown { member: u64, needed: u32 },
 }
 
+impl FormatError {
+    pub fn member(&self) -> u64 {
+        let (FormatError::TooOld { member, .. } | FormatError::Unknown { member, .. }) = self;
+        *member
+    }
+}
+
 impl ClusterVersions {
     /// Fails unless every member knows this format. The error names a member that does not.
     pub fn require_format(&self, needed: u32) -> Result<(), FormatError> {

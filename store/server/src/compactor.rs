@@ -1,9 +1,10 @@
-//! Automatic compaction (`--auto-compaction-mode`). Only the leader proposes it.
+//! Automatic compaction (`--auto-compaction-mode`, and the retention of each store). Only the leader proposes it.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
-use mainstay_apply::AppliedState;
+use mainstay_apply::{AppliedState, Tenant};
+use mainstay_auth::Caller;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::CompactionRequest;
 use mainstay_raft::Node;
@@ -17,6 +18,8 @@ const REVISION_INTERVAL: Duration = Duration::from_secs(300);
 const PERIOD_MAX: Duration = Duration::from_secs(3600);
 /// In periodic mode, how many times the current revision is recorded between two compactions.
 const SAMPLES: u32 = 10;
+/// How often the stores with a retention are looked at.
+const STORES_INTERVAL: Duration = Duration::from_secs(1);
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(7);
 
 pub async fn run(mode: AutoCompaction, node: Node, applied_state: AppliedState) {
@@ -29,24 +32,78 @@ pub async fn run(mode: AutoCompaction, node: Node, applied_state: AppliedState) 
     }
 }
 
-/// Records the current revision regularly, and compacts to the revision that was current `retention` ago.
 async fn compact_periodically(retention: Duration, node: Node, applied_state: AppliedState) {
-    let period = retention.min(PERIOD_MAX);
-    let sample_interval = (period / SAMPLES).max(Duration::from_millis(1));
-    let mut history = History::default();
-    let mut last_compaction = Instant::now();
-    let mut ticks = interval(sample_interval);
+    let mut schedule = Schedule::new(retention);
+    let mut ticks = interval(schedule.sample_interval());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let now = Instant::now();
-        history.add(now, applied_state.store().revision());
-        if now.duration_since(last_compaction) < period {
-            continue;
+        schedule.step(&node, applied_state.default_tenant()).await;
+    }
+}
+
+/// Compacts each store that has a retention. Never returns.
+pub async fn run_for_stores(node: Node, applied_state: AppliedState) {
+    let mut schedules: HashMap<u64, Schedule> = HashMap::new();
+    loop {
+        applied_state
+            .wait_for_tenants(|tenants| {
+                tenants
+                    .others()
+                    .any(|tenant| tenant.settings().retention_seconds > 0)
+            })
+            .await;
+        tokio::time::sleep(STORES_INTERVAL).await;
+        let tenants = applied_state.tenants();
+        schedules.retain(|id, _| tenants.get(*id).is_some());
+        for tenant in tenants.others() {
+            let retention = Duration::from_secs(tenant.settings().retention_seconds);
+            if retention.is_zero() {
+                continue;
+            }
+            let schedule = schedules
+                .entry(tenant.id)
+                .or_insert_with(|| Schedule::new(retention));
+            schedule.retention = retention;
+            if schedule.sampled_at.elapsed() >= schedule.sample_interval() {
+                schedule.step(&node, tenant).await;
+            }
         }
-        if let Some(revision) = history.take_newest_of_age(now, retention) {
-            last_compaction = now;
-            compact(&node, &applied_state, revision).await;
+    }
+}
+
+/// Records the current revision regularly, and compacts to the revision that was current `retention` ago.
+struct Schedule {
+    retention: Duration,
+    history: History,
+    sampled_at: Instant,
+    compacted_at: Instant,
+}
+
+impl Schedule {
+    fn new(retention: Duration) -> Schedule {
+        let now = Instant::now();
+        Schedule {
+            retention,
+            history: History::default(),
+            sampled_at: now,
+            compacted_at: now,
+        }
+    }
+
+    fn sample_interval(&self) -> Duration {
+        (self.retention.min(PERIOD_MAX) / SAMPLES).max(Duration::from_millis(1))
+    }
+
+    async fn step(&mut self, node: &Node, tenant: &Tenant) {
+        let now = Instant::now();
+        self.sampled_at = now;
+        self.history.add(now, tenant.store().revision());
+        if now.duration_since(self.compacted_at) >= self.retention.min(PERIOD_MAX)
+            && let Some(revision) = self.history.take_newest_of_age(now, self.retention)
+        {
+            self.compacted_at = now;
+            compact(node, tenant, revision).await;
         }
     }
 }
@@ -61,12 +118,12 @@ async fn compact_by_revision(kept_revisions: i64, node: Node, applied_state: App
             .store()
             .revision()
             .saturating_sub(kept_revisions);
-        compact(&node, &applied_state, revision).await;
+        compact(&node, applied_state.default_tenant(), revision).await;
     }
 }
 
-async fn compact(node: &Node, applied_state: &AppliedState, revision: i64) {
-    if revision <= applied_state.store().compact_revision().max(0) || !node.is_leader() {
+async fn compact(node: &Node, tenant: &Tenant, revision: i64) {
+    if revision <= tenant.store().compact_revision().max(0) || !node.is_leader() {
         return;
     }
     let request = CompactionRequest {
@@ -74,9 +131,13 @@ async fn compact(node: &Node, applied_state: &AppliedState, revision: i64) {
         physical: false,
     };
     let deadline = Instant::now() + PROPOSE_TIMEOUT;
-    match node.propose(Body::Compact(request), deadline).await {
-        Ok(_) => tracing::info!(revision, "auto-compacted"),
-        Err(error) => tracing::warn!(revision, %error, "auto-compaction failed"),
+    let store = (!tenant.is_default()).then(|| tenant.settings().name.clone());
+    match node
+        .propose_for(tenant.id, Caller::Member, Body::Compact(request), deadline)
+        .await
+    {
+        Ok(_) => tracing::info!(store, revision, "auto-compacted"),
+        Err(error) => tracing::warn!(store, revision, %error, "auto-compaction failed"),
     }
 }
 

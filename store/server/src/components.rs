@@ -5,15 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use anyhow::{Context as _, Result};
-use mainstay_apply::{AppliedState, Applier, ApplyOptions, Waiters};
-use mainstay_auth::Auth;
-use mainstay_lease::{Leases, Options as LeaseOptions};
+use mainstay_apply::{AppliedState, Applier, ApplyOptions, TenantOptions, Waiters};
 use mainstay_mvcc::Store;
 use mainstay_raft::{
     Dialler, Identity, InitialCluster, LogCompactionLimits, PeerListener, Removal,
 };
 use mainstay_wal::Wal;
-use mainstay_watch::{HeaderIds, Hub};
+use mainstay_watch::HeaderIds;
 
 use crate::apply_observer::ApplyObserver;
 use crate::data_dir::DataDir;
@@ -39,9 +37,6 @@ const STORE_THREADS: (usize, usize) = (2, 6);
 /// The open components, and the parameters for starting raft.
 pub struct Components {
     pub wal: Wal,
-    pub hub: Hub,
-    pub leases: Leases,
-    pub auth: Auth,
     pub applied_state: AppliedState,
     pub storage_metrics: Arc<mainstay_api::StorageMetrics>,
     pub raft_settings: mainstay_raft::Settings,
@@ -74,30 +69,25 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
     faults.plant_store(&mut store_options);
     let (store, writer) = Store::open(store_options.clone()).context("store")?;
     let term = Arc::new(AtomicU64::new(0));
-    let hub_options = hub_options(settings, identity, &term, &faults);
-    let hub = Hub::new(store.clone(), hub_options);
     let epoch = std::time::Instant::now();
     let clock = Arc::new(move || epoch.elapsed());
-    let leases = Leases::new(LeaseOptions::new(settings.election_timeout, clock.clone()));
-    let auth = Auth::new(mainstay_auth::Options {
-        token_ttl: settings.token_ttl,
-        now: clock,
-    });
+    let tenants = TenantOptions {
+        hub: hub_options(settings, identity, &term, &faults),
+        leases: mainstay_lease::Options::new(settings.election_timeout, clock.clone()),
+        auth: mainstay_auth::Options {
+            token_ttl: settings.token_ttl,
+            now: clock,
+        },
+    };
     let waiters = Waiters::default();
     let apply_options = ApplyOptions {
         long_delete_keys: mainstay_apply::LONG_DELETE_KEYS,
         member_id: identity.member,
         quota_bytes: settings.quota_backend_bytes,
+        tenants,
     };
-    let applier = Applier::open(
-        apply_options,
-        store.clone(),
-        writer,
-        hub.clone(),
-        leases.clone(),
-        auth.clone(),
-        waiters.clone(),
-    )?;
+    let mut applier = Applier::open(apply_options, store.clone(), writer, waiters.clone())?;
+    faults.plant_apply(&mut applier);
     let applied_state = applier.applied_state();
     let raft_parts = mainstay_raft::Parts {
         observer: Arc::new(ApplyObserver {
@@ -110,7 +100,6 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
         applier,
         applied_state: applied_state.clone(),
         waiters,
-        leases: leases.clone(),
         peer_listeners: wiring.peer_listeners,
         dialler: wiring.dialler,
         removal: wiring.removal,
@@ -121,9 +110,6 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
     faults.plant_raft(&mut raft_settings);
     Ok(Components {
         wal,
-        hub,
-        leases,
-        auth,
         applied_state,
         storage_metrics,
         raft_settings,

@@ -96,6 +96,7 @@ async fn raise_alarms(node: &Node, found: &HashComparison) {
     for member in found.corrupt_members() {
         tracing::error!(
             member = format!("{member:x}"),
+            store = found.store,
             revision = found.revision,
             hashes = format!("{:x?}", found.hashes),
             "members have different data"

@@ -6,14 +6,12 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use mainstay_api::{NotReady, RefusalCounters};
-use mainstay_auth::Auth;
+use mainstay_apply::AppliedState;
 use mainstay_intent::{Intent, Mode};
-use mainstay_mvcc::Store;
 use mainstay_raft::{
     Dialler, Identity, Node, REMOVAL_SHUTDOWN_DELAY, Removal, StartError, identity,
 };
 use mainstay_wal::Wal;
-use mainstay_watch::Hub;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -216,9 +214,6 @@ impl RunningMember<'_> {
     ) -> Result<StopReason> {
         let Components {
             wal,
-            hub,
-            leases,
-            auth,
             applied_state,
             storage_metrics,
             raft_settings,
@@ -248,8 +243,6 @@ impl RunningMember<'_> {
         let telemetry = telemetry::start(self.settings.tracing.as_ref(), &self.tls.resolver)?;
         let context = mainstay_api::Context::new(mainstay_api::ContextParts {
             node: node.clone(),
-            hub: hub.clone(),
-            leases,
             applied_state: applied_state.clone(),
             limits: listeners::limits(self.settings),
             client_threads: self.threads.clients.spawner(),
@@ -263,17 +256,16 @@ impl RunningMember<'_> {
             extensive_metrics: self.settings.metrics_extensive,
             features: self.settings.features.clone(),
             access: self.settings.access.clone(),
-            auth: auth.clone(),
             logins: self.settings.logins.clone(),
             spans: telemetry.spans(),
             incarnation,
         })?;
-        let serving = self.serve(&node, listeners, &context, &auth);
+        let serving = self.serve(&node, listeners, &context);
         let outcome = self.run_until_stopped(serving, &node, signals).await;
         if let Err(error) = &outcome {
             panics::abort_if_shutdown_hangs(error);
         }
-        close(&node, &hub, applied_state.store(), wal, outcome.is_ok()).await;
+        close(&node, &applied_state, wal, outcome.is_ok()).await;
         context.stop_scans().await;
         telemetry.end().await;
         outcome
@@ -332,7 +324,6 @@ impl RunningMember<'_> {
         node: &Node,
         listeners: ClientListeners,
         context: &Arc<mainstay_api::Context>,
-        auth: &Auth,
     ) -> Result<()> {
         let settings = self.settings;
         let caught_up = async {
@@ -350,7 +341,10 @@ impl RunningMember<'_> {
             () = serve_not_ready(&listeners, self.watched_intent, "the member is catching up with its cluster") => {}
         }
         // The applied log entries may contain logins whose tokens have expired.
-        auth.forget_tokens();
+        for tenant in context.applied_state.tenants().all() {
+            tenant.auth.forget_tokens();
+        }
+
         if settings.corruption.at_start {
             let reason = "the member is comparing its data with that of the other members";
             let probes = serve_not_ready(&listeners, self.watched_intent, reason);
@@ -366,6 +360,14 @@ impl RunningMember<'_> {
         let checking = corruption::compare_regularly(node.clone(), settings.corruption);
         let tasks = node.tasks();
         tasks.spawn_until_done("compact", compacting);
+        tasks.spawn(
+            "compact stores",
+            compactor::run_for_stores(node.clone(), applied_state.clone()),
+        );
+        tasks.spawn_until_done(
+            "cancel restores",
+            mainstay_api::cancel_interrupted_restores(context),
+        );
         tasks.spawn(
             "update the cluster version",
             cluster_version::run(node.clone(), applied_state),
@@ -412,13 +414,16 @@ fn log_removed(member: u64) {
 
 /// Transfers leadership, then closes watches, raft, the store and the log. After a failure the store is not
 /// flushed, because the disk may have failed.
-async fn close(node: &Node, hub: &Hub, store: Store, wal: Wal, healthy: bool) {
+async fn close(node: &Node, applied_state: &AppliedState, wal: Wal, healthy: bool) {
     if healthy {
         node.resign().await;
     }
-    hub.close();
+    for tenant in applied_state.tenants().all() {
+        tenant.hub.close();
+    }
     node.stop().await;
     if healthy {
+        let store = applied_state.store();
         let flushed = spawn_blocking(move || store.prepare_to_close()).await;
         if let Ok(Err(error)) = flushed {
             tracing::warn!(%error, "cannot flush the store; the next start will apply more log entries");

@@ -17,6 +17,7 @@ pub mod restore;
 mod save;
 mod status;
 mod stopped;
+mod store;
 mod usage;
 
 use std::ffi::OsStr;
@@ -48,6 +49,11 @@ enum Command {
     Archive {
         #[command(subcommand)]
         action: archive::Action,
+    },
+    /// Creates, changes, saves and restores the stores of a cluster. To its clients, each is a separate etcd.
+    Store {
+        #[command(subcommand)]
+        action: store::Action,
     },
     /// Creates a Mainstay data directory from the data directory of a stopped etcd member.
     Import(import::Arguments),
@@ -123,6 +129,7 @@ pub fn run_if_requested() -> Option<i32> {
             Snapshot::Restore(arguments) => restore::run(&arguments),
         },
         Command::Archive { action } => archive::run(action),
+        Command::Store { action } => store::run(action),
         Command::Import(arguments) => import::run(&arguments),
         Command::Inspect(arguments) => inspect::run(&arguments),
         Command::Usage(arguments) => usage::run(arguments),

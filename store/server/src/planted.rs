@@ -20,6 +20,7 @@ mod enabled {
         split_applied: bool,
         progress_first: bool,
         skip_read_index: bool,
+        ignore_store_ids: bool,
     }
 
     impl Faults {
@@ -34,6 +35,7 @@ mod enabled {
                 "read-without-read-index" => faults.skip_read_index = true,
                 "applied-index-apart" => faults.split_applied = true,
                 "progress-before-events" => faults.progress_first = true,
+                "store-id-ignored" => faults.ignore_store_ids = true,
                 _ => bail!("{VARIABLE}: unknown fault {name:?}"),
             }
             tracing::error!(
@@ -53,6 +55,10 @@ mod enabled {
 
         pub fn plant_hub(&self, options: &mut mainstay_watch::Options) {
             options.fault_progress_first = self.progress_first;
+        }
+
+        pub fn plant_apply(&self, applier: &mut mainstay_apply::Applier) {
+            applier.ignores_store_ids = self.ignore_store_ids;
         }
 
         pub fn plant_raft(&self, settings: &mut mainstay_raft::Settings) {
@@ -77,6 +83,8 @@ mod disabled {
         pub fn plant_store(&self, _options: &mut mainstay_mvcc::Options) {}
 
         pub fn plant_hub(&self, _options: &mut mainstay_watch::Options) {}
+
+        pub fn plant_apply(&self, _applier: &mut mainstay_apply::Applier) {}
 
         pub fn plant_raft(&self, _settings: &mut mainstay_raft::Settings) {}
     }

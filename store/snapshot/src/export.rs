@@ -14,7 +14,7 @@ use serde::Serialize;
 
 use crate::bbolt::{Layout, Writer};
 use crate::schema::LeaseRow;
-use crate::{Auth, Error, raft_state::RaftState, revision::Revision, schema};
+use crate::{Auth, Error, raft_state::RaftState, revision::Revision, schema, stores};
 
 /// Cancels an export from another thread, for example when the client has disconnected.
 #[derive(Clone, Debug, Default)]
@@ -33,12 +33,20 @@ impl Cancel {
     }
 }
 
-/// Writes the current state of the store into an empty file. All data is from one commit, even if
+/// What a backup of the default store contains. A backup of another store has only that store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Content {
+    AllStores,
+    OneStore,
+}
+
+/// Writes the current state of the store, with all others if it is the default store, into an empty file.
+/// All data is from one commit, even if
 /// writes continue during the export. Memory use does not grow with the store. This reads the whole
 /// store, so call it on a thread for blocking work. Returns the file, which is not synced.
 pub fn export(store: &Store, file: File, cancel: &Cancel) -> Result<File, Error> {
     let mut writer = Writer::new(file)?;
-    write_buckets(&mut writer, &store.freeze()?, cancel)?;
+    write_stores(&mut writer, &store.freeze()?, Content::AllStores, cancel)?;
     Ok(writer.finish()?)
 }
 
@@ -46,39 +54,61 @@ pub fn export(store: &Store, file: File, cancel: &Cancel) -> Result<File, Error>
 /// twice. Between the two reads, it calls `begin` with the size of the backup, and then writes to the result.
 pub fn export_stream<W: Write>(
     store: &Store,
+    content: Content,
     cancel: &Cancel,
     begin: impl FnOnce(u64) -> W,
 ) -> Result<W, Error> {
     let store = store.freeze()?;
     let mut trial = Writer::stream(io::sink(), Layout::default())?;
-    write_buckets(&mut trial, &store, cancel)?;
+    write_stores(&mut trial, &store, content, cancel)?;
     let (_, layout) = trial.finish_stream()?;
     let mut writer = Writer::stream(begin(layout.bytes()), layout)?;
-    write_buckets(&mut writer, &store, cancel)?;
+    write_stores(&mut writer, &store, content, cancel)?;
     match writer.finish_stream()? {
         (out, written) if written == layout => Ok(out),
         _ => Err(Error::damaged("two reads of the store had different rows")),
     }
 }
 
+fn write_stores(
+    writer: &mut Writer<impl Write>,
+    store: &FrozenStore<'_>,
+    content: Content,
+    cancel: &Cancel,
+) -> Result<(), Error> {
+    write_buckets(writer, &[], store, cancel)?;
+    if content == Content::OneStore {
+        return Ok(());
+    }
+    for (id, settings) in stores::list(store)? {
+        let prefix = schema::store_prefix(&settings.name);
+        write_buckets(writer, &prefix, &store.other(id)?, cancel)?;
+        let row = (schema::SETTINGS.to_vec(), settings.encode_to_vec());
+        write_bucket(writer, &[&prefix[..], schema::SETTINGS].concat(), vec![row])?;
+    }
+    Ok(())
+}
+
 fn write_buckets(
     writer: &mut Writer<impl Write>,
+    prefix: &[u8],
     store: &FrozenStore<'_>,
     cancel: &Cancel,
 ) -> Result<(), Error> {
     let raft = RaftState::read(store)?;
     let auth = Auth::from_store(store)?;
+    let name = |bucket: &[u8]| [prefix, bucket].concat();
     // Buckets must be written in the order of their names.
-    write_bucket(writer, schema::ALARM, alarms(store)?)?;
-    write_bucket(writer, schema::AUTH, auth.rows())?;
-    write_bucket(writer, schema::AUTH_ROLES, auth.role_rows())?;
-    write_bucket(writer, schema::AUTH_USERS, auth.user_rows())?;
-    write_bucket(writer, schema::CLUSTER, cluster(store)?)?;
-    write_keys(writer, store, cancel)?;
-    write_bucket(writer, schema::LEASE, leases(store)?)?;
-    write_bucket(writer, schema::MEMBERS, members(&raft)?)?;
-    write_bucket(writer, schema::MEMBERS_REMOVED, Vec::new())?;
-    write_bucket(writer, schema::META, meta(store, &raft)?)
+    write_bucket(writer, &name(schema::ALARM), alarms(store)?)?;
+    write_bucket(writer, &name(schema::AUTH), auth.rows())?;
+    write_bucket(writer, &name(schema::AUTH_ROLES), auth.role_rows())?;
+    write_bucket(writer, &name(schema::AUTH_USERS), auth.user_rows())?;
+    write_bucket(writer, &name(schema::CLUSTER), cluster(store)?)?;
+    write_keys(writer, &name(schema::KEY), store, cancel)?;
+    write_bucket(writer, &name(schema::LEASE), leases(store)?)?;
+    write_bucket(writer, &name(schema::MEMBERS), members(&raft)?)?;
+    write_bucket(writer, &name(schema::MEMBERS_REMOVED), Vec::new())?;
+    write_bucket(writer, &name(schema::META), meta(store, &raft)?)
 }
 
 /// A row's key and value.
@@ -99,10 +129,11 @@ fn write_bucket(
 
 fn write_keys(
     writer: &mut Writer<impl Write>,
+    name: &[u8],
     store: &FrozenStore<'_>,
     cancel: &Cancel,
 ) -> Result<(), Error> {
-    let mut bucket = writer.bucket(schema::KEY);
+    let mut bucket = writer.bucket(name);
     store.backend_rows(|key, value| {
         cancel.check()?;
         bucket.put(key, value).map_err(Error::from)

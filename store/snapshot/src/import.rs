@@ -1,19 +1,24 @@
 //! Creates a new store from a file in etcd's format.
 
+mod meta;
+
 use std::collections::HashSet;
 use std::fs::File;
 
 use mainstay_apply::{AppliedPosition, rows};
 use mainstay_lease::{TTL_MAX_SECONDS, row as lease_row};
-use mainstay_mvcc::{Loader, Options, Write};
+use mainstay_mvcc::{LoadedRows, Loader, Options, Write};
+use mainstay_proto::entry::StoreRow;
 use mainstay_proto::etcdserverpb::AlarmMember;
 use mainstay_proto::mvccpb::KeyValue;
 use prost::Message;
 
+use self::meta::Meta;
 use crate::bbolt::{Bucket, Db, Scan};
 use crate::etcd_members::Members;
 use crate::schema::LeaseRow;
-use crate::{Auth, Error, raft_state::ConfState, revision::Revision, schema, trailer};
+use crate::stores::{self, Buckets};
+use crate::{Auth, Error, revision::Revision, schema, trailer};
 
 /// Summary of an import.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -24,6 +29,8 @@ pub struct ImportSummary {
     /// Number of existing keys.
     pub keys: u64,
     pub leases: usize,
+    /// Number of other stores. The fields above describe the default store.
+    pub stores: usize,
 }
 
 /// The raft state of the member that wrote a file.
@@ -38,8 +45,7 @@ pub struct Origin {
 
 /// Reads the raft state of the member that wrote the file. Much cheaper than an import.
 pub fn origin(file: File) -> Result<Origin, Error> {
-    let database_bytes = trailer::database_bytes(file.metadata()?.len());
-    let db = Db::open(file, database_bytes)?;
+    let db = open(file)?;
     let mut scan = db.scan();
     let buckets = scan.buckets()?;
     let mut origin = Meta::read(&mut scan, find_bucket(&buckets, schema::META)?)?.origin;
@@ -52,8 +58,7 @@ pub fn origin(file: File) -> Result<Origin, Error> {
 
 /// Reads the members in a file.
 pub(crate) fn members(file: File) -> Result<Members, Error> {
-    let database_bytes = trailer::database_bytes(file.metadata()?.len());
-    let db = Db::open(file, database_bytes)?;
+    let db = open(file)?;
     let mut scan = db.scan();
     let buckets = scan.buckets()?;
     Members::read(&mut scan, &buckets)
@@ -61,8 +66,7 @@ pub(crate) fn members(file: File) -> Result<Members, Error> {
 
 /// Reads the users and roles in a file.
 pub fn auth(file: File) -> Result<Auth, Error> {
-    let database_bytes = trailer::database_bytes(file.metadata()?.len());
-    let db = Db::open(file, database_bytes)?;
+    let db = open(file)?;
     let mut scan = db.scan();
     let buckets = scan.buckets()?;
     read_auth(&mut scan, &buckets)
@@ -87,6 +91,31 @@ pub fn import(
     load(file, options, applied, raise_by, None, progress)
 }
 
+/// Which store of a file [`import_rows`] reads.
+#[derive(Debug, Clone, Default)]
+pub struct RowsOf {
+    /// The name of a store in the backup of a cluster, or `default`. If it is empty, the file must have only one store,
+    /// or one with the name `target`.
+    pub source: String,
+    pub target: String,
+}
+
+/// Like [`import`], for one store of a running cluster: passes the rows of the new store to `take`. `raise_by` gets the
+/// revision of the file.
+pub fn import_rows(
+    file: File,
+    store: &RowsOf,
+    raise_by: impl FnOnce(i64) -> Option<u64>,
+    progress: &dyn Fn(u64),
+    take: impl FnMut(LoadedRows) -> Result<(), mainstay_mvcc::Error> + 'static,
+) -> Result<ImportSummary, Error> {
+    let db = open(file)?;
+    let mut scan = db.scan();
+    let buckets = Buckets::read(&mut scan)?.select(&store.source, &store.target)?;
+    let create = |compact| Ok(Loader::for_rows(compact, take));
+    Filled::new(&mut scan, &buckets, create, raise_by, progress)?.finish(&[])
+}
+
 /// Like [`import`], but also writes `members` into the store, if they are given. This is for a migrated
 /// member, which stays in its cluster.
 pub(crate) fn load(
@@ -97,47 +126,122 @@ pub(crate) fn load(
     members: Option<Members>,
     progress: &dyn Fn(u64),
 ) -> Result<ImportSummary, Error> {
-    let database_bytes = trailer::database_bytes(file.metadata()?.len());
-    let db = Db::open(file, database_bytes)?;
+    let db = open(file)?;
     let mut scan = db.scan();
-    let buckets = scan.buckets()?;
-    for bucket in &buckets {
-        if !KNOWN_BUCKETS.contains(&bucket.name.as_slice()) {
-            let name = bucket.name.escape_ascii();
-            return Err(Error::Unsupported(format!("its bucket {name} is unknown")));
-        }
-    }
-    let meta = Meta::read(&mut scan, find_bucket(&buckets, schema::META)?)?;
-    meta.check_version()?;
-    let mut loader = Loader::create(options, meta.compact_revision())?;
-    import_alarms(&mut scan, &buckets, &mut loader)?;
+    let buckets = Buckets::read(&mut scan)?;
+    let create = |compact| Loader::create(options, compact);
+    let mut default = Filled::new(&mut scan, &buckets.default, create, |_| raise_by, progress)?;
     if let Some(members) = members {
-        members.into_store(&mut loader)?;
+        members.into_store(&mut default.loader)?;
     }
-    read_auth(&mut scan, &buckets)?.into_store(&mut loader)?;
-    let leases = import_leases(&mut scan, &buckets, &mut loader)?;
-    let keys = find_bucket(&buckets, schema::KEY)?;
-    let had_marker = import_keys(&mut scan, keys, &mut loader, progress)?;
-    for (id, key) in loader.leased_keys() {
-        if !leases.contains(&id) {
-            let key = key.escape_ascii();
-            return Err(Error::Unsupported(format!(
-                "key {key} has lease {id:x}, which the file does not contain"
-            )));
+    if !buckets.others.is_empty() && !default.has_auth {
+        return Err(Error::damaged(
+            "it has stores, but no authentication in the default store",
+        ));
+    }
+    for (id, (name, buckets)) in (1..).zip(&buckets.others) {
+        let settings = Some(stores::read_settings(&mut scan, buckets, name)?);
+        // A large increase brings the default store to the clock (`store/intent/src/revision.rs`). A store that was
+        // restored before is there already, and must not get ahead of it.
+        let raise = |own: i64| {
+            raise_by.map(|by| {
+                by.min(RAISE_OF_STORES_MAX)
+                    .max((default.loader.revision() - own).max(0).unsigned_abs())
+            })
+        };
+        let create = |compact| default.loader.other(id, compact);
+        Filled::new(&mut scan, buckets, create, raise, progress)?.finish(&[])?;
+        let row = StoreRow {
+            id,
+            settings,
+            version: 1,
+            restored_by: 0,
+        };
+        for (key, value) in rows::store(&row, id) {
+            default.loader.put_meta(&key, &value)?;
         }
     }
-    if let Some(by) = raise_by {
-        raise_revision(&mut loader, by)?;
-    }
-    let loaded = loader.finish(&applied.encode(), meta.finished_compaction)?;
+    let stores = buckets.others.len();
     Ok(ImportSummary {
-        revision: loaded.revision,
-        compact_revision: loaded.compact_revision,
-        // The row that raises the revision has the empty key, which the file did not have.
-        keys: loaded.keys - u64::from(raise_by.is_some() && !had_marker),
-        leases: leases.len(),
+        stores,
+        ..default.finish(&applied.encode())?
     })
 }
+
+/// A store that has all rows of its buckets.
+struct Filled {
+    loader: Loader,
+    finished_compaction: i64,
+    leases: usize,
+    has_auth: bool,
+    /// The row that raises the revision has the empty key, which the file did not have.
+    has_new_marker: bool,
+}
+
+impl Filled {
+    /// `create` gets the compact revision, and `raise_by` the latest revision.
+    fn new(
+        scan: &mut Scan<'_>,
+        buckets: &[Bucket],
+        create: impl FnOnce(i64) -> Result<Loader, mainstay_mvcc::Error>,
+        raise_by: impl FnOnce(i64) -> Option<u64>,
+        progress: &dyn Fn(u64),
+    ) -> Result<Filled, Error> {
+        for bucket in buckets {
+            if !KNOWN_BUCKETS.contains(&bucket.name.as_slice()) {
+                let name = bucket.name.escape_ascii();
+                return Err(Error::Unsupported(format!("its bucket {name} is unknown")));
+            }
+        }
+        let meta = Meta::read(scan, find_bucket(buckets, schema::META)?)?;
+        meta.check_version()?;
+        let mut loader = create(meta.compact_revision())?;
+        import_alarms(scan, buckets, &mut loader)?;
+        let auth = read_auth(scan, buckets)?;
+        let has_auth = auth.enabled;
+        auth.into_store(&mut loader)?;
+        let leases = import_leases(scan, buckets, &mut loader)?;
+        let keys = find_bucket(buckets, schema::KEY)?;
+        let had_marker = import_keys(scan, keys, &mut loader, progress)?;
+        for (id, key) in loader.leased_keys() {
+            if !leases.contains(&id) {
+                let key = key.escape_ascii();
+                return Err(Error::Unsupported(format!(
+                    "key {key} has lease {id:x}, which the file does not contain"
+                )));
+            }
+        }
+        let raise_by = raise_by(loader.revision());
+        if let Some(by) = raise_by {
+            raise_revision(&mut loader, by)?;
+        }
+        Ok(Filled {
+            loader,
+            finished_compaction: meta.finished_compaction,
+            leases: leases.len(),
+            has_auth,
+            has_new_marker: raise_by.is_some() && !had_marker,
+        })
+    }
+
+    fn finish(self, applied: &[u8]) -> Result<ImportSummary, Error> {
+        let loaded = self.loader.finish(applied, self.finished_compaction)?;
+        Ok(ImportSummary {
+            revision: loaded.revision,
+            compact_revision: loaded.compact_revision,
+            keys: loaded.keys - u64::from(self.has_new_marker),
+            leases: self.leases,
+            stores: 0,
+        })
+    }
+}
+
+fn open(file: File) -> Result<Db, Error> {
+    let database_bytes = trailer::database_bytes(file.metadata()?.len());
+    Ok(Db::open(file, database_bytes)?)
+}
+
+const RAISE_OF_STORES_MAX: u64 = 1_000_000_000;
 
 const KNOWN_BUCKETS: &[&[u8]] = &[
     schema::ALARM,
@@ -150,6 +254,7 @@ const KNOWN_BUCKETS: &[&[u8]] = &[
     schema::MEMBERS,
     schema::MEMBERS_REMOVED,
     schema::META,
+    schema::SETTINGS,
 ];
 
 fn find_bucket<'a>(buckets: &'a [Bucket], name: &[u8]) -> Result<&'a Bucket, Error> {
@@ -160,78 +265,6 @@ fn find_bucket<'a>(buckets: &'a [Bucket], name: &[u8]) -> Result<&'a Bucket, Err
             "it has no bucket {name}, so it is not a backup of etcd"
         ))
     })
-}
-
-/// The rows of the bucket `meta` that an import uses.
-#[derive(Debug)]
-struct Meta {
-    scheduled_compaction: i64,
-    finished_compaction: i64,
-    storage_version: Option<String>,
-    origin: Origin,
-}
-
-impl Meta {
-    fn read(scan: &mut Scan<'_>, bucket: &Bucket) -> Result<Meta, Error> {
-        let mut meta = Meta {
-            scheduled_compaction: -1,
-            finished_compaction: -1,
-            storage_version: None,
-            origin: Origin::default(),
-        };
-        scan.rows::<Error>(bucket, |key, value| {
-            match key {
-                schema::SCHEDULED_COMPACTION => {
-                    meta.scheduled_compaction = Revision::read(value)?.main;
-                }
-                schema::FINISHED_COMPACTION => {
-                    meta.finished_compaction = Revision::read(value)?.main;
-                }
-                schema::STORAGE_VERSION => {
-                    meta.storage_version = Some(String::from_utf8_lossy(value).into_owned());
-                }
-                schema::CONSISTENT_INDEX => meta.origin.index = decode_number(value)?,
-                schema::TERM => meta.origin.term = decode_number(value)?,
-                schema::CONF_STATE => {
-                    let conf_state: ConfState = serde_json::from_slice(value)
-                        .map_err(|error| Error::damaged(format!("confState: {error}")))?;
-                    meta.origin.voters = conf_state.voters.len();
-                }
-                _ => {}
-            }
-            Ok(())
-        })?;
-        Ok(meta)
-    }
-
-    /// The compact revision. A scheduled compaction counts even if it is not finished.
-    fn compact_revision(&self) -> i64 {
-        self.scheduled_compaction.max(self.finished_compaction)
-    }
-
-    /// Refuses storage versions after `schema::VERSION_MAX`. Before 3.6, etcd wrote no version.
-    fn check_version(&self) -> Result<(), Error> {
-        let Some(text) = self
-            .storage_version
-            .as_deref()
-            .filter(|text| !text.is_empty())
-        else {
-            return Ok(());
-        };
-        let mut parts = text.split('.').map(|part| part.parse::<u64>().ok());
-        match (parts.next().flatten(), parts.next().flatten()) {
-            (Some(major), Some(minor)) if (major, minor) <= schema::VERSION_MAX => Ok(()),
-            _ => Err(Error::Unsupported(format!(
-                "its storage version is {text}, but the newest supported version is {}",
-                schema::VERSION
-            ))),
-        }
-    }
-}
-
-fn decode_number(value: &[u8]) -> Result<u64, Error> {
-    let number = value.try_into().map(u64::from_be_bytes);
-    number.map_err(|_| Error::damaged("an index or a term has the wrong length"))
 }
 
 /// Passes the rows of a bucket to `handle_row`. Does nothing if the bucket does not exist.

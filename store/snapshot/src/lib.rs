@@ -21,6 +21,7 @@ mod import;
 mod member;
 mod raft_state;
 mod status;
+mod stores;
 
 use mainstay_bbolt::{revision, schema};
 
@@ -29,7 +30,7 @@ pub use error::Error;
 pub use etcd_log::{LogEntry, LogTail, read_log_tail};
 pub use etcd_migration::EtcdMigration;
 pub use etcd_v2::v2_warning;
-pub use export::{Cancel, export, export_stream};
-pub use import::{ImportSummary, Origin, auth, import, origin};
+pub use export::{Cancel, Content, export, export_stream};
+pub use import::{ImportSummary, Origin, RowsOf, auth, import, import_rows, origin};
 pub use mainstay_bbolt::{self as bbolt, trailer};
 pub use status::{Status, status};

@@ -35,9 +35,6 @@ const SHARED_REVISION_BYTES_MAX: usize = 8 << 20;
 /// Estimated memory of a window without events.
 const WINDOW_OVERHEAD: usize = 4 << 10;
 
-/// Maximum size of all cached windows in bytes.
-const CACHE_BYTES_MAX: usize = 32 << 20;
-
 /// Consecutive encoded revisions.
 #[derive(Debug)]
 pub(crate) struct Window {
@@ -76,6 +73,7 @@ impl From<mainstay_mvcc::Error> for Error {
 #[derive(Debug, Default)]
 pub(crate) struct History {
     cache: Mutex<VecDeque<Arc<Window>>>,
+    cache_bytes_max: usize,
     read_lock: tokio::sync::Mutex<()>,
     pub positions: Arc<Positions>,
     /// The bytes of all windows that were read.
@@ -83,6 +81,13 @@ pub(crate) struct History {
 }
 
 impl History {
+    pub(crate) fn new(cache_bytes_max: usize) -> History {
+        History {
+            cache_bytes_max,
+            ..History::default()
+        }
+    }
+
     /// Returns a window that contains revision `from`. If no such window is cached, reads one that ends at
     /// revision `to` or earlier. `to` must already be published.
     pub(crate) async fn window(
@@ -146,7 +151,7 @@ impl History {
         let mut cache = self.cache.lock();
         cache.push_back(window);
         let mut bytes: usize = cache.iter().map(|window| window.bytes).sum();
-        while bytes > CACHE_BYTES_MAX
+        while bytes > self.cache_bytes_max
             && let Some(oldest) = cache.pop_front()
         {
             bytes -= oldest.bytes;

@@ -15,7 +15,7 @@ use crate::{
     matcher::{Matcher, Scope},
     prev_keys::PrevKeys,
     ring::Ring,
-    stats::Counters,
+    stats::{Counters, Limits},
     sync::{
         atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
         parking_lot::{Mutex, RwLock},
@@ -36,6 +36,7 @@ pub(crate) struct Inner {
     pub options: Options,
     pub history: Arc<History>,
     pub counters: Counters,
+    limits: Limits,
     pub prev_keys: PrevKeys,
     store: RwLock<Store>,
     ring: RwLock<Ring>,
@@ -67,10 +68,13 @@ impl Hub {
     pub fn new(store: Store, options: Options) -> Hub {
         let revision = store.revision();
         let ring = Ring::new(revision + 1, options.ring_bytes_max);
+        let mut counters = Counters::default();
+        counters.pending_bytes.of_all = options.pending_bytes_of_all.clone();
         Hub(Arc::new(Inner {
+            history: Arc::new(History::new(options.history_bytes_max)),
             options,
-            history: Arc::default(),
-            counters: Counters::default(),
+            counters,
+            limits: Limits::default(),
             prev_keys: PrevKeys::default(),
             store: RwLock::new(store),
             ring: RwLock::new(ring),
@@ -79,6 +83,16 @@ impl Hub {
             next_stream: AtomicU64::new(0),
             closed: AtomicBool::new(false),
         }))
+    }
+
+    /// Limits the watches of all streams together, and this hub's part of [`Options::pending_bytes_max`]. Existing
+    /// watches continue.
+    pub fn set_limits(&self, watchers: usize, pending_bytes: usize) {
+        self.0.limits.watchers.store(watchers, Ordering::Relaxed);
+        self.0
+            .limits
+            .pending_bytes
+            .store(pending_bytes, Ordering::Relaxed);
     }
 
     /// Publishes the changes of a commit, in order, with the new revision of the store. Call it
@@ -233,9 +247,21 @@ impl Inner {
 
     /// Bytes of events that a stream may collect now. A single revision may be larger.
     pub(crate) fn collect_bytes_max(&self) -> usize {
-        let max = self.options.pending_bytes_max;
-        let left = max.saturating_sub(self.counters.pending_bytes.bytes());
+        let (pending, own_max) = (
+            &self.counters.pending_bytes,
+            self.limits.pending_bytes.load(Ordering::Relaxed),
+        );
+        let left = self
+            .options
+            .pending_bytes_max
+            .saturating_sub(pending.of_all.load(Ordering::Relaxed));
+        let left = left.min(own_max.saturating_sub(pending.bytes()));
         (left / SHARES).clamp(COLLECT_BYTES_MIN, WINDOW_BYTES_MAX)
+    }
+
+    pub(crate) fn has_most_watchers(&self) -> bool {
+        let watchers = usize::try_from(self.counters.watchers.load(Ordering::Relaxed));
+        watchers.is_ok_and(|watchers| watchers >= self.limits.watchers.load(Ordering::Relaxed))
     }
 
     /// Takes the matches of a stream. Also returns the revision up to which they are complete.

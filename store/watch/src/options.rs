@@ -1,9 +1,16 @@
 //! Options of a hub.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
+};
 
 /// Default size of the ring of encoded events, in bytes.
 pub const RING_BYTES_MAX: usize = 64 << 20;
+
+/// Default size of the cache of revisions that were read from the store, in bytes.
+const HISTORY_BYTES_MAX: usize = 32 << 20;
 
 /// Default limit for events that streams have collected and clients have not received yet, in bytes,
 /// for all streams together.
@@ -31,7 +38,7 @@ pub struct HeaderIds {
 pub type HeaderSource = Arc<dyn Fn() -> HeaderIds + Send + Sync>;
 
 /// Texts for `cancel_reason`. Only the API knows etcd's texts, so it passes them in.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct CancelReasons {
     /// The requested watch id is already used on the stream.
     pub duplicate_id: String,
@@ -39,7 +46,7 @@ pub struct CancelReasons {
     pub empty_range: String,
     /// The start revision is negative. etcd reports this as compacted.
     pub compacted: String,
-    /// The stream has the maximum number of watches.
+    /// The stream or the store has the maximum number of watches.
     pub too_many: String,
 }
 
@@ -48,11 +55,15 @@ pub struct CancelReasons {
 pub struct Options {
     /// Size of the ring of encoded events that all streams share, in bytes.
     pub ring_bytes_max: usize,
+    /// Size of the cache of revisions that were read from the store, in bytes.
+    pub history_bytes_max: usize,
     /// Limit for events that streams have collected and clients have not received yet, in bytes, for
     /// all streams together. Near the limit, streams collect smaller batches and read the rest from the
     /// ring or the history when their client continues. A stream may always collect one revision,
     /// however large it is.
     pub pending_bytes_max: usize,
+    /// The hubs that are created from clones of these options share `pending_bytes_max`.
+    pub(crate) pending_bytes_of_all: Arc<AtomicUsize>,
     /// Interval between progress notifications. Zero means the default. Other values are raised to at
     /// least [`PROGRESS_INTERVAL_MIN`]. Up to a tenth of the interval is added as jitter.
     pub progress_interval: Duration,
@@ -70,6 +81,8 @@ impl Options {
     pub fn new(header: HeaderSource, reasons: CancelReasons) -> Options {
         Options {
             ring_bytes_max: RING_BYTES_MAX,
+            history_bytes_max: HISTORY_BYTES_MAX,
+            pending_bytes_of_all: Arc::default(),
             pending_bytes_max: PENDING_BYTES_MAX,
             progress_interval: PROGRESS_INTERVAL,
             fragment_bytes_max: FRAGMENT_BYTES_MAX,

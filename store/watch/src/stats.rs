@@ -49,9 +49,29 @@ impl Counters {
     }
 }
 
+/// What one hub may use. The numbers can change while it runs.
+#[derive(Debug)]
+pub(crate) struct Limits {
+    pub watchers: AtomicUsize,
+    pub pending_bytes: AtomicUsize,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits {
+            watchers: usize::MAX.into(),
+            pending_bytes: usize::MAX.into(),
+        }
+    }
+}
+
 /// Counts the bytes that wait for clients, for all streams. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PendingBytes(Arc<AtomicUsize>);
+pub(crate) struct PendingBytes {
+    own: Arc<AtomicUsize>,
+    /// The sum of all hubs of the member.
+    pub of_all: Arc<AtomicUsize>,
+}
 
 /// Bytes that count as pending until this guard is dropped.
 #[derive(Debug)]
@@ -62,11 +82,16 @@ pub(crate) struct PendingBytesGuard {
 
 impl PendingBytes {
     pub(crate) fn bytes(&self) -> usize {
-        self.0.load(Ordering::Relaxed)
+        self.own.load(Ordering::Relaxed)
+    }
+
+    fn add(&self, bytes: usize) {
+        self.own.fetch_add(bytes, Ordering::Relaxed);
+        self.of_all.fetch_add(bytes, Ordering::Relaxed);
     }
 
     pub(crate) fn reserve(&self, bytes: usize) -> PendingBytesGuard {
-        self.0.fetch_add(bytes, Ordering::Relaxed);
+        self.add(bytes);
         PendingBytesGuard {
             counter: self.clone(),
             bytes,
@@ -77,13 +102,14 @@ impl PendingBytes {
 impl PendingBytesGuard {
     /// Adds more bytes.
     pub(crate) fn grow(&mut self, by: usize) {
-        self.counter.0.fetch_add(by, Ordering::Relaxed);
+        self.counter.add(by);
         self.bytes += by;
     }
 
     pub(crate) fn release(&mut self) {
         if self.bytes > 0 {
-            self.counter.0.fetch_sub(self.bytes, Ordering::Relaxed);
+            self.counter.own.fetch_sub(self.bytes, Ordering::Relaxed);
+            self.counter.of_all.fetch_sub(self.bytes, Ordering::Relaxed);
             self.bytes = 0;
         }
     }

@@ -23,7 +23,7 @@ use crate::limits::{HEADER_BYTES, WAITING_CALL_BYTES};
 use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::rights::{Method, Right, Rpc};
-use crate::services::large_response;
+use crate::services::{auth_monitor::AuthMonitor, large_response};
 use crate::wire::budget::{ClientClass, ConnectionState, names};
 use crate::wire::grpc::{
     self, Body, Call, Encoding, IncomingBody, MessageReader, MessageStream, RequestLimits,
@@ -46,8 +46,13 @@ async fn admit_and_authorize(
     context: &Context,
     rpc: &'static Rpc,
     parts: &http::request::Parts,
+    request_bytes: usize,
 ) -> Result<RequestMetadata, Status> {
     let metadata = admit(context, rpc, &parts.headers, &parts.extensions)?;
+    // A store at its limit must keep its leases, and be able to free space.
+    if !matches!(rpc.method, Method::LeaseKeepAlive | Method::Compact) {
+        context.wait_for_rate(request_bytes).await?;
+    }
     if context.logins.registry().is_enabled() {
         // Boxed. Otherwise the future of every request would be larger, even while authentication is off.
         Box::pin(authorize_by_method(context, rpc, &metadata)).await?;
@@ -238,21 +243,23 @@ impl<B: IncomingBody> GrpcRequest<B> {
                 Err(status) => Err(status),
             },
         };
+        let encoded_request = messages.take_decoded();
+        let request_bytes = encoded_request.len();
         let logged_call = UnaryCall::start(LoggedRequest {
             context: &context,
             rpc,
             parts: &parts,
-            message: messages.take_decoded(),
+            message: encoded_request,
         });
         let response = match message {
             // The request has too many operations. As in etcd, an error of `admit_and_authorize` comes first.
             Err(status) if status.code() == Code::InvalidArgument => {
-                admit_and_authorize(&context, rpc, &parts)
+                admit_and_authorize(&context, rpc, &parts, 0)
                     .await
                     .and(Err(status))
             }
             Err(status) => Err(status),
-            Ok(message) => match admit_and_authorize(&context, rpc, &parts).await {
+            Ok(message) => match admit_and_authorize(&context, rpc, &parts, request_bytes).await {
                 Err(status) => Err(status),
                 Ok(metadata) => {
                     mark_if_auth_is_off(&context, rpc, &connection);
@@ -265,6 +272,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
         match response {
             Ok(encoded) => {
                 mark_unless_public(rpc, &connection);
+                context.charge(encoded.len());
                 call.count_sent(encoded.len().saturating_sub(grpc::PREFIX_BYTES));
                 call.end(Code::Ok);
                 grpc::unary(encoded, encoding)
@@ -302,7 +310,7 @@ impl<B: IncomingBody> GrpcRequest<B> {
                 status,
             );
         };
-        let stream = match admit_and_authorize(&context, rpc, &parts).await {
+        let stream = match admit_and_authorize(&context, rpc, &parts, 0).await {
             Err(status) => Err(status),
             Ok(metadata) => {
                 // As in etcd, an unauthenticated client can open a stream. It gets the error when
@@ -316,6 +324,12 @@ impl<B: IncomingBody> GrpcRequest<B> {
                     Err(_) => ClientClass::Unauthenticated,
                 };
                 match messages.count_waiting_call(class, waiting_call_bytes(&parts.headers)) {
+                    // The keys that a user may read are those of the default store, so a visit needs root to its end.
+                    Ok(()) if context.is_visit => {
+                        let monitor = AuthMonitor::new(context.clone(), metadata.clone());
+                        let stream = handler(context, messages, metadata).await;
+                        stream.map(|stream| monitor.guard(|check| check.root(), stream))
+                    }
                     Ok(()) => handler(context, messages, metadata.with_span(call.span())).await,
                     Err(status) => Err(status),
                 }

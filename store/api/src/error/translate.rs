@@ -1,6 +1,6 @@
 //! Converts the errors of other crates to those that clients receive.
 
-use mainstay_apply::ApplyError;
+use mainstay_apply::{ApplyError, StoreRefusal};
 use mainstay_raft::{
     LeaseError, MembershipChangeError, MembershipRefusal, ProposeError, ReadError, TransferError,
 };
@@ -36,10 +36,28 @@ impl From<ApplyError> for Error {
             ApplyError::TooManyAlarms => Error::TooManyAlarms,
             ApplyError::TooDeep => Error::TooManyOps,
             ApplyError::Auth(error) => error.into(),
+            ApplyError::Stores(refusal) => refusal.into(),
             ApplyError::Store(what) => {
                 tracing::error!(what, "a read from the store failed");
                 Error::Internal
             }
+        }
+    }
+}
+
+impl From<StoreRefusal> for Error {
+    fn from(refusal: StoreRefusal) -> Error {
+        match refusal {
+            StoreRefusal::InvalidName => Error::InvalidStoreName,
+            StoreRefusal::InvalidClient => Error::InvalidStoreClient,
+            StoreRefusal::NameExists => Error::StoreExists,
+            StoreRefusal::ClientExists => Error::StoreClientExists,
+            StoreRefusal::NotFound => Error::StoreNotFound,
+            StoreRefusal::TooMany => Error::TooManyStores,
+            StoreRefusal::NeedsAuth => Error::StoresNeedAuth,
+            StoreRefusal::Changed => Error::StoreChanged,
+            StoreRefusal::Deleted => Error::StoreDeleted,
+            StoreRefusal::Damaged => Error::DamagedBackup,
         }
     }
 }

@@ -64,6 +64,11 @@ const ROUTES: &[(&str, Method)] = &[
     ("election/resign", Method::Resign),
     // Not in etcd.
     ("admin/usage", Method::Usage),
+    ("admin/store/create", Method::StoreCreate),
+    ("admin/store/update", Method::StoreUpdate),
+    ("admin/store/delete", Method::StoreDelete),
+    ("admin/store/list", Method::StoreList),
+    ("admin/store/restore", Method::StoreRestore),
 ];
 
 #[cfg(test)]

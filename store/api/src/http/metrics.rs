@@ -14,6 +14,7 @@ pub mod process;
 mod raft;
 mod runtime;
 mod store;
+mod stores;
 mod tls;
 
 use std::io::{self, Read};
@@ -83,6 +84,7 @@ fn page(context: &Context) -> String {
     raft::write(context, &mut text);
     network::write(context, &mut text);
     store::write(context, &mut text);
+    stores::write(context, &mut text);
     corruption::write(context, &mut text);
     leases::write(context, &mut text);
     always_zero::write(&mut text);

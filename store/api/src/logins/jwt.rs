@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use mainstay_mvcc::DEFAULT_STORE;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -50,6 +51,9 @@ struct NewClaims<'a> {
     username: &'a str,
     revision: u64,
     exp: u64,
+    /// Missing for the default store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    store: Option<u64>,
 }
 
 /// The claims of a received token. The numbers are `f64`, because a token can come from another library
@@ -60,6 +64,7 @@ struct Claims {
     revision: f64,
     exp: Option<f64>,
     nbf: Option<f64>,
+    store: Option<u64>,
 }
 
 impl Jwt {
@@ -82,6 +87,16 @@ impl Jwt {
 
     /// Slow with RSA: do not call it on the client thread.
     pub fn sign(&self, name: &str, revision: u64) -> Result<Zeroizing<String>, Error> {
+        self.sign_for(DEFAULT_STORE, name, revision)
+    }
+
+    /// Like [`Jwt::sign`]. The token is valid only in the store with this id.
+    pub fn sign_for(
+        &self,
+        store: u64,
+        name: &str,
+        revision: u64,
+    ) -> Result<Zeroizing<String>, Error> {
         let key = self.keys.signing_key.as_ref().ok_or(Error::VerifyOnly)?;
         let expires_at = SystemTime::now().checked_add(self.ttl);
         let expires_at = expires_at.and_then(|at| at.duration_since(UNIX_EPOCH).ok());
@@ -89,6 +104,7 @@ impl Jwt {
             username: name,
             revision,
             exp: expires_at.map_or(0, |at| at.as_secs()),
+            store: (store != DEFAULT_STORE).then_some(store),
         };
         let log_failure = |reason: &dyn std::fmt::Display| {
             tracing::error!(%reason, "a token could not be signed");
@@ -114,6 +130,10 @@ impl Jwt {
     /// Returns the user and the revision of a valid token. Returns no reason for an invalid token,
     /// because the error text of a library can contain parts of the token.
     pub fn verify(&self, token: &str) -> Option<(String, u64)> {
+        self.verify_for(DEFAULT_STORE, token)
+    }
+
+    pub fn verify_for(&self, store: u64, token: &str) -> Option<(String, u64)> {
         let (message, signature) = token.rsplit_once('.')?;
         let (header, claims) = message.split_once('.')?;
         // The token must not choose the algorithm. Otherwise an attacker could choose HS256 and use the public key as the secret.
@@ -127,7 +147,8 @@ impl Jwt {
         {
             return None;
         }
-        let claims: Claims = decode(claims)?;
+        let claims = decode::<Claims>(claims)
+            .filter(|claims| claims.store.unwrap_or(DEFAULT_STORE) == store)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
         let now = now.as_secs_f64();
         if claims.exp.is_some_and(|end| now >= end) || claims.nbf.is_some_and(|start| now < start) {
@@ -217,6 +238,7 @@ mod tests {
             username: "alice",
             revision: 1,
             exp: now.as_secs() - 1,
+            store: None,
         };
         let hs256 = jwt("HS256", TTL);
         assert_eq!(hs256.verify(&signed(&hs256, &claims)), None);

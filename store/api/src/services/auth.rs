@@ -66,7 +66,7 @@ async fn read_registry(
         let check = PermissionCheck {
             registry: &registry,
             caller: &caller,
-            leases: &context.leases,
+            leases: &context.tenant.leases,
         };
         check_permission(&check).map_err(Error::from)?;
     }
@@ -101,7 +101,7 @@ pub async fn status(
 ) -> Result<AuthStatusResponse, Status> {
     context.read_barrier().await?;
     context.identify(&metadata).await?;
-    let registry = context.logins.registry();
+    let registry = context.tenant.auth.registry();
     Ok(AuthStatusResponse {
         header: Some(context.header()),
         enabled: registry.is_enabled(),
@@ -149,9 +149,12 @@ async fn propose_token(
         token_hash: Bytes::copy_from_slice(&new_token.hash()),
         auth_revision: verified.auth_revision,
     });
-    let proposal = context
-        .node
-        .propose_for(Caller::Unauthenticated, body, context.deadline());
+    let proposal = context.node.propose_for(
+        context.tenant.id,
+        Caller::Unauthenticated,
+        body,
+        context.deadline(),
+    );
     match proposal.await {
         Ok(Outcome::Authenticated { index, revision }) => Ok(Some(AuthenticateResponse {
             header: Some(header::at(&context.node, revision)),

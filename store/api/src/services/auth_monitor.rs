@@ -111,7 +111,7 @@ impl AuthMonitor {
         let result = require(&PermissionCheck {
             registry,
             caller: &caller,
-            leases: &self.context.leases,
+            leases: &self.context.tenant.leases,
         });
         result.map_err(Error::from)
     }

@@ -30,7 +30,7 @@ impl KeyWatch {
         range_end: Bytes,
         start_revision: i64,
     ) -> Result<KeyWatch, Status> {
-        let (control, stream) = context.hub.open_stream();
+        let (control, stream) = context.tenant.hub.open_stream();
         let create = WatchCreateRequest {
             key,
             range_end,

@@ -32,7 +32,7 @@ pub async fn grant(
         request.id = random_id();
     }
     let metadata = metadata.in_span("lease_grant", || spans::lease_grant(&request));
-    request.ttl = context.leases.ttl_with_minimum(request.ttl);
+    request.ttl = context.tenant.leases.ttl_with_minimum(request.ttl);
     let encoded_bytes = request.encoded_len();
     match context
         .propose(&metadata, Body::LeaseGrant(request), encoded_bytes)
@@ -109,7 +109,7 @@ async fn renew(
     let _span = metadata.start_span("lease_renew", || spans::lease(id));
     let ttl = context
         .node
-        .lease_renew(id, context.deadline())
+        .lease_renew(context.tenant.id, id, context.deadline())
         .await
         .map_err(Error::from)?;
     Ok(LeaseKeepAliveResponse {
@@ -131,7 +131,7 @@ pub async fn time_to_live(
     let deadline = context.deadline();
     let (ttl, granted_ttl) = context
         .node
-        .lease_ttl(request.id, deadline)
+        .lease_ttl(context.tenant.id, request.id, deadline)
         .await
         .map_err(Error::from)?;
     let mut response = LeaseTimeToLiveResponse {
@@ -145,7 +145,7 @@ pub async fn time_to_live(
         let permit =
             permit_keys_of_leases(&context, &metadata, Access::Read, vec![request.id]).await?;
         // Use a scan thread: `Leases::keys` waits for the batch that is being applied, and a lease can have many keys.
-        let leases = context.leases.clone();
+        let leases = context.tenant.leases.clone();
         let keys = context.scan(move |_| Ok(leases.keys(request.id)));
         let keys = keys.await?.unwrap_or_default();
         // Check the permission for the listed keys too: some may have been attached to the lease
@@ -166,7 +166,7 @@ pub async fn leases(
 ) -> Result<LeaseLeasesResponse, Status> {
     let ids = context
         .node
-        .lease_list(context.deadline())
+        .lease_list(context.tenant.id, context.deadline())
         .await
         .map_err(Error::from)?;
     let permit = permit_keys_of_leases(&context, &metadata, Access::Read, ids.clone()).await?;
@@ -196,7 +196,7 @@ async fn permit_keys_of_leases(
     if registry.check_root(&caller).is_ok() {
         return Ok(permit);
     }
-    let leases = context.leases.clone();
+    let leases = context.tenant.leases.clone();
     let scan = context.scan(move |_| {
         let check = PermissionCheck {
             registry: &registry,

@@ -36,11 +36,26 @@ pub async fn alarm(
         .propose(&metadata, Body::Alarm(request), encoded_bytes)
         .await?
     {
-        Outcome::Alarm { alarms, revision } => Ok(AlarmResponse {
-            header: Some(header::at(&context.node, revision)),
-            alarms,
-        }),
+        Outcome::Alarm {
+            mut alarms,
+            revision,
+        } => {
+            if request.action() == AlarmAction::Get {
+                let is_wanted = |alarm: &AlarmMember| [0, alarm.alarm].contains(&request.alarm);
+                alarms.extend(alarms_of_cluster(&context).into_iter().filter(is_wanted));
+            }
+            let header = Some(header::at(&context.node, revision));
+            Ok(AlarmResponse { header, alarms })
+        }
         _ => Err(wrong_outcome("alarm")),
+    }
+}
+
+/// The alarms that block a store, and that only the clients of the default store can disarm.
+fn alarms_of_cluster(context: &Context) -> Vec<AlarmMember> {
+    match context.tenant.is_default() {
+        true => Vec::new(),
+        false => context.applied_state.alarms(),
     }
 }
 
@@ -49,26 +64,35 @@ pub async fn status(context: Arc<Context>, _: StatusRequest) -> Result<StatusRes
     let status = context.node.status();
     // Tools for etcd compare the size with the quota and with the size in use. So both sizes are the
     // logical bytes, to which the quota applies. They are never 0, because tools divide by them.
-    let size = context.store().size().logical_bytes.max(1);
+    let (size, quota) = context.size_and_quota();
+    let size = size.max(1);
     let mut errors = Vec::new();
     if status.leader.is_none() {
         errors.push(Error::NoLeader.text().to_owned());
     }
-    errors.extend(context.applied_state.alarms().iter().map(alarm_text));
-    errors.extend(crate::index_limit::excess(&context));
+    let alarms = [context.tenant.alarms(), alarms_of_cluster(&context)];
+    errors.extend(alarms.iter().flatten().map(alarm_text));
+    let (raft_index, raft_applied_index) = if context.tenant.is_default() {
+        errors.extend(crate::index_limit::excess(&context));
+        (context.node.metrics().committed_index, status.applied_index)
+    } else {
+        // The index of the log would count the writes of all stores.
+        let revision = context.store().revision().unsigned_abs();
+        (revision, revision)
+    };
     Ok(StatusResponse {
         header: Some(context.header()),
         version: SERVER_VERSION.to_owned(),
         db_size: size,
         leader: status.leader.unwrap_or(0),
-        raft_index: context.node.metrics().committed_index,
+        raft_index,
         raft_term: status.term,
-        raft_applied_index: status.applied_index,
+        raft_applied_index,
         errors,
         db_size_in_use: size,
         is_learner: status.learner,
         storage_version: context.storage_version(),
-        db_size_quota: context.quota_bytes,
+        db_size_quota: quota,
         downgrade_info: Some(downgrade::info(&context)),
     })
 }

@@ -40,8 +40,10 @@ pub async fn range_stream<B: IncomingBody>(
         .permit(&metadata, |check| check.range(&request))
         .await?;
     let checked_request = request.clone();
-    let chunks = chunks(context.clone(), request);
-    let chunks = auth_monitor.guard(move |check| check.range(&checked_request), Box::pin(chunks));
+    let chunks = context
+        .clone()
+        .at_rate(Box::pin(chunks(context.clone(), request)));
+    let chunks = auth_monitor.guard(move |check| check.range(&checked_request), chunks);
     Ok(leader::guard(context, metadata, chunks))
 }
 

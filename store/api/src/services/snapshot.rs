@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use mainstay_proto::etcdserverpb::SnapshotRequest;
-use mainstay_snapshot::{Cancel, export_stream};
+use mainstay_snapshot::{Cancel, Content, export_stream};
 use mainstay_threads::run_in_own_task;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -44,7 +44,7 @@ fn messages_of_backup(
     async_stream::try_stream! {
         let version = context.storage_version();
         // Some clients stop at a message with no remaining bytes, so this one has an estimate.
-        let estimate = u64::try_from(context.store().size().logical_bytes).unwrap_or(0);
+        let estimate = u64::try_from(context.size_and_quota().0).unwrap_or(0);
         let notice = pipe::message(&version, estimate.max(1), Bytes::new());
         let (sender, mut receiver) = pipe::open(version);
         let cancel = CancelOnDrop(Cancel::default());
@@ -81,19 +81,28 @@ impl Drop for CancelOnDrop {
 }
 
 async fn export(context: Arc<Context>, sender: pipe::Sender, cancel: Cancel) -> Result<(), Error> {
+    let own_permit = match &context.share {
+        Some(share) => share.backups.clone().acquire_owned().await.ok(),
+        None => None,
+    };
     let permit = context.backup_permits.clone().acquire_owned().await;
     let permit = permit.map_err(|_| Error::Stopped)?;
     warn_about_argon2_users(&context);
     let started = Instant::now();
     let exported = spawn_blocking(move || {
-        let _permit = permit;
+        let _permits = (permit, own_permit);
         let begin = |bytes| {
             tracing::info!(bytes, "sending a backup of the store");
             let durations = &context.metrics.maintenance.snapshot;
             durations.observe(started.elapsed());
             sender.expect_bytes(bytes)
         };
-        Ok(export_stream(&context.store(), &cancel, begin)?.finish()?)
+        let content = if context.is_visit {
+            Content::OneStore
+        } else {
+            Content::AllStores
+        };
+        Ok(export_stream(&context.store(), content, &cancel, begin)?.finish()?)
     });
     let log_failure = |error: String| {
         tracing::error!(error, "a backup failed");
@@ -115,7 +124,11 @@ async fn export(context: Arc<Context>, sender: pipe::Sender, cancel: Cancel) -> 
 /// Logs the users that cannot log in after this backup is restored into etcd, because etcd only
 /// supports bcrypt.
 fn warn_about_argon2_users(context: &Context) {
-    let users = context.logins.registry().user_names_by_hash(b"$argon2");
+    let users = context
+        .tenant
+        .auth
+        .registry()
+        .user_names_by_hash(b"$argon2");
     if !users.is_empty() {
         tracing::warn!(?users, "etcd cannot verify the passwords of these users");
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_mvcc::Store;
-use mainstay_proto::admin::{PrefixUsage, UsageRequest, UsageResponse};
+use mainstay_proto::admin::{self, PrefixUsage, StoreUsage, UsageRequest, UsageResponse};
 use tonic::Status;
 
 use self::tree::{Shape, Tree};
@@ -30,8 +30,22 @@ pub async fn usage(context: Arc<Context>, request: UsageRequest) -> Result<Usage
     let shape = shape(&request).filter(|_| sample_time <= SAMPLE_TIME_MAX);
     let shape = shape.ok_or(Error::InvalidUsageRequest)?;
     let before = context.store().revision();
+    let stores_before: BTreeMap<_, _> = other_stores(&context)
+        .map(|store| (store.id, store.revision))
+        .collect();
     tokio::time::sleep(sample_time).await;
     let after = context.store().revision();
+    let with_rate = |store: admin::Store| {
+        let revisions = stores_before
+            .get(&store.id)
+            .map_or(0, |before| store.revision - before);
+        StoreUsage {
+            revisions_per_second: revisions as f64 / sample_time.as_secs_f64().max(0.001),
+            store: Some(store),
+        }
+    };
+    let stores = other_stores(&context).map(with_rate).collect();
+    let (store_bytes, quota_bytes) = context.size_and_quota();
     let survey = move |store: &Store| {
         let writes = Writes::read(store, &request.prefix, before, after, sample_time)?;
         let mut tree = Tree::new(&request.prefix, shape);
@@ -53,9 +67,17 @@ pub async fn usage(context: Arc<Context>, request: UsageRequest) -> Result<Usage
     Ok(UsageResponse {
         root: Some(context.scan(survey).await?),
         header: Some(context.header()),
-        store_bytes: context.store().size().logical_bytes,
-        quota_bytes: context.quota_bytes,
+        store_bytes,
+        quota_bytes,
+        stores,
     })
+}
+
+/// Only the default store sees the others.
+fn other_stores(context: &Context) -> impl Iterator<Item = admin::Store> + use<> {
+    let tenants = context.applied_state.tenants();
+    let visible = tenants.others().filter(|_| context.tenant.is_default());
+    Vec::from_iter(visible.map(|tenant| super::stores::describe(tenant))).into_iter()
 }
 
 /// `None` if a field is out of range.

@@ -35,7 +35,7 @@ pub async fn watch<B: IncomingBody>(
     messages: MessageReader<B>,
     metadata: RequestMetadata,
 ) -> Result<MessageStream, Status> {
-    let (control, mut stream) = context.hub.open_stream();
+    let (control, mut stream) = context.tenant.hub.open_stream();
     let (stream_context, stream_metadata) = (context.clone(), metadata.clone());
     let events = async_stream::stream! {
         let requests = pass_requests(&stream_context, &stream_metadata, messages, control);
@@ -44,7 +44,7 @@ pub async fn watch<B: IncomingBody>(
             // Events are sent while a request waits for the hub.
             let next = tokio::select! {
                 status = &mut requests => Err(status),
-                // The hub ends streams only when the member stops.
+                // The hub ends streams only when the member stops, or the store is deleted.
                 frame = stream.next() => frame.ok_or_else(|| Status::from(Error::Stopped)),
             };
             let is_last = next.is_err();
@@ -74,6 +74,9 @@ async fn pass_requests<B: IncomingBody>(
             // Cancelling a read loses nothing, because the reader keeps the received part.
             request = messages.next::<WatchRequest>(), if is_request_open => match request {
                 Ok(Some(request)) => {
+                    if let Err(error) = context.wait_for_rate(0).await {
+                        return error.into();
+                    }
                     wait_until_published(context).await;
                     rights.check_and_forward(&control, request).await
                 }
@@ -97,7 +100,7 @@ async fn pass_requests<B: IncomingBody>(
 /// the events of this revision.
 async fn wait_until_published(context: &Context) {
     let revision = context.store().revision();
-    let is_published = || context.hub.published() >= revision;
+    let is_published = || context.tenant.hub.published() >= revision;
     if !is_published() {
         context.applied_state.wait_until(|_| is_published()).await;
     }

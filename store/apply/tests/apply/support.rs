@@ -1,11 +1,11 @@
 //! A test harness: an applier with its store, and functions that create entries.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_apply::{
     AppliedState, Applier, ApplyError, ApplyOptions, CommittedEntry, EntryPayload, Error, Outcome,
-    Reply, Waiters,
+    Reply, TenantOptions, Waiters,
 };
 use mainstay_auth::{Auth, Caller};
 use mainstay_lease::Leases;
@@ -21,7 +21,6 @@ use mainstay_proto::{
     mvccpb::KeyValue,
     peer,
 };
-use mainstay_watch::{CancelReasons, HeaderIds, Hub, Options};
 use prost::Message;
 
 pub const MEMBER: u64 = 7;
@@ -49,16 +48,6 @@ fn open_store(dir: &Path) -> (Store, Writer) {
     Store::open(options).expect("a store")
 }
 
-fn hub(store: Store) -> Hub {
-    let reasons = CancelReasons {
-        duplicate_id: String::new(),
-        empty_range: String::new(),
-        compacted: String::new(),
-        too_many: String::new(),
-    };
-    Hub::new(store, Options::new(Arc::new(HeaderIds::default), reasons))
-}
-
 impl Harness {
     pub fn new(quota_bytes: i64) -> Harness {
         Harness::open(
@@ -69,24 +58,17 @@ impl Harness {
 
     fn open(dir: Arc<tempfile::TempDir>, quota_bytes: i64) -> Harness {
         let (store, writer) = open_store(dir.path());
-        let hub = hub(store.clone());
-        let now = Arc::new(|| Duration::ZERO);
-        let leases = Leases::new(mainstay_lease::Options::new(Duration::from_secs(1), now));
         let waiters = Waiters::default();
         let options = ApplyOptions {
             member_id: MEMBER,
             quota_bytes,
             long_delete_keys: 2,
+            tenants: TenantOptions::default(),
         };
-        let now = Arc::new(|| Duration::ZERO);
-        let auth = Auth::new(mainstay_auth::Options {
-            token_ttl: Duration::from_secs(300),
-            now,
-        });
-        let shared = (leases.clone(), auth.clone(), waiters.clone());
-        let applier = Applier::open(options, store, writer, hub, shared.0, shared.1, shared.2);
-        let applier = applier.expect("an applier");
+        let applier = Applier::open(options, store, writer, waiters.clone()).expect("an applier");
         let (applied_state, applied) = (applier.applied_state(), applier.applied().clone());
+        let default = applied_state.default_tenant();
+        let (leases, auth) = (default.leases.clone(), default.auth.clone());
         let (index, term) = (applied.index(), applied.term().max(1));
         Harness {
             quota_bytes,

@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::Maintenance;
 use crate::calls::CallKind;
 use crate::error::Error;
+use crate::stores::Store;
 
 /// The width of a bar in characters.
 const BAR_WIDTH: usize = 12;
@@ -51,6 +52,17 @@ pub struct Usage {
     pub store_bytes: u64,
     pub quota_bytes: Option<u64>,
     pub root: PrefixUsage,
+    /// For a client of the default store: the other stores, the largest first. Their bytes are part of `store_bytes`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stores: Vec<StoreUsage>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+#[non_exhaustive]
+pub struct StoreUsage {
+    #[serde(flatten)]
+    pub store: Store,
+    pub revisions_per_second: f64,
 }
 
 /// All numbers include those of `children`, and of the prefixes that are too small to be listed.
@@ -92,7 +104,14 @@ impl Maintenance {
             .clone()
             .with_deadline(self.client.deadline().saturating_add(sample));
         let response = client.call("Usage", CallKind::Write, send).await?;
+        let stores = response.stores.into_iter().map(|usage| StoreUsage {
+            store: Store::of(usage.store.unwrap_or_default()),
+            revisions_per_second: usage.revisions_per_second,
+        });
+        let mut stores: Vec<StoreUsage> = stores.collect();
+        stores.sort_by_key(|usage| std::cmp::Reverse(usage.store.bytes));
         Ok(Usage {
+            stores,
             revision: response.header.map_or(0, |header| header.revision),
             store_bytes: u64::try_from(response.store_bytes).unwrap_or(0),
             quota_bytes: u64::try_from(response.quota_bytes).ok(),
@@ -174,7 +193,43 @@ impl fmt::Display for Usage {
             f,
             "{keys:>9} {bytes:>10} {history:>10} {bar:BAR_WIDTH$} {rate:>9} {bar:BAR_WIDTH$} PREFIX"
         )?;
-        self.root.write_rows(f, &self.root, 0)
+        self.root.write_rows(f, &self.root, 0)?;
+        self.write_stores(f)
+    }
+}
+
+impl Usage {
+    fn write_stores(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.stores.is_empty() {
+            let (keys, bytes, quota, rate, bar) = ("KEYS", "SIZE", "QUOTA", "WRITES/S", "");
+            writeln!(
+                f,
+                "\n{keys:>9} {bytes:>10} {quota:>10} {bar:BAR_WIDTH$} {rate:>9} {bar:BAR_WIDTH$} STORE"
+            )?;
+        }
+        let all_writes: f64 = self
+            .stores
+            .iter()
+            .map(|usage| usage.revisions_per_second)
+            .sum();
+        for StoreUsage {
+            store,
+            revisions_per_second: rate,
+        } in &self.stores
+        {
+            let sizes = bar(&[(store.bytes as f64 / self.store_bytes as f64, '█')]);
+            let (writes, bytes) = (
+                bar(&[(rate / all_writes, '█')]),
+                size(store.bytes.unsigned_abs()),
+            );
+            let quota = u64::try_from(store.settings.quota_bytes).map_or("none".to_owned(), size);
+            let (keys, name) = (store.keys, escape(store.settings.name.as_bytes()));
+            writeln!(
+                f,
+                "{keys:>9} {bytes:>10} {quota:>10} {sizes} {rate:>9.1} {writes} {name}"
+            )?;
+        }
+        Ok(())
     }
 }
 

@@ -77,16 +77,17 @@ impl RecordReader<'_> {
         let db = self.db;
         let rows = self.rows.get_or_insert_with(|| db.near_rows());
         let key = record_key(revision);
+        let key = &*db.prefix.add(&key);
         if self.near_reads == NEAR_READS_MIN {
             rows.seek(key);
         }
         for step in 0..=NEAR {
             match rows.key() {
                 // The first row is that of the last read. Its size does not matter.
-                Some(found) if found < key.as_slice() && (step == 0 || !is_large(rows)) => {
+                Some(found) if found < key && (step == 0 || !is_large(rows)) => {
                     rows.next();
                 }
-                found => return found == Some(key.as_slice()),
+                found => return found == Some(key),
             }
         }
         false
@@ -107,17 +108,7 @@ mod tests {
     use crate::Options;
 
     fn record(revision: Revision) -> Record {
-        Record {
-            revision,
-            key: Bytes::from_static(b"key"),
-            value: format!("{revision:?}").into(),
-            create: revision.main,
-            version: 1,
-            lease: 0,
-            tombstone: false,
-            prev: None,
-            compactable_bytes: 0,
-        }
+        Record::first_version(revision, "key".into(), format!("{revision:?}").into())
     }
 
     /// Writes the main revisions 2 to 99. Revision 50 has more than [`NEAR`] records. The records of

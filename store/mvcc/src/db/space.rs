@@ -3,7 +3,7 @@
 use mainstay_rocksdb::{BottommostLevelCompaction, CompactOptions, properties};
 
 use super::Db;
-use crate::{Error, schema::record_revision};
+use crate::Error;
 
 /// One call of [`Db::rewrite`] covers about this many table files.
 const TABLES_PER_REWRITE: usize = 8;
@@ -56,7 +56,7 @@ impl Db {
     /// The main revisions with which table files begin, sorted and without duplicates.
     pub fn first_revisions_of_files(&self) -> Result<Vec<i64>, Error> {
         let files = self.rocks.live_files()?.into_iter();
-        let first = files.filter_map(|file| record_revision(&file.start_key?).ok());
+        let first = files.filter_map(|file| self.prefix.revision(&file.start_key?).ok());
         let mut revisions: Vec<i64> = first.map(|revision| revision.main).collect();
         revisions.sort_unstable();
         revisions.dedup();
@@ -66,6 +66,7 @@ impl Db {
     /// Rewrites the files of some rows, beginning at the key `from`, without the removed rows. Returns the
     /// key at which the next call continues, or `None` if it has reached the key `end`.
     pub fn rewrite(&self, from: &[u8], end: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        let (from, end) = (&*self.prefix.add(from), &*self.prefix.add(end));
         let files = self.rocks.live_files()?.into_iter();
         let mut last_keys: Vec<Vec<u8>> = files.filter_map(|file| file.end_key).collect();
         last_keys.retain(|key| from <= key.as_slice() && key.as_slice() < end);
@@ -77,6 +78,6 @@ impl Db {
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         let to = last.map_or(end, Vec::as_slice);
         self.rocks.compact_range_opt(Some(from), Some(to), &options);
-        Ok(last.map(|last| [last.as_slice(), &[0]].concat()))
+        Ok(last.map(|last| [self.prefix.strip(last), &[0]].concat()))
     }
 }

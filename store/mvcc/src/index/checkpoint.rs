@@ -4,7 +4,7 @@
 //! revision of the checkpoint is the store's revision when the checkpoint began. The next start replays
 //! the records after that revision, so these records must still exist then. Two rules ensure this:
 //!
-//! - The store is flushed before the checkpoint file gets its final name.
+//! - A checkpoint that is newer than the last flush is not used.
 //! - No tombstone after that revision is removed before the next checkpoint (`removal.rs`).
 
 use std::{
@@ -20,7 +20,9 @@ use super::{
     version_list::{Version, VersionList},
     versions::Versions,
 };
-use crate::{Error, directory, range::Bounds, revision::Revision, store::Inner, varint};
+use crate::{
+    DEFAULT_STORE, Error, directory, range::Bounds, revision::Revision, store::Inner, varint,
+};
 
 /// First bytes of the file. The last two are the version of the format.
 const MAGIC: &[u8; 10] = b"MVCCINDX01";
@@ -43,7 +45,7 @@ pub(crate) fn path(database: &Path) -> PathBuf {
     database.with_extension(directory::INDEX)
 }
 
-/// Writes a checkpoint and flushes the store. Returns the revision of the checkpoint.
+/// Writes a checkpoint. Returns the revision of the checkpoint.
 pub(crate) fn write(inner: &Inner, database: &Path) -> Result<i64, Error> {
     let target = path(database);
     let temporary_path = target.with_extension(directory::INDEX_NEW);
@@ -68,7 +70,11 @@ pub(crate) fn write(inner: &Inner, database: &Path) -> Result<i64, Error> {
     file.into_inner()
         .map_err(|error| error.into_error())?
         .sync_all()?;
-    inner.db.flush()?;
+    // A flush for each checkpoint of each store would make many tiny files. Without one, a crash costs the next start a
+    // read of all records of this store.
+    if inner.db.prefix.store() == DEFAULT_STORE {
+        inner.db.flush()?;
+    }
     fs::rename(&temporary_path, &target)?;
     if let Some(dir) = target.parent() {
         directory::sync_dir(dir)?;

@@ -3,6 +3,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use crate::DEFAULT_STORE;
+
 /// Replaying a record costs as much as reading this many bytes more.
 const RECORD_COST: u64 = 512;
 /// Loading a key from a checkpoint costs as much as replaying this many bytes.
@@ -11,8 +13,10 @@ const KEY_COST: u64 = 64;
 /// cost of a write does not grow with the store.
 const DUE_FACTOR: u64 = 5;
 const DUE_MIN: u64 = 100_000 * RECORD_COST;
-/// A member that stops writes a checkpoint if the replay would cost at least this much.
-const CLOSING_MIN: u64 = DUE_MIN / 8;
+/// A start opens hundreds of other stores, so each must be cheaper than the default store.
+const DUE_MIN_OF_OTHERS: u64 = 4 << 20;
+/// A member that stops writes a checkpoint if the replay would cost at least this part of the minimum.
+const CLOSING_DIVISOR: u64 = 8;
 
 #[derive(Debug)]
 pub(crate) struct CheckpointSchedule {
@@ -20,18 +24,22 @@ pub(crate) struct CheckpointSchedule {
     cost: AtomicU64,
     /// The cost at which the next checkpoint is due.
     due: AtomicU64,
-}
-
-impl Default for CheckpointSchedule {
-    fn default() -> CheckpointSchedule {
-        CheckpointSchedule {
-            cost: AtomicU64::new(0),
-            due: AtomicU64::new(DUE_MIN),
-        }
-    }
+    due_min: u64,
 }
 
 impl CheckpointSchedule {
+    pub fn of_store(id: u64) -> CheckpointSchedule {
+        let due_min = match id {
+            DEFAULT_STORE => DUE_MIN,
+            _ => DUE_MIN_OF_OTHERS,
+        };
+        CheckpointSchedule {
+            cost: AtomicU64::new(0),
+            due: AtomicU64::new(due_min),
+            due_min,
+        }
+    }
+
     /// Counts new records and their bytes. Returns true once for each checkpoint that is due.
     pub fn becomes_due(&self, records: u64, bytes: u64) -> bool {
         let added = records * RECORD_COST + bytes;
@@ -44,7 +52,7 @@ impl CheckpointSchedule {
 
     /// Whether a checkpoint of this many keys saves the next start more time than it takes now.
     pub fn is_useful_at_close(&self, keys: u64) -> bool {
-        self.cost.load(Relaxed) >= CLOSING_MIN.max(keys * KEY_COST)
+        self.cost.load(Relaxed) >= (self.due_min / CLOSING_DIVISOR).max(keys * KEY_COST)
     }
 
     /// Call this before a checkpoint is written.
@@ -55,7 +63,7 @@ impl CheckpointSchedule {
     /// Call this after a checkpoint with this many keys was written or read.
     pub fn finish(&self, keys: u64) {
         self.due
-            .store(DUE_MIN.max(keys * KEY_COST * DUE_FACTOR), Relaxed);
+            .store(self.due_min.max(keys * KEY_COST * DUE_FACTOR), Relaxed);
     }
 }
 
@@ -65,7 +73,7 @@ mod tests {
 
     #[test]
     fn a_larger_store_has_fewer_checkpoints() {
-        let schedule = CheckpointSchedule::default();
+        let schedule = CheckpointSchedule::of_store(DEFAULT_STORE);
         assert!(!schedule.becomes_due(99_999, 0));
         assert!(schedule.becomes_due(1, 0));
         assert!(
@@ -84,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_few_large_records_cost_as_much_as_many_small_ones() {
-        let schedule = CheckpointSchedule::default();
+        let schedule = CheckpointSchedule::of_store(DEFAULT_STORE);
         assert!(!schedule.is_useful_at_close(0));
         assert!(!schedule.becomes_due(10, 10 << 20));
         assert!(schedule.is_useful_at_close(10) && !schedule.is_useful_at_close(1_000_000));

@@ -44,7 +44,7 @@ impl Reader<'_> {
         {
             read(&mut unread)?;
         } else {
-            self.inner.helpers.share(&mut unread, read)?;
+            self.inner.database().helpers.share(&mut unread, read)?;
         }
         Ok(hits.into_iter().map(Hit::into_kv).collect())
     }

@@ -50,6 +50,8 @@ impl From<PeerError> for HashError {
 /// The hashes of all members at one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HashComparison {
+    /// The id of the store.
+    pub store: u64,
     pub revision: i64,
     pub hashes: Vec<MemberHash>,
 }
@@ -116,6 +118,14 @@ impl HashComparison {
         }
     }
 
+    /// Whether it is useless to compare further stores now: the data differs, or a member does not respond.
+    pub(super) fn ends_check(&self) -> bool {
+        let is_absent = |(_, skip): (u64, &HashError)| {
+            matches!(skip, HashError::Unreachable(_) | HashError::Stalled)
+        };
+        !self.corrupt_members().is_empty() || self.skipped().any(is_absent)
+    }
+
     /// Whether a comparison at another revision could tell more.
     pub(super) fn lacks_revision(&self) -> bool {
         let lacks = |(_, skip): (u64, &HashError)| matches!(skip, HashError::OtherRevision(_));
@@ -139,6 +149,7 @@ mod tests {
             hash: hash.ok_or(HashError::Stalled),
         };
         HashComparison {
+            store: 0,
             revision: 5,
             hashes: hashes.iter().enumerate().map(member_hash).collect(),
         }

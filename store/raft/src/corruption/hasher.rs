@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use mainstay_apply::AppliedState;
+use mainstay_mvcc::Store;
 use mainstay_proto::peer::{HashRequest, HashResponse};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -50,7 +51,8 @@ impl KeyHasher {
             let caught_up = request
                 .applied_index
                 .min(self.applied_state.applied_index());
-            let hashed = self.applied_state.store().hash_progress();
+            let hashed =
+                store_of(&self.applied_state, &request).map_or(0, |store| store.hash_progress());
             return HashResponse {
                 progress: Some(caught_up.wrapping_add(hashed)),
                 ..HashResponse::default()
@@ -82,7 +84,9 @@ impl KeyHasher {
                 return unavailable(&"the member is behind and does not catch up");
             }
             let permit = permit.acquire_owned().await;
-            let store = applied_state.store();
+            let Some(store) = store_of(&applied_state, &request) else {
+                return unavailable(&"the store was deleted");
+            };
             let hashing = spawn_blocking(move || {
                 let _permit = permit;
                 let hash = match request.compact_revision {
@@ -108,16 +112,22 @@ impl KeyHasher {
     }
 }
 
+fn store_of(applied_state: &AppliedState, request: &HashRequest) -> Option<Store> {
+    Some(applied_state.tenants().get(request.store)?.store())
+}
+
 /// Waits until the store has what the caller's store had. Returns false if it does not get closer.
 async fn catch_up(applied_state: &AppliedState, request: &HashRequest) -> bool {
     loop {
         // Read the index first. The store shows a commit a moment before the index does, on the
         // caller too, so the caller's index alone is not enough.
         let index = applied_state.applied_index();
-        let store = applied_state.store();
+        let has_revisions = |store: Store| {
+            store.revision() >= request.revision
+                && Some(store.compact_revision()) >= request.compact_revision
+        };
         if index >= request.applied_index
-            && store.revision() >= request.revision
-            && Some(store.compact_revision()) >= request.compact_revision
+            && store_of(applied_state, request).is_none_or(has_revisions)
         {
             return true;
         }

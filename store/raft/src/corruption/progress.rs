@@ -61,6 +61,7 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3600);
     const REQUEST: HashRequest = HashRequest {
+        store: 0,
         revision: 9,
         applied_index: 12,
         compact_revision: Some(5),

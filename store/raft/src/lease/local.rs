@@ -23,7 +23,6 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct LocalLeases {
     pub raft: Raft,
     pub leadership: Arc<Leadership>,
-    pub leases: Leases,
     pub applied_state: AppliedState,
     /// Locked while the leases are listed. Each list request holds the lock of the lease timers for a
     /// while, and the consensus thread must not wait behind many such requests.
@@ -33,7 +32,7 @@ pub struct LocalLeases {
 impl LocalLeases {
     /// Renews a lease. Returns its new time to live in seconds; 0 if it does not exist, -1 if it
     /// has expired and is about to be revoked.
-    pub async fn renew(&self, id: i64) -> peer::LeaseRenewResponse {
+    pub async fn renew(&self, store: u64, id: i64) -> peer::LeaseRenewResponse {
         // There are many renewals, so read the commit index from raft's metrics instead of asking
         // raft's task. The metrics may be slightly old, so ask raft's task before reporting that a
         // lease does not exist.
@@ -44,22 +43,25 @@ impl LocalLeases {
         {
             return peer::LeaseRenewResponse::default();
         }
-        let response = self.renew_now(id);
+        let response = self.renew_now(store, id);
         if !response.leading || response.ttl != 0 {
             return response;
         }
         match self.catch_up().await {
-            true => self.renew_now(id),
+            true => self.renew_now(store, id),
             false => peer::LeaseRenewResponse::default(),
         }
     }
 
     /// Returns the remaining seconds (-1 if there is no such lease) and the granted seconds.
-    pub async fn ttl(&self, id: i64) -> peer::LeaseTtlResponse {
+    pub async fn ttl(&self, store: u64, id: i64) -> peer::LeaseTtlResponse {
         if !self.can_answer() || !self.catch_up().await || !self.can_answer() {
             return peer::LeaseTtlResponse::default();
         }
-        let (ttl, granted_ttl) = self.leases.timers().times(id).unwrap_or((-1, 0));
+        let times = self
+            .leases(store)
+            .and_then(|leases| leases.timers().times(id));
+        let (ttl, granted_ttl) = times.unwrap_or((-1, 0));
         peer::LeaseTtlResponse {
             leading: true,
             ttl,
@@ -68,16 +70,16 @@ impl LocalLeases {
     }
 
     /// Returns the lease ids, ordered by remaining time.
-    pub async fn list(&self) -> peer::LeaseListResponse {
+    pub async fn list(&self, store: u64) -> peer::LeaseListResponse {
         if !self.can_answer() || !self.catch_up().await || !self.can_answer() {
             return peer::LeaseListResponse::default();
         }
         // Sorting a million leases would block this thread for almost a second.
-        let leases = self.leases.clone();
+        let leases = self.leases(store);
         let guard = self.list_lock.clone().lock_owned().await;
         let sorted = spawn_blocking(move || {
             let _guard = guard;
-            leases.timers().ids_by_remaining()
+            leases.map_or_else(Vec::new, |leases| leases.timers().ids_by_remaining())
         });
         match sorted.await {
             Ok(ids) => peer::LeaseListResponse { leading: true, ids },
@@ -90,14 +92,25 @@ impl LocalLeases {
     fn can_answer(&self) -> bool {
         let term = self.leadership.leading_term();
         term.is_some_and(|term| self.applied_state.applied_term() == term)
-            && self.leases.timers().is_leading()
+            && self
+                .applied_state
+                .default_tenant()
+                .leases
+                .timers()
+                .is_leading()
     }
 
-    fn renew_now(&self, id: i64) -> peer::LeaseRenewResponse {
+    /// `None` if the store does not exist. The leases of all stores begin to lead under the lock that this call takes.
+    fn leases(&self, store: u64) -> Option<Leases> {
+        Some(self.applied_state.tenants().get(store)?.leases.clone())
+    }
+
+    fn renew_now(&self, store: u64, id: i64) -> peer::LeaseRenewResponse {
         if !self.can_answer() {
             return peer::LeaseRenewResponse::default();
         }
-        let ttl = match self.leases.timers().renew(id) {
+        let renewal = self.leases(store).map(|leases| leases.timers().renew(id));
+        let ttl = match renewal.unwrap_or(Renewal::Unknown) {
             Renewal::Renewed(ttl) => ttl,
             Renewal::Unknown => 0,
             // Expired but not revoked yet: the caller waits for the revocation, as in etcd.

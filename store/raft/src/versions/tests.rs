@@ -61,7 +61,7 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
     let node = &member.node;
     let newer = Versions {
         protocol: 2,
-        format: 2,
+        format: 3,
         api: (3, 8),
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -80,19 +80,22 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
             let listener = TcpListener::from_std(socket.try_clone().unwrap()).unwrap();
             AbortOnDropHandle::new(tokio::spawn(other_release(listener, versions)))
         };
-        let too_old = |member| FormatError::TooOld {
+        let too_old = |member, known| FormatError::TooOld {
             member,
-            known: 1,
-            needed: 2,
+            known,
+            needed: 3,
         };
         let after_own_upgrade = |mut versions: ClusterVersions| {
             versions.0.insert(node.member_id(), Some(newer));
-            (versions.require_format(2), versions.api())
+            (versions.require_format(3), versions.api())
         };
 
         let learner = run_learner(Some(newer.encode()));
         let versions = versions_with(node, Some(newer)).await;
-        assert_eq!(versions.require_format(2), Err(too_old(node.member_id())));
+        assert_eq!(
+            versions.require_format(3),
+            Err(too_old(node.member_id(), 2))
+        );
         assert_eq!(versions.api(), Some((3, 7)));
         assert_eq!(after_own_upgrade(versions), (Ok(()), Some((3, 8))));
 
@@ -101,7 +104,7 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
         assert_eq!(versions.require_format(1), Ok(()));
         let unknown = FormatError::Unknown {
             member: LEARNER,
-            needed: 2,
+            needed: 3,
         };
         assert_eq!(after_own_upgrade(versions), (Err(unknown), None));
 
@@ -110,7 +113,7 @@ fn a_format_is_used_only_if_every_voter_and_learner_knows_it() {
         let versions = versions_with(node, Some(Versions::FIRST)).await;
         assert_eq!(
             after_own_upgrade(versions),
-            (Err(too_old(LEARNER)), Some((3, 7)))
+            (Err(too_old(LEARNER, 1)), Some((3, 7)))
         );
     });
 }
@@ -157,7 +160,7 @@ fn a_member_tells_its_versions_and_does_not_store_a_newer_command() {
         assert!(
             response
                 .reason
-                .contains("has format 2, this program reads format 1"),
+                .contains("has format 3, this program reads format 2"),
             "{response:?}"
         );
         let failure = timeout(LIMIT, node.wait_for_failure()).await.unwrap();

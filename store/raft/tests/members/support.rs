@@ -11,8 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use mainstay_apply::{Applier, ApplyOptions, Outcome, Waiters};
-use mainstay_auth::Auth;
+use mainstay_apply::{Applier, ApplyOptions, Outcome, TenantOptions, Waiters};
 use mainstay_lease::Leases;
 use mainstay_mvcc::Store;
 use mainstay_proto::entry::command::Body;
@@ -23,7 +22,6 @@ use mainstay_raft::{
 };
 use mainstay_transport::{ConnectionLimit, ConnectionLimiter, ListenSocket, Resolver};
 use mainstay_wal::Wal;
-use mainstay_watch::{CancelReasons, HeaderIds, Hub};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Handle};
 
@@ -246,30 +244,20 @@ async fn start(peer: Peer, initial: InitialCluster, listener: TcpListener, dir: 
     let (store, writer) = Store::open(store_options.clone()).expect("a store");
     let epoch = Instant::now();
     let clock = Arc::new(move || epoch.elapsed());
-    let leases = Leases::new(mainstay_lease::Options::new(
-        ELECTION_TIMEOUT,
-        clock.clone(),
-    ));
-    let auth = Auth::new(mainstay_auth::Options {
-        token_ttl: Duration::from_secs(300),
-        now: clock,
-    });
+    let tenants = TenantOptions {
+        leases: mainstay_lease::Options::new(ELECTION_TIMEOUT, clock),
+        ..TenantOptions::default()
+    };
     let waiters = Waiters::default();
     let options = ApplyOptions {
         long_delete_keys: mainstay_apply::LONG_DELETE_KEYS,
         member_id: identity.member,
         quota_bytes: 1 << 30,
+        tenants,
     };
-    let applier = Applier::open(
-        options,
-        store.clone(),
-        writer,
-        hub(store.clone()),
-        leases.clone(),
-        auth,
-        waiters.clone(),
-    )
-    .expect("an applier");
+    let applier =
+        Applier::open(options, store.clone(), writer, waiters.clone()).expect("an applier");
+    let leases = applier.applied_state().default_tenant().leases.clone();
     listener.set_nonblocking(true).expect("a socket");
     let socket = tokio::net::TcpListener::from_std(listener).expect("a socket");
     let connections = ConnectionLimit {
@@ -282,7 +270,6 @@ async fn start(peer: Peer, initial: InitialCluster, listener: TcpListener, dir: 
         applied_state: applier.applied_state(),
         applier,
         waiters,
-        leases: leases.clone(),
         peer_listeners: vec![PeerListener {
             socket: ListenSocket::Tcp(socket),
             tls: None,
@@ -348,15 +335,4 @@ pub fn store_options(dir: &Path) -> mainstay_mvcc::Options {
         write_buffer_bytes: 4 << 20,
         ..mainstay_mvcc::Options::new(dir.join("store"))
     }
-}
-
-fn hub(store: Store) -> Hub {
-    let reasons = CancelReasons {
-        duplicate_id: String::new(),
-        empty_range: String::new(),
-        compacted: String::new(),
-        too_many: String::new(),
-    };
-    let header = Arc::new(HeaderIds::default);
-    Hub::new(store, mainstay_watch::Options::new(header, reasons))
 }

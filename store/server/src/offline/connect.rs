@@ -1,4 +1,4 @@
-//! Connects the commands `snapshot save`, `archive run` and `usage` to running members. The flags are those of etcdctl.
+//! Connects the commands `snapshot save`, `archive run`, `store` and `usage` to running members. The flags are those of etcdctl.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub struct Server {
-    /// The member to connect to. `archive run` and `usage` take several, separated by commas.
+    /// The member to connect to. All commands but those that save a backup take several, separated by commas.
     #[arg(long, default_value = "127.0.0.1:2379")]
     endpoints: String,
     /// PEM file with the CAs that verify the member's certificate; the CAs of the system by default.

@@ -68,6 +68,9 @@ pub fn report(dir: &NewDir, imported: &ImportSummary) {
         dir.identity().member,
         dir.identity().cluster,
     );
+    if imported.stores > 0 {
+        println!("restored {} other stores", imported.stores);
+    }
     // The members do not compare their initial data, so remind the user.
     println!("restore all other members of this cluster from the same source");
 }

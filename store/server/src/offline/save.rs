@@ -30,25 +30,35 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> Result<()> {
-    let mut part = arguments.file.clone().into_os_string();
+    let part = part_of(&arguments.file);
+    finish(write(arguments, &part), &part, &arguments.file)
+}
+
+/// The name of a backup until it is complete.
+pub fn part_of(file: &Path) -> PathBuf {
+    let mut part = file.as_os_str().to_owned();
     part.push(".part");
-    let part = PathBuf::from(part);
-    let saved = write(arguments, &part).and_then(|version| {
-        fs::rename(&part, &arguments.file)?;
+    part.into()
+}
+
+/// Gives a complete backup its name, or removes an incomplete one. `written` has the version of the server.
+pub fn finish(written: Result<String>, part: &Path, file: &Path) -> Result<()> {
+    let saved = written.and_then(|version| {
+        fs::rename(part, file)?;
         // Without this, a power cut could undo the rename.
-        data_dir::sync_parent(&arguments.file)?;
+        data_dir::sync_parent(file)?;
         Ok(version)
     });
     if saved.is_err() {
         // Ignore errors: the file may not exist.
-        let _ = fs::remove_file(&part);
+        let _ = fs::remove_file(part);
     }
     let version = saved?;
-    println!("Snapshot saved at {}", arguments.file.display());
+    println!("Snapshot saved at {}", file.display());
     if !version.is_empty() {
         println!("Server version {version}");
     }
-    warn_about_argon2id_users(&arguments.file)
+    warn_about_argon2id_users(file)
 }
 
 /// Writes the backup into a new file. Returns the version of the server, if one was asked.
@@ -58,7 +68,7 @@ fn write(arguments: &Arguments, part: &Path) -> Result<String> {
         return runtime
             .enable_all()
             .build()?
-            .block_on(save(&arguments.server, part));
+            .block_on(download(&arguments.server, None, part));
     };
     let file = create_private(part).with_context(|| part.display().to_string())?;
     arguments.stopped.save(dir, file, data_dir::parent(part))?;
@@ -79,12 +89,17 @@ fn warn_about_argon2id_users(path: &Path) -> Result<()> {
 }
 
 /// Downloads a backup into a new file, verifies the checksum and syncs the file. Returns the member's version.
-async fn save(server: &Server, part: &Path) -> Result<String> {
+pub async fn download(server: &Server, store: Option<&str>, part: &Path) -> Result<String> {
     let (channel, token) = server.connect().await?;
     let mut bar = progress::step("the member prepares the backup");
     let mut request = tonic::Request::new(SnapshotRequest {});
     if let Some(token) = token {
         request.metadata_mut().insert("token", token);
+    }
+    if let Some(store) = store {
+        request
+            .metadata_mut()
+            .insert("mainstay-store", store.parse()?);
     }
     let mut stream = MaintenanceClient::new(channel)
         .snapshot(request)

@@ -26,6 +26,9 @@ pub struct Arguments {
     /// Counts writes for this time. 0 counts none.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(..=60))]
     seconds: u64,
+    /// Shows the prefixes of this store instead of those of the default store.
+    #[arg(long, value_name = "NAME")]
+    store: Option<String>,
     /// Prints JSON instead of a table.
     #[arg(long)]
     json: bool,
@@ -48,8 +51,11 @@ pub fn run(arguments: Arguments) -> Result<()> {
         .enable_all()
         .build()?;
     let usage = runtime.block_on(async {
-        let maintenance = arguments.server.client()?.maintenance();
-        anyhow::Ok(maintenance.usage(&options).await?)
+        let mut client = arguments.server.client()?;
+        if let Some(name) = &arguments.store {
+            client = super::store::visit(&client, name).await?;
+        }
+        anyhow::Ok(client.maintenance().usage(&options).await?)
     })?;
     let text = match arguments.json {
         true => serde_json::to_string_pretty(&usage)? + "\n",

@@ -55,6 +55,10 @@ impl Stream {
             tracing::warn!(limit = "watches_of_stream", "a client exceeded a limit");
             return self.refuse(reasons.too_many.clone());
         }
+        if self.hub.has_most_watchers() {
+            tracing::warn!(limit = "watchers_of_store", "a client exceeded a limit");
+            return self.refuse(reasons.too_many.clone());
+        }
         if request.watch_id != PICK_ID && self.watchers.contains_key(&request.watch_id) {
             return self.refuse(reasons.duplicate_id.clone());
         }

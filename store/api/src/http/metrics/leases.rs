@@ -8,7 +8,7 @@ use crate::logins::Reason;
 use crate::metrics::MetricsText;
 
 pub fn write(context: &Context, text: &mut MetricsText) {
-    let totals = context.leases.timers().totals();
+    let totals = context.tenant.leases.timers().totals();
     let granted = totals.granted.load(Relaxed);
     text.counter(
         "etcd_debugging_lease_granted_total",
@@ -38,7 +38,7 @@ pub fn write(context: &Context, text: &mut MetricsText) {
     )
     .snapshot(&[], &buckets, granted, seconds);
     text.gauge("mainstay_leases", "Leases that exist.")
-        .value(context.leases.count());
+        .value(context.tenant.leases.count());
     let mut refusals = text.counter(
         "mainstay_log_ins_refused_total",
         "Logins refused before their password was checked, by reason.",

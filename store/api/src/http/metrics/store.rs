@@ -20,7 +20,8 @@ fn disk(context: &Context, text: &mut MetricsText) {
     )
     .buckets(&[], &context.storage_metrics.backend_commit);
     file_system(context, text);
-    let size = context.store().size();
+    let mut size = context.store().size();
+    size.logical_bytes = context.size_and_quota().0;
     // Alerts and tools for etcd compare its size with the quota, and defragment if the size in use
     // is much smaller. Our quota applies to the logical bytes, and defragmenting frees nothing.
     text.gauge(
@@ -55,7 +56,7 @@ fn index(context: &Context, text: &mut MetricsText) {
         "mainstay_index_bytes",
         "Estimated memory of the index of keys.",
     )
-    .value(context.store().index_bytes());
+    .value(context.applied_state.tenants().index_bytes());
     text.gauge(
         "mainstay_index_limit_bytes",
         "Above this memory of the index of keys, the member raises NOSPACE. 0 if there is no limit.",
@@ -132,7 +133,7 @@ fn keys(context: &Context, text: &mut MetricsText) {
 }
 
 fn watches(context: &Context, text: &mut MetricsText) {
-    let stats = context.hub.stats();
+    let stats = context.tenant.hub.stats();
     text.gauge(
         "etcd_debugging_mvcc_watcher_total",
         "Total number of watchers.",

@@ -1,0 +1,95 @@
+//! Selects the store of a client: by the certificate of its connection, or by a header that only root may send.
+
+use std::sync::Arc;
+
+use http::{Extensions, HeaderMap, HeaderName};
+use mainstay_apply::{DEFAULT_STORE_NAME, Tenant, Tenants};
+use tonic::Status;
+
+use super::Context;
+use crate::error::Error;
+use crate::fairness::Share;
+use crate::logins::{Logins, credentials::Credentials};
+use crate::metadata::RequestMetadata;
+use crate::rights::{Rpc, Scope};
+
+/// With this header, root of the default store reads another store, or frees its space.
+pub const STORE_HEADER: HeaderName = HeaderName::from_static("mainstay-store");
+
+impl Context {
+    /// The context for a connection with this verified certificate. `self` must be that of the default store.
+    pub fn of_client(self: &Arc<Self>, common_name: &str) -> Arc<Context> {
+        let tenants = self.applied_state.tenants();
+        let tenant = tenants.of_client(common_name).clone();
+        if tenant.is_default() {
+            return self.clone();
+        }
+        let mut stores = self.stores.lock();
+        if !stores.contains_key(&tenant.id) {
+            stores.retain(|id, _| tenants.get(*id).is_some());
+        }
+        let create = || {
+            (
+                Arc::new(Share::new(self.scan_threads)),
+                Arc::new(self.logins.of_store(&tenant)),
+            )
+        };
+        let (share, logins): (_, Arc<Logins>) =
+            stores.entry(tenant.id).or_insert_with(create).clone();
+        Arc::new(Context {
+            shared: self.shared.clone(),
+            tenant,
+            logins,
+            share: Some(share),
+            is_visit: false,
+        })
+    }
+
+    /// Returns when this common name selects another store than that of this context.
+    pub async fn wait_until_moved(&self, common_name: &str) {
+        let has_moved = |tenants: &Tenants| tenants.of_client(common_name).id != self.tenant.id;
+        self.applied_state.wait_for_tenants(has_moved).await;
+    }
+
+    /// The context for a request with [`STORE_HEADER`]. Its users are those of the default store.
+    pub async fn visit(
+        self: &Arc<Self>,
+        rpc: &Rpc,
+        headers: &HeaderMap,
+        extensions: &Extensions,
+    ) -> Result<Arc<Context>, Status> {
+        match rpc.scope {
+            _ if !self.tenant.is_default() => return Err(Error::PermissionDenied.into()),
+            Scope::Anywhere => return Ok(self.clone()),
+            Scope::Store | Scope::Cluster => return Err(Error::NotInOtherStore.into()),
+            Scope::StoreOrRoot => {}
+        }
+        let metadata = RequestMetadata::new(false, Credentials::from_request(headers, extensions));
+        let permit = self.permit(&metadata, |check| check.root()).await?;
+        let name = headers
+            .get(STORE_HEADER)
+            .and_then(|name| name.to_str().ok());
+        let tenant = self.find_store(name.unwrap_or_default()).await?;
+        self.ensure_auth_unchanged(permit)?;
+        Ok(Arc::new(Context {
+            shared: self.shared.clone(),
+            tenant,
+            logins: self.logins.clone(),
+            share: None,
+            is_visit: true,
+        }))
+    }
+
+    async fn find_store(&self, name: &str) -> Result<Arc<Tenant>, Status> {
+        if name == DEFAULT_STORE_NAME {
+            return Ok(self.tenant.clone());
+        }
+        let find = || self.applied_state.tenants().named(name).cloned();
+        if let Some(tenant) = find() {
+            return Ok(tenant);
+        }
+        // Another member may have created it a moment ago.
+        self.read_barrier().await?;
+        Ok(find().ok_or(Error::StoreNotFound)?)
+    }
+}

@@ -1,0 +1,183 @@
+//! What the clients of all stores share: this member's node, limits, threads and metrics.
+
+use std::collections::HashMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use mainstay_apply::AppliedState;
+use mainstay_raft::Node;
+use mainstay_threads::{ConnectionSpawner, Pool, cores, names};
+use mainstay_transport::Tls;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+use super::STORAGE_VERSION;
+use crate::fairness::Share;
+use crate::http::member::feed::MemberFeed;
+use crate::http::page_cache::PageCache;
+use crate::http_access::HttpAccess;
+use crate::limits::{CONCURRENT_BACKUPS, Limits, SCAN_THREADS_MAX, SCAN_THREADS_MIN};
+use crate::logins::{LoginSettings, Logins};
+use crate::metrics::{RefusalCounters, ServiceMetrics, StorageMetrics};
+use crate::rights;
+use crate::spans::Spans;
+use crate::wire::budget::Budget;
+use crate::wire::grpc::CallMetrics;
+
+/// The default quota, as in etcd.
+const QUOTA_BYTES: i64 = 2 << 30;
+
+/// How often a stopping member checks whether its large reads have ended.
+const SCAN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A feature gate of etcd, and whether it is enabled here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Feature {
+    pub name: &'static str,
+    /// `ALPHA` or `BETA`.
+    pub stage: &'static str,
+    pub enabled: bool,
+}
+
+/// The arguments of [`super::Context::new`].
+pub struct ContextParts {
+    pub node: Node,
+    pub applied_state: AppliedState,
+    pub limits: Limits,
+    pub client_threads: ConnectionSpawner,
+    /// Writes are refused above this many bytes of logical data. 0 means the default. A negative
+    /// value means no quota.
+    pub quota_bytes: i64,
+    /// Above this memory of the index of keys, the member raises NOSPACE.
+    pub index_bytes_max: Option<u64>,
+    /// A directory on the disk of the data directory.
+    pub scratch_dir: PathBuf,
+    /// Metrics of the log, of the store, and of applying entries.
+    pub storage_metrics: Arc<StorageMetrics>,
+    /// Lines of the server log that were dropped because the queue was full.
+    pub log_dropped: Arc<AtomicU64>,
+    /// Counts the refusals of each limit, including the limits of the listeners.
+    pub refusals: RefusalCounters,
+    /// TLS state of the listeners and of outgoing connections, for the metrics. Empty without TLS.
+    pub tls: Vec<Tls>,
+    /// `--metrics=extensive`: measure the duration of every call, by method.
+    pub extensive_metrics: bool,
+    pub features: Vec<Feature>,
+    pub access: HttpAccess,
+    pub logins: LoginSettings,
+    /// `None` if calls are not traced.
+    pub spans: Option<Spans>,
+    /// The `incarnation` in the membership intent file of this member. `None` without such a file.
+    pub incarnation: Option<u64>,
+}
+
+/// What the connections of one store share.
+type StoreParts = (Arc<Share>, Arc<Logins>);
+
+pub struct Shared {
+    pub node: Node,
+    pub applied_state: AppliedState,
+    pub limits: Limits,
+    pub client_threads: ConnectionSpawner,
+    pub quota_bytes: i64,
+    pub index_bytes_max: Option<u64>,
+    pub scratch_dir: PathBuf,
+    pub storage_metrics: Arc<StorageMetrics>,
+    pub log_dropped: Arc<AtomicU64>,
+    pub refusals: RefusalCounters,
+    /// The data of `/member?watch=true`.
+    pub member_feed: MemberFeed,
+    /// Limits how many backups run at the same time.
+    pub backup_permits: Arc<Semaphore>,
+    pub tls: Vec<Tls>,
+    pub features: Vec<Feature>,
+    pub calls: Arc<CallMetrics>,
+    pub metrics: ServiceMetrics,
+    pub access: HttpAccess,
+    pub spans: Option<Spans>,
+    pub incarnation: Option<u64>,
+    /// Caches the metrics page.
+    pub metrics_page: PageCache,
+    pub variables_page: PageCache,
+    /// Limits the memory of requests and responses.
+    pub budget: Arc<Budget>,
+    pub(super) stores: Mutex<HashMap<u64, StoreParts>>,
+    pub(super) scan_pool: Arc<Pool>,
+    pub(super) scan_threads: usize,
+    /// Has one permit for each thread of `scan_pool`.
+    pub(super) scans: Arc<Semaphore>,
+}
+
+impl Shared {
+    pub(super) fn new(parts: ContextParts) -> io::Result<Arc<Shared>> {
+        let scan_threads = cores().clamp(SCAN_THREADS_MIN, SCAN_THREADS_MAX);
+        let budget = Budget::new(parts.refusals.clone());
+        Ok(Arc::new(Shared {
+            stores: Mutex::default(),
+            node: parts.node,
+            applied_state: parts.applied_state,
+            limits: parts.limits,
+            client_threads: parts.client_threads,
+            quota_bytes: if parts.quota_bytes == 0 {
+                QUOTA_BYTES
+            } else {
+                parts.quota_bytes
+            },
+            index_bytes_max: parts.index_bytes_max,
+            scratch_dir: parts.scratch_dir,
+            storage_metrics: parts.storage_metrics,
+            log_dropped: parts.log_dropped,
+            member_feed: MemberFeed::new(&parts.refusals),
+            refusals: parts.refusals,
+            tls: parts.tls,
+            features: parts.features,
+            calls: CallMetrics::new(rights::RPCS.len(), parts.extensive_metrics),
+            metrics: ServiceMetrics::default(),
+            backup_permits: Arc::new(Semaphore::new(CONCURRENT_BACKUPS)),
+            access: parts.access,
+            spans: parts.spans,
+            incarnation: parts.incarnation,
+            metrics_page: PageCache::default(),
+            variables_page: PageCache::default(),
+            budget,
+            scan_pool: Arc::new(Pool::new(names::SCAN, scan_threads)?),
+            scan_threads,
+            scans: Arc::new(Semaphore::new(scan_threads)),
+        }))
+    }
+
+    /// The time limit of a request that starts now.
+    pub fn deadline(&self) -> Instant {
+        Instant::now() + self.limits.request_timeout()
+    }
+
+    /// The storage version. As in etcd, it equals the cluster version once that is decided.
+    pub fn storage_version(&self) -> String {
+        let decided = self.applied_state.cluster_version();
+        decided.unwrap_or_else(|| STORAGE_VERSION.to_owned())
+    }
+
+    /// The number of large reads that are running now.
+    pub fn active_scans(&self) -> usize {
+        let idle = self.scans.available_permits();
+        self.scan_threads.saturating_sub(idle)
+    }
+
+    /// Refuses further large reads, and waits for those that are running. The process must not exit
+    /// while a thread is inside RocksDB.
+    pub async fn stop_scans(&self) {
+        self.scans.close();
+        while self.active_scans() > 0 {
+            sleep(SCAN_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// `None` if the store has had no client on this member.
+    pub fn share_of(&self, store: u64) -> Option<Arc<Share>> {
+        Some(self.stores.lock().get(&store)?.0.clone())
+    }
+}

@@ -1,0 +1,189 @@
+//! The Stores service: creates, changes, lists and deletes stores. Restores are in `stores/restore.rs`.
+
+mod restore;
+
+use std::sync::Arc;
+
+use mainstay_apply::{Outcome, Tenant, check_settings};
+use mainstay_proto::admin::{
+    CreateStoreRequest, DeleteStoreRequest, ListStoresRequest, ListStoresResponse, Store,
+    StoreResponse, StoreSettings, UpdateStoreRequest,
+};
+use mainstay_proto::entry::{StoreChange, StoreRow, command::Body, store_change::Change};
+use tonic::Status;
+
+pub use self::restore::{cancel_interrupted_restores, restore};
+use super::{kv::wrong_outcome, maintenance::alarm_name};
+use crate::context::Context;
+use crate::error::Error;
+use crate::limits::{
+    STORE_BYTES_PER_SECOND, STORE_MEMORY_BYTES, STORE_QUOTA_BYTES, STORE_REQUESTS_PER_SECOND,
+    STORE_WATCHERS,
+};
+use crate::metadata::RequestMetadata;
+
+pub async fn create(
+    context: Arc<Context>,
+    metadata: RequestMetadata,
+    request: CreateStoreRequest,
+) -> Result<StoreResponse, Status> {
+    let change = Change::Create(complete(request.settings)?);
+    respond(&context, propose(&context, &metadata, change).await?)
+}
+
+pub async fn update(
+    context: Arc<Context>,
+    metadata: RequestMetadata,
+    request: UpdateStoreRequest,
+) -> Result<StoreResponse, Status> {
+    let settings = Some(complete(request.settings)?);
+    let change = Change::Update(UpdateStoreRequest {
+        settings,
+        ..request
+    });
+    respond(&context, propose(&context, &metadata, change).await?)
+}
+
+pub async fn delete(
+    context: Arc<Context>,
+    metadata: RequestMetadata,
+    request: DeleteStoreRequest,
+) -> Result<StoreResponse, Status> {
+    let settings = complete(Some(StoreSettings {
+        name: request.name,
+        ..StoreSettings::default()
+    }))?;
+    respond(
+        &context,
+        propose(&context, &metadata, Change::Delete(settings.name)).await?,
+    )
+}
+
+pub async fn list(
+    context: Arc<Context>,
+    metadata: RequestMetadata,
+    _: ListStoresRequest,
+) -> Result<ListStoresResponse, Status> {
+    context.read_barrier().await?;
+    let _ = context.permit(&metadata, |check| check.root()).await?;
+    let tenants = context.applied_state.tenants();
+    let mut all: Vec<_> = tenants.others().chain(tenants.loading()).collect();
+    all.sort_by_cached_key(|tenant| tenant.settings().name.clone());
+    Ok(ListStoresResponse {
+        header: Some(context.header()),
+        stores: all.into_iter().map(|tenant| describe(tenant)).collect(),
+    })
+}
+
+/// Checks the settings and fills in the defaults. A store keeps its limits if a later release has other defaults.
+fn complete(settings: Option<StoreSettings>) -> Result<StoreSettings, Error> {
+    let mut settings = settings.unwrap_or_default();
+    check_settings(&settings)?;
+    settings.clients.sort();
+    settings.clients.dedup();
+    for (setting, default) in [
+        (&mut settings.quota_bytes, STORE_QUOTA_BYTES),
+        (&mut settings.memory_bytes, STORE_MEMORY_BYTES),
+        (&mut settings.requests_per_second, STORE_REQUESTS_PER_SECOND),
+        (&mut settings.bytes_per_second, STORE_BYTES_PER_SECOND),
+        (&mut settings.watchers, STORE_WATCHERS),
+    ] {
+        if *setting == 0 {
+            *setting = default;
+        }
+    }
+    Ok(settings)
+}
+
+/// A member of an older release stops at the first such command, even if the command is refused.
+async fn require_format(context: &Context) -> Result<(), Status> {
+    context.read_barrier().await?;
+    if context.applied_state.tenants().has_had_others {
+        return Ok(());
+    }
+    let versions = context.node.ask_versions().await;
+    versions
+        .require_format(mainstay_apply::FORMAT)
+        .map_err(|error| {
+            let name = context
+                .applied_state
+                .attributes(error.member())
+                .unwrap_or_default()
+                .name;
+            Status::failed_precondition(format!(
+                "mainstay: stores need a newer release on {name:?}: {error}"
+            ))
+        })
+}
+
+async fn propose(
+    context: &Context,
+    metadata: &RequestMetadata,
+    change: Change,
+) -> Result<StoreRow, Status> {
+    context.read_barrier().await?;
+    // These refusals must not put a command of the newer format into the log: an older release could not start with it.
+    let is_creation = matches!(change, Change::Create(_) | Change::BeginRestore(_));
+    if !is_creation && !context.applied_state.tenants().has_had_others {
+        return Err(Error::StoreNotFound.into());
+    }
+    if !context.logins.registry().is_enabled() {
+        return Err(Error::StoresNeedAuth.into());
+    }
+    require_format(context).await?;
+    match context.propose(metadata, body(change), 0).await? {
+        Outcome::Store(row) => Ok(*row),
+        _ => Err(wrong_outcome("change of stores")),
+    }
+}
+
+fn body(change: Change) -> Body {
+    Body::StoreChange(StoreChange {
+        change: Some(change),
+    })
+}
+
+fn respond(context: &Context, row: StoreRow) -> Result<StoreResponse, Status> {
+    Ok(StoreResponse {
+        header: Some(context.header()),
+        store: Some(describe_row(context, row)),
+    })
+}
+
+/// The settings of `row`, with the state of the store if it still exists.
+fn describe_row(context: &Context, row: StoreRow) -> Store {
+    let state = context
+        .applied_state
+        .tenants()
+        .get(row.id)
+        .map(|tenant| describe(tenant));
+    Store {
+        id: row.id,
+        settings: row.settings,
+        version: row.version,
+        ..state.unwrap_or_default()
+    }
+}
+
+pub fn describe(tenant: &Tenant) -> Store {
+    let (row, store) = (tenant.row(), tenant.store());
+    let stats = store.stats();
+    let mut alarms: Vec<_> = tenant
+        .alarms()
+        .iter()
+        .map(|alarm| alarm_name(alarm.alarm))
+        .collect();
+    alarms.dedup();
+    Store {
+        id: row.id,
+        settings: row.settings,
+        version: row.version,
+        loading: row.restored_by != 0,
+        revision: stats.revision,
+        bytes: store.logical_bytes(),
+        keys: stats.keys,
+        memory_bytes: tenant.memory_bytes() as i64,
+        watchers: tenant.hub.stats().watchers as i64,
+        alarms,
+    }
+}

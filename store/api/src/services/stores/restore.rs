@@ -1,0 +1,195 @@
+//! Restores one store while the others serve. The member saves the backup in a temporary file, because the format cannot
+//! be read in order. It then proposes the rows for a new store, which serves only after the last one.
+
+use std::fs::File;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use mainstay_apply::Tenant;
+use mainstay_intent::revision_after_restore;
+use mainstay_mvcc::LoadedRows;
+use mainstay_proto::admin::{RestoreStoreRequest, RestoreStoreResponse, Store};
+use mainstay_proto::entry::{FinishRestore, RestoredRows, store_change::Change};
+use mainstay_raft::{FileSystem, Node, ProposeError};
+use mainstay_snapshot::RowsOf;
+use prost::Message;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::{body, complete, describe_row, propose, require_format};
+use crate::context::Context;
+use crate::error::Error;
+use crate::limits::{RESTORE_CANCEL_TIME, RESTORE_FREE_BYTES};
+use crate::metadata::RequestMetadata;
+use crate::services::auth_monitor::AuthMonitor;
+use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
+
+pub async fn restore<B: IncomingBody>(
+    context: Arc<Context>,
+    mut messages: MessageReader<B>,
+    metadata: RequestMetadata,
+) -> Result<MessageStream, Status> {
+    let monitor = AuthMonitor::new(context.clone(), metadata.clone());
+    let responses = async_stream::try_stream! {
+        let request: RestoreStoreRequest = messages.next().await?.unwrap_or_default();
+        let settings = complete(request.settings.clone())?;
+        let replaced = check(&context, &settings.name, &request).await?;
+        let file = receive(&context, request.data, &mut messages).await?;
+        let source = RowsOf { source: request.from_store, target: settings.name.clone() };
+        let store = propose(&context, &metadata, Change::BeginRestore(settings)).await?.id;
+        let mut cancel = CancelOnDrop(Some((context.node.clone(), store)));
+        let replaces = replaced.as_ref().map_or(0, |tenant| tenant.id);
+        let (sender, mut groups) = mpsc::channel(1);
+        let loaded = Arc::new(AtomicU64::new(0));
+        let (progress, keep_revision) = (loaded.clone(), request.keep_revision);
+        let import = spawn_blocking(move || import(file, &source, keep_revision, replaced, &progress, sender));
+        while let Some(rows) = groups.recv().await {
+            let (keys, values) = rows.into_iter().unzip();
+            let change = Change::Restore(RestoredRows { store, keys, values });
+            context.node.propose(body(change), context.deadline()).await.map_err(Error::from)?;
+            yield response(loaded.load(Relaxed), None);
+        }
+        import.await.map_err(|_| Error::Internal)?.map_err(refusal)?;
+        let row = propose(&context, &metadata, Change::FinishRestore(FinishRestore { store, replaces })).await?;
+        cancel.0.take();
+        yield response(loaded.load(Relaxed), Some(describe_row(&context, row)));
+    };
+    Ok(monitor.guard(|check| check.root(), Box::pin(responses)))
+}
+
+fn response(loaded_bytes: u64, store: Option<Store>) -> Bytes {
+    RestoreStoreResponse {
+        loaded_bytes,
+        store,
+    }
+    .encode_to_vec()
+    .into()
+}
+
+/// Refuses what it can before the upload. Returns the store to replace.
+async fn check(
+    context: &Context,
+    name: &str,
+    request: &RestoreStoreRequest,
+) -> Result<Option<Arc<Tenant>>, Status> {
+    require_format(context).await?;
+    match context.applied_state.tenants().named(name) {
+        _ if !context.logins.registry().is_enabled() => Err(Error::StoresNeedAuth.into()),
+        Some(_) if !request.replace => Err(Error::StoreExists.into()),
+        Some(_) if request.keep_revision => Err(Error::RevisionMustRise.into()),
+        found => Ok(found.cloned()),
+    }
+}
+
+async fn receive<B: IncomingBody>(
+    context: &Context,
+    first: Bytes,
+    messages: &mut MessageReader<B>,
+) -> Result<File, Status> {
+    let file = tempfile::tempfile_in(&context.scratch_dir);
+    let (mut file, mut next) = (
+        tokio::fs::File::from_std(file.map_err(refusal)?),
+        Some(first),
+    );
+    while let Some(data) = next {
+        // A member whose disk is full stops.
+        let disk = FileSystem::of(&context.scratch_dir).map_err(refusal)?;
+        if disk.free < RESTORE_FREE_BYTES.min(disk.size / 10) {
+            return Err(Error::NoSpaceForBackup.into());
+        }
+        file.write_all(&data).await.map_err(refusal)?;
+        next = messages
+            .next::<RestoreStoreRequest>()
+            .await?
+            .map(|message| message.data);
+    }
+    file.flush().await.map_err(refusal)?;
+    let file = file.into_std().await;
+    let verified = spawn_blocking(move || mainstay_snapshot::trailer::verify(&file).map(|()| file));
+    verified
+        .await
+        .map_err(|_| Error::Internal)?
+        .map_err(refusal)
+}
+
+fn import(
+    file: File,
+    source: &RowsOf,
+    keep_revision: bool,
+    replaced: Option<Arc<Tenant>>,
+    loaded: &AtomicU64,
+    groups: mpsc::Sender<LoadedRows>,
+) -> Result<(), mainstay_snapshot::Error> {
+    let raise_by = |of_backup: i64| {
+        let highest = replaced
+            .map_or(0, |tenant| tenant.store().revision())
+            .max(of_backup);
+        (!keep_revision)
+            .then(|| revision_after_restore(highest, SystemTime::now()).abs_diff(of_backup))
+    };
+    let progress = |bytes| _ = loaded.fetch_add(bytes, Relaxed);
+    let take = move |rows| {
+        groups
+            .blocking_send(rows)
+            .map_err(|_| mainstay_mvcc::Error::Failed)
+    };
+    mainstay_snapshot::import_rows(file, source, raise_by, &progress, take).map(drop)
+}
+
+fn refusal(error: impl Into<mainstay_snapshot::Error>) -> Status {
+    match error.into() {
+        mainstay_snapshot::Error::Io(error) => {
+            tracing::error!(%error, "cannot write or read the file of a restore");
+            Error::Internal.into()
+        }
+        error => {
+            Status::invalid_argument(format!("mainstay: the backup cannot be restored: {error}"))
+        }
+    }
+}
+
+/// Deletes the incomplete store if the restore fails, or if its client disconnects.
+struct CancelOnDrop(Option<(Node, u64)>);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        if let (Some((node, store)), Ok(runtime)) =
+            (self.0.take(), tokio::runtime::Handle::try_current())
+        {
+            runtime.spawn(async move { cancel(&node, store).await });
+        }
+    }
+}
+
+/// Does nothing if the store serves or is gone.
+async fn cancel(node: &Node, store: u64) {
+    let deadline = Instant::now() + RESTORE_CANCEL_TIME;
+    match node
+        .propose(body(Change::CancelRestore(store)), deadline)
+        .await
+    {
+        Ok(_) | Err(ProposeError::Apply(_)) => {}
+        Err(error) => {
+            tracing::warn!(store, %error, "cannot delete the store of a failed restore yet")
+        }
+    }
+}
+
+/// Deletes the stores that this member was restoring when it stopped. Call it before the member serves.
+pub fn cancel_interrupted_restores(context: &Context) -> impl Future<Output = ()> + Send + use<> {
+    let (node, tenants) = (context.node.clone(), context.applied_state.tenants());
+    let rows = tenants.loading().map(|tenant| tenant.row());
+    let own: Vec<_> = rows
+        .filter(|row| row.restored_by == node.member_id())
+        .collect();
+    async move {
+        for row in own {
+            cancel(&node, row.id).await;
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Applies one command to the batch of its store.
+
+use mainstay_auth::{AuthUpdate, Caller};
+use mainstay_lease::LeaseUpdate;
+use mainstay_mvcc::Batch;
+use mainstay_proto::entry::command::Body;
+
+use crate::{
+    Error, LogPosition, Outcome, Reply, StoreRefusal, Tenants,
+    alarm::{self, Alarms},
+    auth,
+    authorize::PermissionCheck,
+    changes, compact,
+    context::Context,
+    delete,
+    entry::DecodedCommand,
+    error::{Failure, SplitRefusal},
+    lease,
+    publish::{self, Members},
+    put,
+    quota::{Quota, Space},
+    request_counts::RequestCounts,
+    txn,
+};
+
+/// State that all commands of a batch share, in addition to leases and users.
+pub(crate) struct BatchContext<'a> {
+    pub member_id: u64,
+    pub quota: Quota,
+    pub space: Space,
+    pub tenants: &'a Tenants,
+    pub alarms: &'a mut Alarms,
+    pub members: &'a mut Members,
+    pub requests: &'a mut RequestCounts,
+}
+
+impl BatchContext<'_> {
+    /// Applies one command. Returns the reply if this member received the request.
+    pub fn apply_command<'l>(
+        &mut self,
+        batch: &mut Batch<'_>,
+        (leases, auth): &mut (&mut LeaseUpdate<'l>, &mut AuthUpdate<'l>),
+        LogPosition { term, index }: LogPosition,
+        command: DecodedCommand,
+    ) -> Result<Option<(u64, Reply)>, Error> {
+        let DecodedCommand {
+            proposer,
+            request_number,
+            caller,
+            quota,
+            store,
+            body,
+        } = command;
+        let quota = quota.unwrap_or(self.quota);
+        let alarms = &mut *self.alarms;
+        let mut context = Context {
+            batch,
+            leases,
+            alarms,
+            auth,
+            proposer,
+            term,
+            index,
+        };
+        let auth_before = context.auth_state();
+        // Check permissions first: a denied write must not raise an alarm.
+        let reply = context
+            .authorize(&caller, &body)
+            .and_then(|()| check_scope(self.tenants, store, &body))
+            .and_then(|()| self.space.admit(quota, &mut context, &body))
+            .and_then(|()| dispatch(&mut context, self.members, &body))
+            .split_refusal()?;
+        if context.auth_state() != auth_before {
+            changes::log_auth(index, &caller, &body);
+        }
+        self.requests.add(&body, &reply);
+        Ok((proposer == self.member_id).then_some((request_number, reply)))
+    }
+}
+
+/// Only the default store has commands for the cluster. It must keep out the clients of the other stores.
+fn check_scope(tenants: &Tenants, store: u64, body: &Body) -> Result<(), Failure> {
+    let is_default = store == tenants.default.id;
+    match body {
+        Body::Publish(_) | Body::ClusterVersion(_) | Body::Downgrade(_) if !is_default => {
+            Err(mainstay_auth::Error::Denied.into())
+        }
+        Body::AuthDisable(_) if is_default && tenants.count_of_others() > 0 => {
+            Err(StoreRefusal::NeedsAuth.into())
+        }
+        Body::UserAdd(user) if is_default && !tenants.of_client(&user.name).is_default() => {
+            Err(StoreRefusal::ClientExists.into())
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Context<'_, '_, '_> {
+    /// Changes with every change of users or roles, and when authentication is switched.
+    fn auth_state(&self) -> (bool, u64) {
+        let registry = self.auth.registry();
+        (registry.is_enabled(), registry.revision())
+    }
+
+    fn authorize(&self, caller: &Caller, body: &Body) -> Result<(), Failure> {
+        let check = PermissionCheck {
+            registry: self.auth.registry(),
+            caller,
+            leases: &*self.leases,
+        };
+        Ok(check.command(body)?)
+    }
+}
+
+fn dispatch(
+    context: &mut Context<'_, '_, '_>,
+    members: &mut Members,
+    body: &Body,
+) -> Result<Outcome, Failure> {
+    match body {
+        Body::Put(request) => put::apply(context, request),
+        Body::DeleteRange(request) => delete::apply(context, request),
+        Body::Txn(request) => txn::apply(context, request),
+        Body::Compact(request) => compact::apply(context, request),
+        Body::LeaseGrant(request) => lease::grant(context, request),
+        Body::LeaseRevoke(request) => lease::revoke(context, request),
+        Body::Alarm(request) => alarm::apply(context, request),
+        Body::Publish(request) => publish::set_attributes(context, members, request),
+        Body::ClusterVersion(request) => publish::set_cluster_version(context, members, request),
+        Body::Downgrade(request) => publish::set_downgrade(context, members, request),
+        // The applier never adds this command to a batch.
+        Body::StoreChange(_) => Err(mainstay_auth::Error::Denied.into()),
+        Body::Authenticate(request) => auth::authenticate(context, request),
+        Body::AuthEnable(_) => auth::change(context, |auth, batch| auth.enable(batch)),
+        Body::AuthDisable(_) => auth::change(context, |auth, batch| {
+            auth.disable(batch);
+            Ok(())
+        }),
+        Body::UserAdd(request) => {
+            auth::change(context, |auth, batch| auth.add_user(batch, request))
+        }
+        Body::UserChangePassword(request) => {
+            auth::change(context, |auth, batch| auth.change_password(batch, request))
+        }
+        Body::UserDelete(request) => auth::change(context, |auth, batch| {
+            auth.delete_user(batch, &request.name)
+        }),
+        Body::UserGrantRole(request) => {
+            auth::change(context, |auth, batch| auth.grant_role(batch, request))
+        }
+        Body::UserRevokeRole(request) => {
+            auth::change(context, |auth, batch| auth.revoke_role(batch, request))
+        }
+        Body::RoleAdd(request) => {
+            auth::change(context, |auth, batch| auth.add_role(batch, &request.name))
+        }
+        Body::RoleDelete(request) => auth::change(context, |auth, batch| {
+            auth.delete_role(batch, &request.role)
+        }),
+        Body::RoleGrantPermission(request) => {
+            auth::change(context, |auth, batch| auth.grant_permission(batch, request))
+        }
+        Body::RoleRevokePermission(request) => auth::change(context, |auth, batch| {
+            auth.revoke_permission(batch, request)
+        }),
+    }
+}

@@ -1,0 +1,253 @@
+//! Creates, changes, deletes and restores stores. Each such entry is a commit of its own.
+
+use mainstay_mvcc::DEFAULT_STORE;
+use mainstay_proto::{
+    admin::{StoreSettings, UpdateStoreRequest},
+    entry::{FinishRestore, RestoredRows, StoreRow, store_change::Change},
+    etcdserverpb::AlarmType,
+};
+
+use crate::{
+    AppliedPosition, Applier, ApplyError, Outcome, STORES_MAX, StoreRefusal, Tenant,
+    check_settings, entry::DecodedCommand, error::Failure, rows, tenant::TenantWriter,
+};
+
+impl From<StoreRefusal> for Failure {
+    fn from(refusal: StoreRefusal) -> Failure {
+        Failure::Refused(refusal.into())
+    }
+}
+
+impl Applier {
+    /// Commits `applied` with the change. After a refusal, nothing is committed.
+    pub(crate) fn change_stores(
+        &mut self,
+        command: &DecodedCommand,
+        change: Option<&Change>,
+        applied: &AppliedPosition,
+    ) -> Result<Outcome, Failure> {
+        let registry = self.writers.default.tenant.auth.registry();
+        if command.store != DEFAULT_STORE {
+            return Err(mainstay_auth::Error::Denied.into());
+        }
+        registry.check_root(&command.caller)?;
+        let (row, deleted) = match change.ok_or(StoreRefusal::NotFound)? {
+            Change::Create(settings) => {
+                self.check_name_is_free(&settings.name)?;
+                (Some(self.new_row(settings, 0)?), Vec::new())
+            }
+            Change::Update(request) => (Some(self.updated_row(request)?), Vec::new()),
+            Change::Delete(name) => {
+                let serving = self.tenants.named(name).map(|tenant| tenant.id);
+                let ids = Vec::from_iter(serving.into_iter().chain(self.loading_as(name)));
+                ids.first().ok_or(StoreRefusal::NotFound)?;
+                (None, ids)
+            }
+            Change::BeginRestore(settings) => {
+                let row = self.new_row(settings, command.proposer.max(1))?;
+                (Some(row), self.loading_as(&settings.name))
+            }
+            Change::Restore(rows) => return self.restore(command, rows, applied),
+            Change::FinishRestore(request) => {
+                let replaced = Some(request.replaces).filter(|id| *id != DEFAULT_STORE);
+                (
+                    Some(self.finish_restore(request)?),
+                    Vec::from_iter(replaced),
+                )
+            }
+            Change::CancelRestore(id) => (None, vec![self.loading(*id)?.tenant.id]),
+        };
+        self.commit_list(row, &deleted, applied)
+    }
+
+    fn check_name_is_free(&self, name: &str) -> Result<(), StoreRefusal> {
+        self.tenants
+            .named(name)
+            .map_or(Ok(()), |_| Err(StoreRefusal::NameExists))
+    }
+
+    /// A client must not get the rights of a user of the default store when its own store is deleted.
+    fn check(&self, settings: &StoreSettings) -> Result<(), StoreRefusal> {
+        check_settings(settings)?;
+        let registry = self.tenants.default.auth.registry();
+        if !registry.is_enabled() {
+            return Err(StoreRefusal::NeedsAuth);
+        }
+        let is_taken = |client: &String| {
+            let owner = self.tenants.of_client(client);
+            registry.user(client).is_some()
+                || !(owner.is_default() || owner.settings().name == settings.name)
+        };
+        match settings.clients.iter().any(is_taken) {
+            true => Err(StoreRefusal::ClientExists),
+            false => Ok(()),
+        }
+    }
+
+    fn new_row(
+        &self,
+        settings: &StoreSettings,
+        restored_by: u64,
+    ) -> Result<StoreRow, StoreRefusal> {
+        self.check(settings)?;
+        let replaces = self.tenants.named(&settings.name).is_some();
+        if self.tenants.count_of_others() >= STORES_MAX && !replaces {
+            return Err(StoreRefusal::TooMany);
+        }
+        Ok(StoreRow {
+            id: self.writers.last_id + 1,
+            settings: Some(settings.clone()),
+            version: 0,
+            restored_by,
+        })
+    }
+
+    fn updated_row(&self, request: &UpdateStoreRequest) -> Result<StoreRow, StoreRefusal> {
+        let settings = request.settings.as_ref().ok_or(StoreRefusal::InvalidName)?;
+        let row = self
+            .tenants
+            .named(&settings.name)
+            .ok_or(StoreRefusal::NotFound)?
+            .row();
+        if ![0, row.version].contains(&request.version) {
+            return Err(StoreRefusal::Changed);
+        }
+        self.check(settings)?;
+        Ok(StoreRow {
+            settings: Some(settings.clone()),
+            ..row
+        })
+    }
+
+    fn loading_as(&self, name: &str) -> Vec<u64> {
+        let loading = self
+            .tenants
+            .loading()
+            .filter(|tenant| tenant.settings().name == name);
+        loading.map(|tenant| tenant.id).collect()
+    }
+
+    fn loading(&mut self, id: u64) -> Result<&mut TenantWriter, StoreRefusal> {
+        let found = self.writers.others.get_mut(&id);
+        found
+            .filter(|other| other.tenant.is_loading())
+            .ok_or(StoreRefusal::Changed)
+    }
+
+    fn restore(
+        &mut self,
+        command: &DecodedCommand,
+        rows: &RestoredRows,
+        applied: &AppliedPosition,
+    ) -> Result<Outcome, Failure> {
+        let bytes = rows
+            .values
+            .iter()
+            .map(|value| value.len() as i64)
+            .sum::<i64>();
+        let quota = command.quota.unwrap_or(self.quota);
+        if !quota.allows(self.writers.bytes + bytes)
+            || self.writers.default.alarms.is_active(AlarmType::Nospace)
+        {
+            return Err(ApplyError::NoSpace.into());
+        }
+        let target = self.loading(rows.store)?;
+        let store = target.tenant.store();
+        let before = store.logical_bytes();
+        let pairs = rows.keys.iter().cloned().zip(rows.values.iter().cloned());
+        target.writer.load(pairs, &applied.encode())?;
+        self.writers.bytes += store.logical_bytes() - before;
+        Ok(Outcome::Done)
+    }
+
+    fn finish_restore(&mut self, request: &FinishRestore) -> Result<StoreRow, Failure> {
+        let mut row = self.loading(request.store)?.tenant.row();
+        if request.replaces == DEFAULT_STORE {
+            let settings = row.settings.clone().unwrap_or_default();
+            self.check_name_is_free(&settings.name)?;
+            self.check(&settings)?;
+        } else {
+            let replaced = self
+                .tenants
+                .get(request.replaces)
+                .ok_or(StoreRefusal::Changed)?;
+            row.settings = replaced.row().settings;
+        }
+        let target = self.loading(request.store)?;
+        match target.load() {
+            Ok(()) => target.writer.finish_loading(),
+            // These rows come from a file of a client, and are the same on each member.
+            Err(error) if error.is_corrupt() => return Err(StoreRefusal::Damaged.into()),
+            Err(error) => return Err(Failure::Fatal(error)),
+        }
+        Ok(StoreRow {
+            restored_by: 0,
+            ..row
+        })
+    }
+
+    /// Adds or replaces `row`, and deletes stores. Returns `row`, or else that of the first deleted store.
+    fn commit_list(
+        &mut self,
+        row: Option<StoreRow>,
+        deleted: &[u64],
+        applied: &AppliedPosition,
+    ) -> Result<Outcome, Failure> {
+        let index = applied.index();
+        let row = row.map(|row| StoreRow {
+            version: index,
+            ..row
+        });
+        let writers = &mut self.writers;
+        let mut batch = writers.default.writer.begin();
+        for id in deleted {
+            batch.put_meta(rows::store_key(*id), None);
+        }
+        if let Some(row) = &row {
+            writers.last_id = writers.last_id.max(row.id);
+            batch.raise_format();
+            for (key, value) in rows::store(row, writers.last_id) {
+                batch.put_meta(key, Some(value));
+            }
+        }
+        batch.commit(applied.encode())?;
+        if let Some(row) = &row {
+            if !writers.others.contains_key(&row.id) {
+                let default = writers.default.tenant.store();
+                let (store, writer) = default.open_other(row.id, row.restored_by != 0)?;
+                let tenant = Tenant::new(store.clone(), &self.tenant_options);
+                writers
+                    .others
+                    .insert(row.id, TenantWriter::new(tenant, store, writer));
+            }
+            if let Some(other) = writers.others.get(&row.id) {
+                other.tenant.set_row(row.clone());
+                let (store, is_loading) =
+                    (&other.tenant.settings().name, other.tenant.is_loading());
+                tracing::info!(
+                    index,
+                    store,
+                    id = row.id,
+                    is_loading,
+                    "set the settings of a store"
+                );
+            }
+        }
+        let mut outcome = row;
+        for other in deleted.iter().filter_map(|id| writers.others.remove(id)) {
+            let (tenant, store) = (&other.tenant, other.tenant.store());
+            tracing::info!(
+                index,
+                store = tenant.settings().name,
+                id = tenant.id,
+                "deleted a store"
+            );
+            writers.bytes -= store.logical_bytes();
+            store.delete();
+            tenant.set_deleted();
+            outcome.get_or_insert_with(|| tenant.row());
+        }
+        self.publish_tenants();
+        Ok(Outcome::Store(Box::new(outcome.unwrap_or_default())))
+    }
+}

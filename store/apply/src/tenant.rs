@@ -1,0 +1,204 @@
+//! One store with all that belongs to it: keys, watches, leases, users, alarms and settings.
+
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use mainstay_auth::Auth;
+use mainstay_lease::Leases;
+use mainstay_mvcc::{DEFAULT_STORE, Store, Writer};
+use mainstay_proto::{admin::StoreSettings, entry::StoreRow, etcdserverpb::AlarmMember};
+use mainstay_watch::{CancelReasons, HeaderIds, Hub};
+use parking_lot::RwLock;
+
+use crate::{Error, alarm::Alarms, settings::limit};
+
+/// The hub of each store but the default store keeps this much of the recent events, and of the history.
+const RING_BYTES: usize = 512 << 10;
+const HISTORY_CACHE_BYTES: usize = 2 << 20;
+/// The estimated memory of a lease without keys.
+const LEASE_BYTES: u64 = 200;
+
+/// The options from which the parts of each store are created.
+#[derive(Clone)]
+pub struct TenantOptions {
+    pub hub: mainstay_watch::Options,
+    pub leases: mainstay_lease::Options,
+    pub auth: mainstay_auth::Options,
+}
+
+/// For a program without clients, whose clock stands still.
+impl Default for TenantOptions {
+    fn default() -> TenantOptions {
+        let now = Arc::new(|| Duration::ZERO);
+        TenantOptions {
+            hub: mainstay_watch::Options::new(
+                Arc::new(HeaderIds::default),
+                CancelReasons::default(),
+            ),
+            leases: mainstay_lease::Options::new(Duration::from_secs(1), now.clone()),
+            auth: mainstay_auth::Options {
+                token_ttl: Duration::MAX,
+                now,
+            },
+        }
+    }
+}
+
+impl fmt::Debug for TenantOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TenantOptions").finish_non_exhaustive()
+    }
+}
+
+/// A store as its readers see it. It stays valid when a snapshot is installed. The rows of a deleted store stay on disk
+/// until its last `Tenant` is dropped.
+pub struct Tenant {
+    pub id: u64,
+    pub hub: Hub,
+    pub leases: Leases,
+    pub auth: Auth,
+    state: RwLock<State>,
+    is_deleted: AtomicBool,
+}
+
+struct State {
+    store: Store,
+    alarms: Vec<AlarmMember>,
+    /// 0 if the store serves.
+    restored_by: u64,
+    version: u64,
+    settings: Arc<StoreSettings>,
+}
+
+impl Tenant {
+    pub(crate) fn new(store: Store, options: &TenantOptions) -> Arc<Tenant> {
+        let mut hub = options.hub.clone();
+        if store.id() != DEFAULT_STORE {
+            (hub.ring_bytes_max, hub.history_bytes_max) = (RING_BYTES, HISTORY_CACHE_BYTES);
+        }
+        Arc::new(Tenant {
+            id: store.id(),
+            hub: Hub::new(store.clone(), hub),
+            leases: Leases::new(options.leases.clone()),
+            auth: Auth::new(options.auth.clone()),
+            state: RwLock::new(State {
+                store,
+                alarms: Vec::new(),
+                restored_by: 0,
+                version: 0,
+                settings: Arc::default(),
+            }),
+            is_deleted: AtomicBool::new(false),
+        })
+    }
+
+    pub fn is_default(&self) -> bool {
+        self.id == DEFAULT_STORE
+    }
+
+    /// The keys. Do not keep the result for longer than one request: a snapshot from the leader replaces it.
+    pub fn store(&self) -> Store {
+        self.state.read().store.clone()
+    }
+
+    /// The active alarms of this store, sorted by type and member. Those of the default store apply to all stores.
+    pub fn alarms(&self) -> Vec<AlarmMember> {
+        self.state.read().alarms.clone()
+    }
+
+    /// Empty for the default store.
+    pub fn settings(&self) -> Arc<StoreSettings> {
+        self.state.read().settings.clone()
+    }
+
+    pub fn row(&self) -> StoreRow {
+        let state = self.state.read();
+        StoreRow {
+            id: self.id,
+            settings: Some(StoreSettings::clone(&state.settings)),
+            version: state.version,
+            restored_by: state.restored_by,
+        }
+    }
+
+    /// Whether a restore is filling this store.
+    pub fn is_loading(&self) -> bool {
+        self.state.read().restored_by != 0
+    }
+
+    /// Whether the store was deleted, or replaced by a restored one.
+    pub fn is_deleted(&self) -> bool {
+        self.is_deleted.load(Ordering::Acquire)
+    }
+
+    /// The estimated memory of the index, the leases and the users.
+    pub fn memory_bytes(&self) -> u64 {
+        let leases = self.leases.count() as u64 * LEASE_BYTES;
+        self.store().index_bytes() + leases + self.auth.bytes()
+    }
+
+    pub(crate) fn set_row(&self, row: StoreRow) {
+        let settings = row.settings.unwrap_or_default();
+        self.hub
+            .set_limits(limit(settings.watchers), limit(settings.memory_bytes));
+        let mut state = self.state.write();
+        (state.restored_by, state.version) = (row.restored_by, row.version);
+        state.settings = Arc::new(settings);
+    }
+
+    pub(crate) fn set_deleted(&self) {
+        self.is_deleted.store(true, Ordering::Release);
+        self.hub.close();
+    }
+}
+
+impl fmt::Debug for Tenant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tenant")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
+    }
+}
+
+/// A store as the applier has it.
+pub(crate) struct TenantWriter {
+    pub tenant: Arc<Tenant>,
+    pub writer: Writer,
+    pub alarms: Alarms,
+}
+
+impl TenantWriter {
+    /// Makes `tenant` continue with this store. Call [`TenantWriter::load`] next, unless the store is loading.
+    pub fn new(tenant: Arc<Tenant>, store: Store, writer: Writer) -> TenantWriter {
+        tenant.state.write().store = store;
+        let alarms = Alarms::default();
+        TenantWriter {
+            tenant,
+            writer,
+            alarms,
+        }
+    }
+
+    /// Reads leases, users and alarms from the store, and moves the watchers to it.
+    pub fn load(&mut self) -> Result<(), Error> {
+        let (tenant, store) = (&self.tenant, self.tenant.store());
+        tenant.leases.load(&store).map_err(Error::Lease)?;
+        tenant.auth.load(&store)?;
+        self.alarms = Alarms::load(&store)?;
+        tenant.state.write().alarms = self.alarms.list();
+        tenant.hub.reset(store);
+        Ok(())
+    }
+
+    pub fn publish_alarms(&mut self) {
+        if self.alarms.take_changed() {
+            self.tenant.state.write().alarms = self.alarms.list();
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The stores of the cluster at one moment, by id and by name.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use crate::Tenant;
+
+#[derive(Debug)]
+pub struct Tenants {
+    pub default: Arc<Tenant>,
+    /// Whether the cluster has ever had another store. Then all its members know the format of stores.
+    pub has_had_others: bool,
+    /// Also has the stores that are loading. The next two maps do not.
+    by_id: BTreeMap<u64, Arc<Tenant>>,
+    by_name: BTreeMap<String, Arc<Tenant>>,
+    by_client: HashMap<String, Arc<Tenant>>,
+}
+
+impl Tenants {
+    pub(crate) fn new(
+        default: Arc<Tenant>,
+        others: impl IntoIterator<Item = Arc<Tenant>>,
+        has_had_others: bool,
+    ) -> Tenants {
+        let by_id = BTreeMap::from_iter(others.into_iter().map(|tenant| (tenant.id, tenant)));
+        let (mut by_name, mut by_client) = (BTreeMap::new(), HashMap::new());
+        for tenant in by_id.values().filter(|tenant| !tenant.is_loading()) {
+            let settings = tenant.settings();
+            by_name.insert(settings.name.clone(), tenant.clone());
+            let clients = settings.clients.iter();
+            by_client.extend(clients.map(|client| (client.clone(), tenant.clone())));
+        }
+        Tenants {
+            default,
+            has_had_others,
+            by_id,
+            by_name,
+            by_client,
+        }
+    }
+
+    /// A store that serves, or the default store.
+    pub fn get(&self, id: u64) -> Option<&Arc<Tenant>> {
+        match id == self.default.id {
+            true => Some(&self.default),
+            false => self.by_id.get(&id).filter(|tenant| !tenant.is_loading()),
+        }
+    }
+
+    pub fn named(&self, name: &str) -> Option<&Arc<Tenant>> {
+        self.by_name.get(name)
+    }
+
+    /// The store that the common name of a client certificate selects.
+    pub fn of_client(&self, common_name: &str) -> &Arc<Tenant> {
+        self.by_client.get(common_name).unwrap_or(&self.default)
+    }
+
+    /// The stores that serve, by name, without the default store.
+    pub fn others(&self) -> impl Iterator<Item = &Arc<Tenant>> {
+        self.by_name.values()
+    }
+
+    pub fn loading(&self) -> impl Iterator<Item = &Arc<Tenant>> {
+        self.by_id.values().filter(|tenant| tenant.is_loading())
+    }
+
+    /// The default store, and then the others by id, including those that are loading.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<Tenant>> {
+        std::iter::once(&self.default).chain(self.by_id.values())
+    }
+
+    pub(crate) fn count_of_others(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// The bytes to which the quota of the cluster applies.
+    pub fn logical_bytes(&self) -> i64 {
+        self.all()
+            .map(|tenant| tenant.store().logical_bytes())
+            .sum()
+    }
+
+    pub fn index_bytes(&self) -> u64 {
+        self.all().map(|tenant| tenant.store().index_bytes()).sum()
+    }
+}

@@ -1,0 +1,84 @@
+//! The writers of all stores, and the rows in which the default store lists the others.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use mainstay_mvcc::{DEFAULT_STORE, Store, Writer};
+use mainstay_proto::entry::StoreRow;
+
+use crate::{Error, Tenant, TenantOptions, Tenants, rows, tenant::TenantWriter};
+
+pub(crate) struct Writers {
+    pub default: TenantWriter,
+    pub others: BTreeMap<u64, TenantWriter>,
+    /// The highest id that a store has ever had.
+    pub last_id: u64,
+    /// The logical bytes of all stores.
+    pub bytes: i64,
+}
+
+impl Writers {
+    /// Opens all stores of a database. After a snapshot, `earlier` has the stores whose clients stay connected.
+    pub fn open(
+        store: Store,
+        writer: Writer,
+        options: &TenantOptions,
+        earlier: Option<&Tenants>,
+    ) -> Result<Writers, Error> {
+        let earlier = earlier.into_iter().flat_map(Tenants::all);
+        let mut earlier = BTreeMap::from_iter(earlier.map(|tenant| (tenant.id, tenant.clone())));
+        let mut connect = |store: Store, writer: Writer| {
+            let tenant = earlier.remove(&store.id());
+            let tenant = tenant.unwrap_or_else(|| Tenant::new(store.clone(), options));
+            TenantWriter::new(tenant, store, writer)
+        };
+        let listed = store.meta_scan(rows::STORES)?.into_iter();
+        let listed =
+            listed.map(|(key, value)| rows::store_of(&key, value).map(|row| (row.id, row)));
+        let listed = listed.collect::<Result<BTreeMap<u64, StoreRow>, Error>>()?;
+        store.remove_unknown(|id| listed.contains_key(&id))?;
+        let mut default = connect(store.clone(), writer);
+        default.load()?;
+        let (mut others, mut bytes) = (BTreeMap::new(), store.logical_bytes());
+        for (id, row) in listed {
+            let is_loading = row.restored_by != 0;
+            let (other, writer) = store.open_other(id, is_loading)?;
+            bytes += other.logical_bytes();
+            let mut other = connect(other, writer);
+            if !is_loading {
+                other.load()?;
+            }
+            other.tenant.set_row(row);
+            others.insert(id, other);
+        }
+        earlier.values().for_each(|tenant| tenant.set_deleted());
+        let last_id = store.meta(rows::LAST_STORE)?;
+        let last_id = last_id.map_or(Ok(DEFAULT_STORE), |row| rows::id_of(&row))?;
+        Ok(Writers {
+            default,
+            others,
+            last_id,
+            bytes,
+        })
+    }
+
+    pub fn list(&self) -> Arc<Tenants> {
+        let others = self.others.values().map(|other| other.tenant.clone());
+        let has_had_others = self.last_id != DEFAULT_STORE;
+        Arc::new(Tenants::new(
+            self.default.tenant.clone(),
+            others,
+            has_had_others,
+        ))
+    }
+
+    /// The writer of a store that serves.
+    pub fn serving(&mut self, id: u64) -> Option<&mut TenantWriter> {
+        match id {
+            DEFAULT_STORE => Some(&mut self.default),
+            _ => self
+                .others
+                .get_mut(&id)
+                .filter(|other| !other.tenant.is_loading()),
+        }
+    }
+}

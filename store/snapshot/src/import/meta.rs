@@ -1,0 +1,77 @@
+//! Reads the bucket `meta` of a file.
+
+use super::Origin;
+use crate::bbolt::{Bucket, Scan};
+use crate::{Error, raft_state::ConfState, revision::Revision, schema};
+
+/// The rows of the bucket `meta` that an import uses.
+#[derive(Debug)]
+pub(super) struct Meta {
+    scheduled_compaction: i64,
+    pub finished_compaction: i64,
+    storage_version: Option<String>,
+    pub origin: Origin,
+}
+
+impl Meta {
+    pub fn read(scan: &mut Scan<'_>, bucket: &Bucket) -> Result<Meta, Error> {
+        let mut meta = Meta {
+            scheduled_compaction: -1,
+            finished_compaction: -1,
+            storage_version: None,
+            origin: Origin::default(),
+        };
+        scan.rows::<Error>(bucket, |key, value| {
+            match key {
+                schema::SCHEDULED_COMPACTION => {
+                    meta.scheduled_compaction = Revision::read(value)?.main;
+                }
+                schema::FINISHED_COMPACTION => {
+                    meta.finished_compaction = Revision::read(value)?.main;
+                }
+                schema::STORAGE_VERSION => {
+                    meta.storage_version = Some(String::from_utf8_lossy(value).into_owned());
+                }
+                schema::CONSISTENT_INDEX => meta.origin.index = decode_number(value)?,
+                schema::TERM => meta.origin.term = decode_number(value)?,
+                schema::CONF_STATE => {
+                    let conf_state: ConfState = serde_json::from_slice(value)
+                        .map_err(|error| Error::damaged(format!("confState: {error}")))?;
+                    meta.origin.voters = conf_state.voters.len();
+                }
+                _ => {}
+            }
+            Ok(())
+        })?;
+        Ok(meta)
+    }
+
+    /// The compact revision. A scheduled compaction counts even if it is not finished.
+    pub fn compact_revision(&self) -> i64 {
+        self.scheduled_compaction.max(self.finished_compaction)
+    }
+
+    /// Refuses storage versions after `schema::VERSION_MAX`. Before 3.6, etcd wrote no version.
+    pub fn check_version(&self) -> Result<(), Error> {
+        let Some(text) = self
+            .storage_version
+            .as_deref()
+            .filter(|text| !text.is_empty())
+        else {
+            return Ok(());
+        };
+        let mut parts = text.split('.').map(|part| part.parse::<u64>().ok());
+        match (parts.next().flatten(), parts.next().flatten()) {
+            (Some(major), Some(minor)) if (major, minor) <= schema::VERSION_MAX => Ok(()),
+            _ => Err(Error::Unsupported(format!(
+                "its storage version is {text}, but the newest supported version is {}",
+                schema::VERSION
+            ))),
+        }
+    }
+}
+
+fn decode_number(value: &[u8]) -> Result<u64, Error> {
+    let number = value.try_into().map(u64::from_be_bytes);
+    number.map_err(|_| Error::damaged("an index or a term has the wrong length"))
+}

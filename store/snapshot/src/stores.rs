@@ -1,0 +1,89 @@
+//! The other stores in the backup of a cluster. Each has etcd's buckets under a prefix, and a bucket with its settings.
+
+use std::collections::BTreeMap;
+
+use mainstay_apply::{DEFAULT_STORE_NAME, STORES_MAX, check_settings, rows};
+use mainstay_mvcc::FrozenStore;
+use mainstay_proto::admin::StoreSettings;
+use prost::Message;
+
+use crate::bbolt::{Bucket, Scan};
+use crate::import::for_each_row;
+use crate::{Error, schema};
+
+/// The buckets of a file by store, without their prefixes.
+pub(crate) struct Buckets {
+    pub default: Vec<Bucket>,
+    pub others: BTreeMap<String, Vec<Bucket>>,
+}
+
+impl Buckets {
+    pub fn read(scan: &mut Scan<'_>) -> Result<Buckets, Error> {
+        let (mut default, mut others) = (Vec::new(), BTreeMap::<String, Vec<Bucket>>::new());
+        for mut bucket in scan.buckets()? {
+            match schema::split_store(&bucket.name)
+                .map(|(store, name)| (store.to_owned(), name.to_vec()))
+            {
+                Some((store, name)) => {
+                    bucket.name = name;
+                    others.entry(store).or_default().push(bucket);
+                }
+                None => default.push(bucket),
+            }
+        }
+        match others.len() <= STORES_MAX {
+            true => Ok(Buckets { default, others }),
+            false => Err(Error::Unsupported(format!(
+                "it has more than {STORES_MAX} stores"
+            ))),
+        }
+    }
+
+    /// The buckets to restore into one store. In the backup of a cluster, `source` selects them, or else `target`.
+    pub fn select(mut self, source: &str, target: &str) -> Result<Vec<Bucket>, Error> {
+        if source == DEFAULT_STORE_NAME || (source.is_empty() && self.others.is_empty()) {
+            return Ok(self.default);
+        }
+        let name = if source.is_empty() { target } else { source };
+        self.others.remove(name).ok_or_else(|| {
+            let names = [DEFAULT_STORE_NAME]
+                .into_iter()
+                .chain(self.others.keys().map(String::as_str));
+            let names =
+                Vec::from_iter(names.take(10).map(|name| format!("{name:.128?}"))).join(", ");
+            Error::Unsupported(format!(
+                "it has no store {name:.128?}; choose the store to restore from, such as {names}"
+            ))
+        })
+    }
+}
+
+pub(crate) fn read_settings(
+    scan: &mut Scan<'_>,
+    buckets: &[Bucket],
+    name: &str,
+) -> Result<StoreSettings, Error> {
+    let mut settings = None;
+    for_each_row(scan, buckets, schema::SETTINGS, |_, value| {
+        settings = StoreSettings::decode(value).ok();
+        Ok(())
+    })?;
+    let settings =
+        settings.filter(|settings| settings.name == name && check_settings(settings).is_ok());
+    settings.ok_or_else(|| Error::damaged(format!("the store {name:.128?} has no valid settings")))
+}
+
+/// The stores that serve, with their ids, in the order of their buckets.
+pub(crate) fn list(default: &FrozenStore<'_>) -> Result<Vec<(u64, StoreSettings)>, Error> {
+    let mut stores = Vec::new();
+    for (key, value) in default.meta_scan(rows::STORES)? {
+        let row = rows::store_of(&key, value)?;
+        stores.extend(
+            row.settings
+                .filter(|_| row.restored_by == 0)
+                .map(|settings| (row.id, settings)),
+        );
+    }
+    stores.sort_by_cached_key(|(_, settings)| schema::store_prefix(&settings.name));
+    Ok(stores)
+}
