@@ -42,7 +42,7 @@ data:
       return health("Degraded", "Degraded")
     end
 
-    -- Users, roles, key sets and schedules. These reasons are temporary.
+    -- Users, roles, stores, key sets and schedules. These reasons are temporary.
     local temporary = {
       ApiServer = true, ClusterMissing = true, ClusterUnavailable = true, Deleting = true, Drifting = true,
       RoleMissing = true, StoreUnreachable = true, UserMissing = true, UserNotReady = true,
@@ -57,4 +57,5 @@ data:
   resource.customizations.health.mainstay.dev_MainstayBackupSchedule: *health
   resource.customizations.health.mainstay.dev_MainstayKeySet: *health
   resource.customizations.health.mainstay.dev_MainstayRole: *health
+  resource.customizations.health.mainstay.dev_MainstayStore: *health
   resource.customizations.health.mainstay.dev_MainstayUser: *health

@@ -130,7 +130,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [mainstay.dev]
-    resources: [mainstayclusters, mainstaybackups, mainstaybackupschedules, mainstaykeysets]
+    resources: [mainstayclusters, mainstaybackups, mainstaybackupschedules, mainstaykeysets, mainstaystores]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [mainstay.dev]
     resources: [mainstayclusters/scale]
@@ -147,10 +147,10 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
   - apiGroups: [mainstay.dev]
-    resources: [mainstayclusters, mainstaybackups, mainstaybackupschedules, mainstaykeysets]
+    resources: [mainstayclusters, mainstaybackups, mainstaybackupschedules, mainstaykeysets, mainstaystores]
     verbs: [get, list, watch]
   - apiGroups: [mainstay.dev]
-    resources: [mainstayclusters/scale, mainstayclusters/status, mainstaybackups/status, mainstaybackupschedules/status, mainstaykeysets/status]
+    resources: [mainstayclusters/scale, mainstayclusters/status, mainstaybackups/status, mainstaybackupschedules/status, mainstaykeysets/status, mainstaystores/status]
     verbs: [get]
 {{- end }}
 {{- end }}

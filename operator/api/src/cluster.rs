@@ -16,6 +16,7 @@ use crate::server::{CompactionSpec, ServerSpec};
 use crate::service::ServicesSpec;
 use crate::status::MainstayClusterStatus;
 use crate::storage::StorageSpec;
+use crate::store::StoresSpec;
 use crate::tls::TlsSpec;
 
 /// The desired state of a cluster.
@@ -55,6 +56,8 @@ use crate::tls::TlsSpec;
 )]
 #[x_kube(validation = Rule::new("has(self.auth) || !has(oldSelf.auth) || !oldSelf.auth.enabled")
     .message("without spec.auth every client with a certificate may read and write all keys. To disable authentication, set auth.enabled to false; then auth can be removed"))]
+#[x_kube(validation = Rule::new("!has(self.stores) || (has(self.auth) && self.auth.enabled)")
+    .message("stores need spec.auth: without it, the client of a deleted store could read and write the default store"))]
 #[x_kube(validation = Rule::new("!has(self.quota) || quantity(self.quota).compareTo(quantity(has(self.storage.maxSize) ? self.storage.maxSize : self.storage.size)) < 0")
     .message("quota must be below the size of the volumes: a full volume stops its member, but an exceeded quota only blocks writes"))]
 #[serde(rename_all = "camelCase")]
@@ -92,6 +95,10 @@ pub struct MainstayClusterSpec {
     /// write all keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<AuthSpec>,
+    /// Who may have a `MainstayStore` in this cluster, and with which limits. By default only this namespace. Stores need
+    /// `auth`, and all of them together count for `quota`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stores: Option<StoresSpec>,
     /// Automatic compaction of old revisions. By default only clients compact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compaction: Option<CompactionSpec>,
@@ -256,6 +263,7 @@ impl Default for MainstayClusterSpec {
             scheduling: SchedulingSpec::default(),
             tls: TlsSpec::default(),
             auth: None,
+            stores: None,
             compaction: None,
             quota: None,
             server: ServerSpec::default(),

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     MainstayBackup, MainstayBackupSchedule, MainstayCluster, MainstayKeySet, MainstayRole,
-    MainstayUser,
+    MainstayStore, MainstayUser,
 };
 
 /// The file name and the YAML text of each definition.
@@ -28,13 +28,14 @@ pub fn files() -> anyhow::Result<Vec<(String, String)>> {
 
 /// All definitions as JSON.
 pub fn all() -> anyhow::Result<Vec<Value>> {
-    let definitions: [CustomResourceDefinition; 6] = [
+    let definitions: [CustomResourceDefinition; 7] = [
         MainstayCluster::crd(),
         MainstayBackup::crd(),
         MainstayBackupSchedule::crd(),
         MainstayUser::crd(),
         MainstayRole::crd(),
         MainstayKeySet::crd(),
+        MainstayStore::crd(),
     ];
     let mut values = Vec::new();
     for definition in definitions {

@@ -1,5 +1,5 @@
 //! The custom resources: `MainstayCluster`; `MainstayBackup` and `MainstayBackupSchedule`; `MainstayUser`
-//! and `MainstayRole`; `MainstayKeySet`.
+//! and `MainstayRole`; `MainstayKeySet`; `MainstayStore`.
 //!
 //! `crdgen` generates `crds/` from these Rust types, and `kubectl explain` prints their doc comments. Rules that
 //! the API server can check are CEL expressions next to the field. Rules that depend on the state of the cluster
@@ -35,6 +35,7 @@ pub mod server;
 pub mod service;
 pub mod status;
 pub mod storage;
+pub mod store;
 pub mod tls;
 
 pub use access::{MainstayRole, MainstayUser};
@@ -42,6 +43,7 @@ pub use backup::{MainstayBackup, MainstayBackupSchedule};
 pub use cluster::{MainstayCluster, MainstayClusterSpec};
 pub use keyset::MainstayKeySet;
 pub use status::MainstayClusterStatus;
+pub use store::MainstayStore;
 
 /// The API group of all resources.
 pub const GROUP: &str = "mainstay.dev";

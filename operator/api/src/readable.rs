@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     MainstayBackup, MainstayBackupSchedule, MainstayCluster, MainstayKeySet, MainstayRole,
-    MainstayUser, legacy,
+    MainstayStore, MainstayUser, legacy,
 };
 
 /// The reason of the conditions of a resource that cannot be read.
@@ -22,7 +22,7 @@ pub struct Kind {
 }
 
 impl Kind {
-    pub fn all() -> [Kind; 6] {
+    pub fn all() -> [Kind; 7] {
         [
             Kind::of::<MainstayCluster>("MainstayCluster"),
             Kind::of::<MainstayBackup>("MainstayBackup"),
@@ -30,6 +30,7 @@ impl Kind {
             Kind::of::<MainstayUser>("MainstayUser"),
             Kind::of::<MainstayRole>("MainstayRole"),
             Kind::of::<MainstayKeySet>("MainstayKeySet"),
+            Kind::of::<MainstayStore>("MainstayStore"),
         ]
     }
 

@@ -1,4 +1,4 @@
-//! The controllers of `MainstayUser` and `MainstayRole`. They make the users and roles in a cluster match these resources.
+//! The controllers of `MainstayUser`, `MainstayRole` and `MainstayStore`. They make the users, roles and stores in a cluster match these resources.
 //!
 //! A reconcile reads the current user or role, and `steps.rs` computes the changes. Each resource is reconciled every thirty
 //! seconds to detect changes by others. Read `reconciler.rs` for the common part, then `user.rs`.
@@ -10,6 +10,7 @@ mod reconciler;
 mod role;
 mod secrets;
 mod steps;
+mod store;
 mod user;
 
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use kube::runtime::controller::{Action, Config, Error as ControllerError};
 use kube::runtime::reflector::Store;
 use mainstay_client::access::Refusal;
 use mainstay_operator_act::tls;
-use mainstay_operator_api::{MainstayRole, MainstayUser};
+use mainstay_operator_api::{MainstayRole, MainstayStore, MainstayUser};
 use mainstay_operator_plan::observed::Plane;
 use parking_lot::Mutex;
 
@@ -68,7 +69,7 @@ impl Error {
     }
 }
 
-/// Runs both controllers until `stop` resolves.
+/// Runs the controllers until `stop` resolves.
 pub async fn run(
     context: Arc<Context>,
     namespace: Option<String>,
@@ -85,6 +86,22 @@ pub async fn run(
     let roles = roles
         .run(
             reconcile_role,
+            |object, error, controller| on_error(&object, error, &controller),
+            controller,
+        )
+        .for_each(move |outcome| {
+            remove_metric_if_deleted(&for_metrics, &outcome);
+            async {}
+        });
+
+    let stores = watches::controller(context.api::<DeserializeGuard<MainstayStore>>(scope))
+        .with_config(settings())
+        .graceful_shutdown_on(stop.clone());
+    let controller = controller_context(&context, stores.store());
+    let for_metrics = controller.clone();
+    let stores = stores
+        .run(
+            reconcile_store,
             |object, error, controller| on_error(&object, error, &controller),
             controller,
         )
@@ -133,7 +150,7 @@ pub async fn run(
             remove_metric_if_deleted(&for_metrics, &outcome);
             async {}
         });
-    tokio::join!(roles, users);
+    tokio::join!(roles, users, stores);
 }
 
 /// Removes the metric of a resource that was deleted without a finalizer. Such a resource has no last reconcile that could
@@ -211,6 +228,18 @@ async fn reconcile_user(
         started,
         outcome,
     )
+}
+
+async fn reconcile_store(
+    object: Arc<DeserializeGuard<MainstayStore>>,
+    controller: Arc<ControllerContext<MainstayStore>>,
+) -> Result<Action, Error> {
+    let Some(object_name) = begin(&object, &controller.context) else {
+        return Ok(Action::await_change());
+    };
+    let started = Instant::now();
+    let outcome = store::reconcile(&controller, &object_name).await;
+    finish(&controller.context, MainstayStore::KIND, object_name, started, outcome)
 }
 
 fn on_error<K: AuthResource>(

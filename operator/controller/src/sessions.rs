@@ -29,6 +29,11 @@ const RESPONSE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// count as ready during the hibernation.
 pub const HIBERNATED: &str = "ClusterHibernated";
 
+/// The URL of the client Service of a cluster.
+pub fn endpoint(namespace: &str, cluster: &str) -> String {
+    format!("https://{cluster}-client.{namespace}.svc:{CLIENT_PORT}")
+}
+
 /// The user with which a controller connects.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Identity {
@@ -172,9 +177,8 @@ impl Sessions {
             return Ok((cached.client.clone(), cached.generation));
         }
         let generation = self.created_count.fetch_add(1, Ordering::Relaxed);
-        let host = format!("{name}-client.{}.svc", reader.namespace);
         let builder = Client::builder()
-            .endpoint(format!("https://{host}:{CLIENT_PORT}"))
+            .endpoint(endpoint(reader.namespace, &name))
             .tls_pem(credentials.tls)
             .max_response_bytes(RESPONSE_BYTES_MAX);
         let builder = match credentials.login {

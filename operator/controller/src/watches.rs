@@ -16,7 +16,7 @@ use kube::{Api, Resource};
 use mainstay_operator_api::backup::Destination;
 use mainstay_operator_api::{
     MainstayBackup, MainstayBackupSchedule, MainstayCluster, MainstayClusterSpec, MainstayKeySet,
-    MainstayRole, MainstayUser,
+    MainstayRole, MainstayStore, MainstayUser,
 };
 use serde::de::DeserializeOwned;
 
@@ -77,6 +77,14 @@ impl CachedResource for MainstayRole {
         self.metadata.finalizers = None;
         self.status = None;
         self.spec.permissions.clear();
+    }
+}
+
+impl CachedResource for MainstayStore {
+    fn drop_unused(&mut self) {
+        self.metadata.finalizers = None;
+        self.status = None;
+        self.spec.clients.clear();
     }
 }
 

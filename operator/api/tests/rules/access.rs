@@ -114,3 +114,18 @@ fn a_permission_has_one_range_and_a_role_cannot_be_root() {
     let messages = self::violations("MainstayRole", &root, None);
     assert_rejected(messages, "always has all permissions");
 }
+
+#[test]
+fn a_store_keeps_its_cluster_and_only_its_neighbours_choose_clients() {
+    let store = |spec: Value| resource("MainstayStore", "a", spec);
+    let near = store(json!({ "cluster": "db", "clients": ["admin"] }));
+    let far = store(json!({ "cluster": "db", "clusterNamespace": "data" }));
+    for good in [&near, &far] {
+        assert_eq!(violations("MainstayStore", good, Some(good)), Vec::<String>::new());
+    }
+    assert_rejected(violations("MainstayStore", &near, Some(&far)), "cannot be changed");
+    let both = store(json!({ "cluster": "db", "clusterNamespace": "data", "clients": ["admin"] }));
+    assert_rejected(violations("MainstayStore", &both, None), "in the namespace of its cluster");
+    let cluster = resource("MainstayCluster", "db", json!({ "stores": {} }));
+    assert_rejected(violations("MainstayCluster", &cluster, None), "stores need spec.auth");
+}

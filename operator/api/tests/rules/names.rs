@@ -28,6 +28,7 @@ fn specs_with(name: &str) -> Vec<(&'static str, Value)> {
             "MainstayUser",
             json!({ "cluster": "db", "certificate": { "secretName": name } }),
         ),
+        ("MainstayStore", json!({ "cluster": "db", "clusterNamespace": name })),
         ("MainstayRole", json!({ "cluster": name })),
         (
             "MainstayBackup",
@@ -89,7 +90,7 @@ fn the_names_of_all_resources_have_a_maximum_length() {
         let kind = definition["spec"]["names"]["kind"].as_str().unwrap();
         let max = match kind {
             "MainstayCluster" => 40,
-            "MainstayBackupSchedule" | "MainstayUser" => 63,
+            "MainstayBackupSchedule" | "MainstayUser" | "MainstayStore" => 63,
             "MainstayBackup" | "MainstayKeySet" | "MainstayRole" => 128,
             other => panic!(
                 "this test has no limit for {other}: check which labels and names contain its name"

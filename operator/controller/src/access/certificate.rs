@@ -1,4 +1,4 @@
-//! The certificate of a user. The client CA of the cluster signs it. The certificate is renewed before it expires and when
+//! The certificate of a user or a store. The client CA of the cluster signs it. The certificate is renewed before it expires and when
 //! the CA changes.
 
 use std::collections::BTreeMap;
@@ -9,21 +9,20 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use mainstay_operator_act::tls::{self, CertificateRequest, CertificateWithKey, Purpose};
-use mainstay_operator_api::MainstayUser;
-use mainstay_operator_api::access::CertificateSpec;
 use mainstay_operator_api::cluster::MainstayCluster;
 use mainstay_operator_api::owner::foreign_object_advice;
 use mainstay_operator_api::tls::TlsSource;
 use mainstay_operator_plan::observed::{Leaf, Plane};
 use mainstay_transport::ClientTls;
 
-use super::reconciler::{ReadyState, Reconciler};
+use super::reconciler::{AuthResource, ReadyState, Reconciler};
 use super::secrets::Data;
 use super::{Error, reason};
 
 const BUNDLE: &str = "ca.crt";
 const CERTIFICATE: &str = "tls.crt";
 const KEY: &str = "tls.key";
+const ENDPOINTS: &str = "endpoints";
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// What the operator must do with the Secret of a certificate.
@@ -35,6 +34,13 @@ enum Action {
     Issue,
 }
 
+/// What the Secret must have.
+pub struct Wanted<'a> {
+    pub secret_name: &'a str,
+    pub common_name: &'a str,
+    pub endpoints: Option<String>,
+}
+
 /// The content of a CA Secret.
 struct Authority {
     pair: CertificateWithKey,
@@ -42,18 +48,19 @@ struct Authority {
 }
 
 /// Returns the expiry time of the certificate, or the reason why there is no certificate.
-pub async fn issue_if_needed(
-    reconciler: &Reconciler<'_, MainstayUser>,
+pub async fn issue_if_needed<K: AuthResource>(
+    reconciler: &Reconciler<'_, K>,
     cluster: &MainstayCluster,
-    spec: &CertificateSpec,
+    wanted: &Wanted<'_>,
 ) -> Result<Result<Time, ReadyState>, Error> {
+    let (name, common_name) = (wanted.secret_name, wanted.common_name);
     if cluster.spec.tls.source != TlsSource::Operator {
-        update_trust(reconciler, &spec.secret_name).await?;
-        return Ok(Err(no_authority_state(reconciler.object)));
+        update_trust(reconciler, name).await?;
+        return Ok(Err(no_authority_state(reconciler.object.cluster(), common_name)));
     }
-    let ca_secret = tls::ca_secret(&reconciler.object.spec.cluster, Plane::Client);
+    let ca_secret = tls::ca_secret(reconciler.object.cluster(), Plane::Client);
     let Some(authority) = reconciler
-        .secret(&ca_secret)
+        .secret_of_cluster(&ca_secret)
         .await?
         .as_ref()
         .and_then(read_authority)
@@ -62,13 +69,12 @@ pub async fn issue_if_needed(
             format!("Secret {ca_secret} is missing or incomplete; the operator creates it");
         return Ok(Err(ReadyState::new(reason::SECRET_MISSING, message)));
     };
-    let name = &spec.secret_name;
     let found = reconciler.secret(name).await?;
     if let Some(foreign) = found.as_ref().filter(|found| !reconciler.is_own(found)) {
         let advice = foreign_object_advice(
             &format!("Secret {name}"),
             &foreign.metadata,
-            &format!("MainstayUser {}", reconciler.object_name.name),
+            &format!("{} {}", K::KIND, reconciler.object_name.name),
             "change spec.certificate.secretName",
         );
         let message = format!("Secret {name} belongs to something else: {advice}");
@@ -79,23 +85,15 @@ pub async fn issue_if_needed(
     let data = data.unwrap_or(&no_data);
     let now = SystemTime::now();
     let renew_before = DAY.saturating_mul(cluster.spec.tls.renew_before_days);
-    let user = reconciler.object.user_name();
     let mut desired = data.clone();
-    match required_action(data, &authority, user, now, renew_before) {
-        Action::Nothing
-            if found
-                .as_ref()
-                .is_some_and(|found| reconciler.has_correct_owner(found)) =>
-        {
-            return Ok(Ok(expiry(data)));
-        }
+    match required_action(data, &authority, common_name, now, renew_before) {
         Action::Nothing => {}
         Action::UpdateBundle => {
             desired.insert(BUNDLE.to_owned(), bytes(&authority.bundle));
         }
         Action::Issue => {
             let request = CertificateRequest {
-                common_name: user.to_owned(),
+                common_name: common_name.to_owned(),
                 names: Vec::new(),
                 purpose: Purpose::Client,
                 lifetime: time::Duration::days(cluster.spec.tls.certificate_days.into()),
@@ -109,33 +107,34 @@ pub async fn issue_if_needed(
             ]);
         }
     }
+    desired.extend(wanted.endpoints.as_deref().map(|urls| (ENDPOINTS.to_owned(), bytes(urls))));
     let expires_at = expiry(&desired);
-    reconciler
-        .write_secret(name, found.as_ref(), "kubernetes.io/tls", desired)
-        .await?;
+    if desired != *data || !found.as_ref().is_some_and(|found| reconciler.has_correct_owner(found)) {
+        reconciler
+            .write_secret(name, found.as_ref(), "kubernetes.io/tls", desired)
+            .await?;
+    }
     Ok(Ok(expires_at))
 }
 
-fn no_authority_state(user: &MainstayUser) -> ReadyState {
+fn no_authority_state(cluster: &str, common_name: &str) -> ReadyState {
     let message = format!(
-        "the operator does not issue the certificates of MainstayCluster {}: get a certificate with the common name {} \
-         from the cluster's issuer, and remove spec.certificate",
-        user.spec.cluster,
-        user.user_name()
+        "the operator does not issue the certificates of MainstayCluster {cluster}: get a certificate with the common name \
+         {common_name} from the cluster's issuer, and remove spec.certificate"
     );
     ReadyState::new(reason::NO_AUTHORITY, message)
 }
 
 /// Updates only the trusted CAs in a Secret that the operator wrote before `tls.source` was changed. After this update, the
 /// client trusts members whose certificates come from the new issuer.
-async fn update_trust(reconciler: &Reconciler<'_, MainstayUser>, name: &str) -> Result<(), Error> {
+async fn update_trust<K: AuthResource>(reconciler: &Reconciler<'_, K>, name: &str) -> Result<(), Error> {
     let found = reconciler.secret(name).await?;
     let Some(found) = found.filter(|found| reconciler.is_own(found)) else {
         return Ok(());
     };
     // The operator is a client of the cluster too, so its own Secret has the CAs that all clients must trust.
-    let operator_secret = tls::leaf_secret(&reconciler.object.spec.cluster, Leaf::Operator);
-    let operator_secret = reconciler.secret(&operator_secret).await?;
+    let operator_secret = tls::leaf_secret(reconciler.object.cluster(), Leaf::Operator);
+    let operator_secret = reconciler.secret_of_cluster(&operator_secret).await?;
     let trusted_cas = operator_secret.and_then(|secret| secret.data?.remove(BUNDLE));
     let mut data = found.data.clone().unwrap_or_default();
     match trusted_cas {
@@ -207,6 +206,7 @@ mod tests {
     use std::sync::Arc;
 
     use kube::runtime::reflector;
+    use mainstay_operator_api::MainstayUser;
     use serde_json::{Value, json};
 
     use super::*;
@@ -334,7 +334,7 @@ mod tests {
             },
             object: &user,
         };
-        let certificate = user.spec.certificate.as_ref().unwrap();
+        let certificate = &Wanted { secret_name: "shop-tls", common_name: "shop", endpoints: None };
         let outcome = issue_if_needed(&reconciler, &cluster, certificate).await;
         assert_eq!(outcome.unwrap().unwrap_err().reason, reason::NO_AUTHORITY);
         let changes = requests.changes();

@@ -1,4 +1,4 @@
-//! The reasons in the condition `Ready` of users and roles. Each has a line in `docs/reference/conditions.md` that says what to do;
+//! The reasons in the condition `Ready` of users, roles and stores. Each has a line in `docs/reference/conditions.md` that says what to do;
 //! a test checks that no line is missing. `sessions.rs` has further reasons, for clusters to which the operator cannot
 //! connect.
 
@@ -20,6 +20,14 @@ pub const PASSWORD_TOO_LONG: &str = "PasswordTooLong";
 pub const NO_AUTHORITY: &str = "NoAuthority";
 /// Authentication is disabled.
 pub const AUTH_DISABLED: &str = "AuthDisabled";
+/// The cluster does not allow stores in this namespace.
+pub const NOT_ALLOWED: &str = "NamespaceNotAllowed";
+/// The namespace has as many stores as the cluster allows.
+pub const TOO_MANY_STORES: &str = "TooManyStores";
+/// A store wants a higher limit than the cluster allows.
+pub const LIMIT_TOO_HIGH: &str = "LimitTooHigh";
+/// The cluster had the store before, and no longer has it.
+pub const STORE_MISSING: &str = "StoreMissing";
 /// The store refuses a change.
 pub const REFUSED: &str = "StoreRefused";
 /// The store does not answer.
@@ -47,6 +55,10 @@ mod tests {
             PASSWORD_TOO_LONG,
             NO_AUTHORITY,
             AUTH_DISABLED,
+            NOT_ALLOWED,
+            TOO_MANY_STORES,
+            LIMIT_TOO_HIGH,
+            STORE_MISSING,
             REFUSED,
             UNREACHABLE,
             API_SERVER,

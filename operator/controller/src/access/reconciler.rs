@@ -1,7 +1,8 @@
-//! The common part of the reconciles of users and roles. Each `MainstayUser` and `MainstayRole` declares a name in the store
+//! The common part of the reconciles of users, roles and stores. Each `MainstayUser` and `MainstayRole` declares a name in the store
 //! of a cluster. If several resources declare the same name, the oldest owns it. If the user or role must be deleted with its
 //! resource, a finalizer keeps the resource until that is done.
 
+use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -12,7 +13,6 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Api, Resource, ResourceExt};
-use mainstay_client::access::Access;
 use mainstay_operator_act::finalizer;
 use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_api::storage::Retention;
@@ -27,7 +27,7 @@ use crate::reconcile_common::condition;
 use crate::sessions::{HIBERNATED, Identity, Session, SessionError};
 use crate::{events, status};
 
-/// The finalizer of users and roles.
+/// The finalizer of users, roles and stores.
 const FINALIZER: &str = "mainstay.dev/access";
 /// The time until the next attempt if a resource could not be reconciled.
 pub const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -37,7 +37,7 @@ pub const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// reach the same revision again with different users.
 const IN_SYNC_MAX_AGE: Duration = Duration::from_secs(600);
 
-/// A resource that declares a user or a role in a store.
+/// A resource that declares a user, a role or a store in a cluster.
 pub trait AuthResource:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + Clone
@@ -48,10 +48,16 @@ pub trait AuthResource:
     + 'static
 {
     const KIND: &'static str;
+    /// The label of the Secrets that the operator creates. Its value is the name of the resource.
+    const SECRET_LABEL: &'static str;
     type Status: Serialize + PartialEq + Clone + Default + Send + Sync;
 
     fn cluster(&self) -> &str;
-    fn name_in_store(&self) -> &str;
+    /// `None` for the namespace of the resource.
+    fn cluster_namespace(&self) -> Option<&str> {
+        None
+    }
+    fn name_in_store(&self) -> Cow<'_, str>;
     fn retention(&self) -> Retention;
     fn status(&self) -> Option<&Self::Status>;
     fn conditions(status: &Self::Status) -> &[Condition];
@@ -60,7 +66,7 @@ pub trait AuthResource:
     /// Counts a drift: a change that somebody else made and the operator corrected.
     fn count_drift(status: &mut Self::Status);
     /// Deletes the user or role in the store. Succeeds if it does not exist.
-    fn delete_from_store(&self, access: &Access) -> impl Future<Output = Result<(), Error>> + Send;
+    fn delete_from_store(&self, session: &Session) -> impl Future<Output = Result<(), Error>> + Send;
     /// Removes the owner reference from the resource's Secrets, so that Kubernetes does not delete them with the resource.
     fn retain_secrets(
         reconciler: &Reconciler<'_, Self>,
@@ -180,10 +186,13 @@ impl<K: AuthResource> Reconciler<'_, K> {
             .api(Some(&self.object_name.namespace))
     }
 
+    pub fn cluster_namespace(&self) -> &str {
+        self.object.cluster_namespace().unwrap_or(&self.object_name.namespace)
+    }
+
     pub async fn session(&self) -> Result<Session, SessionError> {
-        let (context, namespace) = (&self.controller.context, &self.object_name.namespace);
-        let cluster = self.object.cluster();
-        let sessions = &context.sessions;
+        let (namespace, cluster) = (self.cluster_namespace(), self.object.cluster());
+        let sessions = &self.controller.context.sessions;
         sessions.open(namespace, cluster, &Identity::Operator).await
     }
 
@@ -210,9 +219,14 @@ impl<K: AuthResource> Reconciler<'_, K> {
 
     /// Whether the last reconcile succeeded with the current spec. Then any difference is a change by somebody else.
     pub fn was_reconciled(&self) -> bool {
+        self.has_reason(reason::RECONCILED)
+    }
+
+    /// Whether the last reconcile ended with this reason, and had the current spec.
+    pub fn has_reason(&self, reason: &str) -> bool {
         let conditions = self.object.status().map(K::conditions).unwrap_or_default();
         conditions.iter().any(|condition| {
-            condition.reason == reason::RECONCILED
+            condition.reason == reason
                 && condition.observed_generation == self.object.meta().generation
         })
     }
@@ -318,7 +332,7 @@ impl<K: AuthResource> Reconciler<'_, K> {
                 Ok(session) => {
                     if let Err(error) = self
                         .object
-                        .delete_from_store(&session.client.access())
+                        .delete_from_store(&session)
                         .await
                     {
                         let status = self.object.status().cloned().unwrap_or_default();
@@ -347,7 +361,7 @@ impl<K: AuthResource> Reconciler<'_, K> {
 
     /// Whether the cluster exists and is not being deleted. If not, its users and roles need no deletion.
     async fn cluster_exists(&self) -> Result<bool, Error> {
-        let api = self.api::<MainstayCluster>();
+        let api: Api<MainstayCluster> = self.controller.context.api(Some(self.cluster_namespace()));
         let found = api.get_opt(self.object.cluster()).await;
         let found = found.map_err(Error::api("the cluster cannot be read"))?;
         Ok(found.is_some_and(|found| found.metadata.deletion_timestamp.is_none()))

@@ -1,5 +1,6 @@
 //! Reconciles a role.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -16,17 +17,19 @@ use super::reconciler::{
 use super::steps::{self, RoleStep};
 use super::{Error, reason};
 use crate::metrics::ObjectName;
+use crate::sessions::Session;
 
 impl AuthResource for MainstayRole {
     const KIND: &'static str = "MainstayRole";
+    const SECRET_LABEL: &'static str = "mainstay.dev/role";
     type Status = MainstayRoleStatus;
 
     fn cluster(&self) -> &str {
         &self.spec.cluster
     }
 
-    fn name_in_store(&self) -> &str {
-        self.role_name()
+    fn name_in_store(&self) -> Cow<'_, str> {
+        self.role_name().into()
     }
 
     fn retention(&self) -> Retention {
@@ -51,8 +54,8 @@ impl AuthResource for MainstayRole {
         status.drifts = status.drifts.saturating_add(1);
     }
 
-    async fn delete_from_store(&self, access: &Access) -> Result<(), Error> {
-        match access.delete_role(self.role_name()).await {
+    async fn delete_from_store(&self, session: &Session) -> Result<(), Error> {
+        match session.client.access().delete_role(self.role_name()).await {
             Err(error) if error.refusal() == Some(Refusal::RoleMissing) => Ok(()),
             other => Ok(other?),
         }

@@ -1,4 +1,4 @@
-//! Reads and writes the Secrets of users.
+//! Reads and writes the Secrets of users and stores.
 
 use std::collections::BTreeMap;
 
@@ -8,35 +8,37 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::PostParams;
 use kube::{Resource, ResourceExt};
 use mainstay_operator_act::replace;
-use mainstay_operator_api::MainstayUser;
 use mainstay_operator_api::storage::Retention;
 
 use super::Error;
-use super::reconciler::Reconciler;
+use super::reconciler::{AuthResource, Reconciler};
 use crate::labels::{MANAGED_BY, OPERATOR};
-
-/// The label of Secrets that the operator has created for a user. Its value is the name of the `MainstayUser`.
-const USER: &str = "mainstay.dev/user";
 
 pub type Data = BTreeMap<String, ByteString>;
 
-/// The labels of the Secrets of a user.
-fn labels_of(user: &str) -> BTreeMap<String, String> {
-    let labels = [(MANAGED_BY, OPERATOR), (USER, user)];
-    let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    BTreeMap::from(labels)
-}
-
-impl Reconciler<'_, MainstayUser> {
-    pub async fn secret(&self, name: &str) -> Result<Option<Secret>, Error> {
-        let found = self.api::<Secret>().get_opt(name).await;
-        found.map_err(Error::api("a Secret cannot be read"))
+impl<K: AuthResource> Reconciler<'_, K> {
+    fn labels(&self) -> BTreeMap<String, String> {
+        let labels = [(MANAGED_BY, OPERATOR), (K::SECRET_LABEL, &self.object_name.name)];
+        BTreeMap::from(labels.map(|(key, value)| (key.to_owned(), value.to_owned())))
     }
 
-    /// Whether the operator has created the Secret for this user, or for an earlier `MainstayUser` of the same name.
+    pub async fn secret(&self, name: &str) -> Result<Option<Secret>, Error> {
+        self.secret_in(&self.object_name.namespace, name).await
+    }
+
+    pub async fn secret_of_cluster(&self, name: &str) -> Result<Option<Secret>, Error> {
+        self.secret_in(self.cluster_namespace(), name).await
+    }
+
+    async fn secret_in(&self, namespace: &str, name: &str) -> Result<Option<Secret>, Error> {
+        let api = self.controller.context.api::<Secret>(Some(namespace));
+        api.get_opt(name).await.map_err(Error::api("a Secret cannot be read"))
+    }
+
+    /// Whether the operator has created the Secret for this resource, or for an earlier one of the same kind and name.
     pub fn is_own(&self, secret: &Secret) -> bool {
         let labels = secret.labels();
-        labels.get(USER) == Some(&self.object_name.name)
+        labels.get(K::SECRET_LABEL) == Some(&self.object_name.name)
             && labels.get(MANAGED_BY).map(String::as_str) == Some(OPERATOR)
     }
 
@@ -48,7 +50,7 @@ impl Reconciler<'_, MainstayUser> {
     /// The owner references of the Secrets. Empty with `whenDeleted: Retain`: the user then stays in the store when the
     /// resource is deleted, so Kubernetes must not delete the user's Secrets.
     fn owners(&self) -> Vec<k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference> {
-        match self.object.spec.when_deleted {
+        match self.object.retention() {
             Retention::Delete => self.object.controller_owner_ref(&()).into_iter().collect(),
             Retention::Retain => Vec::new(),
         }
@@ -78,7 +80,7 @@ impl Reconciler<'_, MainstayUser> {
             metadata: ObjectMeta {
                 name: Some(name.to_owned()),
                 namespace: Some(self.object_name.namespace.clone()),
-                labels: Some(labels_of(&self.object_name.name)),
+                labels: Some(self.labels()),
                 owner_references: Some(self.owners()),
                 ..ObjectMeta::default()
             },

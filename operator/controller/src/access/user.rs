@@ -1,5 +1,6 @@
 //! Reconciles a user.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -23,14 +24,15 @@ const NO_PASSWORD: &str = "none";
 
 impl AuthResource for MainstayUser {
     const KIND: &'static str = "MainstayUser";
+    const SECRET_LABEL: &'static str = "mainstay.dev/user";
     type Status = MainstayUserStatus;
 
     fn cluster(&self) -> &str {
         &self.spec.cluster
     }
 
-    fn name_in_store(&self) -> &str {
-        self.user_name()
+    fn name_in_store(&self) -> Cow<'_, str> {
+        self.user_name().into()
     }
 
     fn retention(&self) -> Retention {
@@ -55,8 +57,8 @@ impl AuthResource for MainstayUser {
         status.drifts = status.drifts.saturating_add(1);
     }
 
-    async fn delete_from_store(&self, access: &Access) -> Result<(), Error> {
-        match access.delete_user(self.user_name()).await {
+    async fn delete_from_store(&self, session: &Session) -> Result<(), Error> {
+        match session.client.access().delete_user(self.user_name()).await {
             Err(error) if error.refusal() == Some(Refusal::UserMissing) => Ok(()),
             other => Ok(other?),
         }
@@ -184,7 +186,8 @@ impl UserReconcile<'_> {
         match &user.spec.certificate {
             None => self.status.certificate_until = None,
             Some(spec) => {
-                match certificate::issue_if_needed(&self.reconciler, &session.cluster, spec).await?
+                let wanted = certificate::Wanted { secret_name: &spec.secret_name, common_name: user.user_name(), endpoints: None };
+                match certificate::issue_if_needed(&self.reconciler, &session.cluster, &wanted).await?
                 {
                     Ok(until) => self.status.certificate_until = Some(until),
                     Err(problem) => self.problems.push(problem),

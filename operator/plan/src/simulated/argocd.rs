@@ -13,7 +13,7 @@ use mainstay_operator_api::backup::{
 use mainstay_operator_api::keyset::{KeySetReason, MainstayKeySetStatus};
 use mainstay_operator_api::{
     MainstayBackup, MainstayBackupSchedule, MainstayCluster, MainstayKeySet, MainstayRole,
-    MainstayUser,
+    MainstayStore, MainstayUser,
 };
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -90,6 +90,7 @@ fn every_kind_has_a_script() {
         MainstayCluster::crd(),
         MainstayKeySet::crd(),
         MainstayRole::crd(),
+        MainstayStore::crd(),
         MainstayUser::crd(),
     ];
     let kinds = kinds.map(|definition| definition.spec.names.kind);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::Method;
 use kube::runtime::reflector;
+use mainstay_operator_api::MainstayUser;
 use serde_json::{Value, json};
 
 use super::*;
@@ -11,6 +12,8 @@ use crate::context::Context;
 use crate::fake_api::{self, Requests};
 use crate::labels::INSTANCE;
 use crate::metrics::ObjectName;
+
+const USER: &str = MainstayUser::SECRET_LABEL;
 
 /// A user whose `whenDeleted` was set to `Retain` just before the deletion. So the user's Secret still has an owner.
 fn user() -> Value {
