@@ -118,7 +118,10 @@ pub struct StoresSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 2000),
-        inner(length(max = 63), regex(pattern = "^([*]|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$"))
+        inner(
+            length(max = 63),
+            regex(pattern = "^([*]|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$")
+        )
     )]
     #[x_kube(merge_strategy = ListMerge::Set)]
     pub namespaces: Vec<String>,
@@ -186,7 +189,8 @@ impl StoresSpec {
 impl MainstayStore {
     /// The name in the cluster. No namespace has a dot, so no two resources have the same one.
     pub fn store_name(&self) -> String {
-        let [namespace, name] = [&self.metadata.namespace, &self.metadata.name].map(|part| part.as_deref().unwrap_or_default());
+        let [namespace, name] = [&self.metadata.namespace, &self.metadata.name]
+            .map(|part| part.as_deref().unwrap_or_default());
         format!("{namespace}.{name}")
     }
 

@@ -239,7 +239,13 @@ async fn reconcile_store(
     };
     let started = Instant::now();
     let outcome = store::reconcile(&controller, &object_name).await;
-    finish(&controller.context, MainstayStore::KIND, object_name, started, outcome)
+    finish(
+        &controller.context,
+        MainstayStore::KIND,
+        object_name,
+        started,
+        outcome,
+    )
 }
 
 fn on_error<K: AuthResource>(

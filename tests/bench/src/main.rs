@@ -20,6 +20,7 @@ mod product;
 mod readings;
 mod report;
 mod rounds;
+mod stores;
 mod threads;
 mod workloads;
 
@@ -65,6 +66,8 @@ enum Command {
     Archive,
     /// Measure a store of gigabytes, with objects and requests like those of Kubernetes
     Large(large::Options),
+    /// Measure hundreds of stores in one cluster, and etcd with as many prefixes
+    Stores(stores::Options),
     /// Measure our client library instead of the server
     Client,
     /// Measure the CPU time that each server thread needs per request
@@ -91,7 +94,9 @@ fn main() -> ExitCode {
 
 fn run(options: Options) -> Result<()> {
     let mut workloads: Vec<&Workload> = match options.command {
-        Some(Command::Archive | Command::Client | Command::Large(_)) => Vec::new(),
+        Some(Command::Archive | Command::Client | Command::Large(_) | Command::Stores(_)) => {
+            Vec::new()
+        }
         Some(Command::Threads) => threads::LOADS.iter().collect(),
         Some(Command::Goals) => goals::workloads(),
         None => WORKLOADS.iter().collect(),
@@ -121,6 +126,7 @@ fn run(options: Options) -> Result<()> {
     let report = match &options.command {
         Some(Command::Archive) => return archive::run(options.rounds, options.scale),
         Some(Command::Large(large)) => return large::run(large),
+        Some(Command::Stores(stores)) => return stores::run(stores, options.rounds),
         Some(Command::Client) => return library::run(options.rounds),
         Some(Command::Threads) => threads::table(&plan.measure()?, plan.scale),
         Some(Command::Goals) => goals::run(&plan, options.is_selected(goals::heartbeats::ROW))?,

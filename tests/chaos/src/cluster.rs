@@ -20,6 +20,7 @@ use crate::{
     options::Options,
     relay::{Relay, Target},
     storage::{Layout, Storage},
+    stores::{Certificates, Identity, ROOT},
 };
 
 /// Short timeouts, so that a run contains many elections.
@@ -58,6 +59,9 @@ pub struct Cluster {
     pub links: Links,
     /// `None` if the cluster uses the ports of the whole program.
     ports: Option<Block>,
+    /// Both are `None` unless [`Setup::has_certificates`] is set.
+    certificates: Option<Certificates>,
+    identity: Option<Identity>,
 }
 
 /// How a scenario starts its cluster.
@@ -78,6 +82,8 @@ pub struct Setup {
     pub has_default_timing: bool,
     /// Other clusters start at the same time, so this one needs its own block of ports.
     pub has_own_ports: bool,
+    /// Clients need a certificate. At first it is that of root.
+    pub has_certificates: bool,
 }
 
 impl Setup {
@@ -210,7 +216,35 @@ impl Cluster {
             cluster.disks.push(disk);
             cluster.probes.push(Connection::new(index, client)?);
         }
+        if setup.has_certificates {
+            cluster.require_certificates(Certificates::new(directory)?)?;
+        }
         Ok(cluster)
+    }
+
+    fn require_certificates(&mut self, certificates: Certificates) -> anyhow::Result<()> {
+        for member in &mut self.members {
+            member.secure = true;
+            let urls = ["listen", "advertise"]
+                .map(|kind| format!("--{kind}-client-urls={}", member.client_url()));
+            member.set_flags(urls.into_iter().chain(certificates.flags.clone()));
+        }
+        self.certificates = Some(certificates);
+        self.act_as(ROOT)
+    }
+
+    /// Gives the probes and all new connections a certificate with this common name.
+    ///
+    /// # Errors
+    /// Unless [`Setup::has_certificates`] is set.
+    pub fn act_as(&mut self, name: &str) -> anyhow::Result<()> {
+        let certificates = self
+            .certificates
+            .as_ref()
+            .context("the cluster has no TLS")?;
+        self.identity = Some(certificates.identity(name)?);
+        self.probes = self.connect()?;
+        Ok(())
     }
 
     fn free_port(&mut self) -> anyhow::Result<u16> {
@@ -234,7 +268,9 @@ impl Cluster {
     pub fn connect(&self) -> anyhow::Result<Vec<Connection>> {
         let members = (0..).zip(&self.members);
         members
-            .map(|(index, member)| Connection::new(index, member.client_port))
+            .map(|(index, member)| {
+                Connection::with(index, member.client_port, self.identity.as_ref())
+            })
             .collect()
     }
 

@@ -11,7 +11,7 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use crate::convert;
+use crate::{convert, stores::Identity};
 
 /// The time limit for a TCP connection to loopback.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -30,10 +30,22 @@ impl Connection {
     /// # Errors
     /// Never in practice: every port gives a valid URL.
     pub fn new(member: u32, port: u16) -> anyhow::Result<Connection> {
+        Connection::with(member, port, None)
+    }
+
+    /// Like [`Connection::new`]. With an identity, the connection uses TLS.
+    ///
+    /// # Errors
+    /// See [`Connection::new`].
+    pub fn with(member: u32, port: u16, identity: Option<&Identity>) -> anyhow::Result<Connection> {
         let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{port}"))?
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true);
-        Ok(Connection::over(member, endpoint.connect_lazy()))
+        let channel = identity.map_or_else(
+            || endpoint.connect_lazy(),
+            |identity| identity.channel(&endpoint, port),
+        );
+        Ok(Connection::over(member, channel))
     }
 
     /// Uses an existing channel.

@@ -34,6 +34,7 @@ pub mod relay;
 pub mod scenario;
 pub mod session;
 pub mod storage;
+pub mod stores;
 pub mod tally;
 pub mod volume;
 pub mod watch_load;

@@ -35,6 +35,20 @@ impl Default for Recorder {
 }
 
 impl Recorder {
+    /// A recorder for another history, with the same clock.
+    #[must_use]
+    pub fn beside(&self) -> Recorder {
+        Recorder {
+            start: self.start,
+            ..Recorder::default()
+        }
+    }
+
+    /// Takes over the faults of a recorder with the same clock.
+    pub fn set_faults(&self, faults: Vec<Fault>) {
+        self.lock().faults = faults;
+    }
+
     /// Monotonic nanoseconds since the start of the run.
     #[must_use]
     pub fn now(&self) -> u64 {

@@ -15,6 +15,7 @@ pub mod planted;
 pub mod quorum;
 mod side_by_side;
 pub mod snapshot;
+pub mod stores;
 pub mod upgrade;
 
 use std::{fs, future::Future, io::BufReader, sync::LazyLock, time::Duration};
@@ -38,6 +39,11 @@ pub const SUITES: &[Suite] = &[
         name: "run",
         about: "members are killed and paused and lose power under load; then the history is checked",
         cases: |_| vec![scenario("faults under load", faults::run)],
+    },
+    Suite {
+        name: "stores",
+        about: "the same with three stores, each with its own history; the first store after a rolling upgrade",
+        cases: stores::cases,
     },
     Suite {
         name: "patterns",

@@ -92,11 +92,33 @@ impl Session {
     ) -> anyhow::Result<Session> {
         let directory = options.directory.join(name);
         let cluster = Cluster::start(options, setup, &directory).await?;
+        Session::on(
+            cluster,
+            options,
+            directory,
+            Recorder::default(),
+            config,
+            random,
+        )
+    }
+
+    /// Starts the clients for a cluster that runs.
+    ///
+    /// # Errors
+    /// See [`Cluster::connect`].
+    pub fn on(
+        cluster: Cluster,
+        options: &Options,
+        directory: PathBuf,
+        recorder: Recorder,
+        config: LoadConfig,
+        random: &mut StdRng,
+    ) -> anyhow::Result<Session> {
         let (stop_load, _) = watch::channel(false);
         let (stop_collectors, _) = watch::channel(false);
         let mut session = Session {
             cluster,
-            recorder: Arc::new(Recorder::default()),
+            recorder: Arc::new(recorder),
             directory,
             config,
             known_defects: options.known_defects(),
@@ -160,12 +182,16 @@ impl Session {
         Ok(())
     }
 
+    pub fn stop_load(&self) {
+        self.stop_load.send_replace(true);
+    }
+
     /// Heals the cluster, stops the load, waits until all members agree, and checks the history. Failed
     /// checks go into `tally`.
     ///
     /// # Errors
     /// If a task of the load panicked or a file cannot be written.
-    pub async fn finish(mut self, tally: &mut Tally) -> anyhow::Result<Findings> {
+    pub async fn finish(&mut self, tally: &mut Tally) -> anyhow::Result<Findings> {
         self.cluster.heal()?;
         let health_result = self.cluster.wait_healthy(HEAL_TIMEOUT).await;
         let healed = tally.outcome(

@@ -14,7 +14,7 @@ const STORE_CRATES: &[(&str, &str)] = &[
     // The client library uses only the network API, no code of the server.
     ("client", "proto transport"),
     ("bbolt", ""),
-    ("archive", "bbolt client intent"),
+    ("archive", "bbolt client intent proto"),
     ("wal", ""),
     ("rocksdb", ""),
     ("mvcc", "proto rocksdb"),
@@ -29,7 +29,7 @@ const STORE_CRATES: &[(&str, &str)] = &[
     ),
     (
         "api",
-        "raft snapshot transport apply mvcc lease auth watch proto threads",
+        "raft snapshot intent transport apply mvcc lease auth watch proto threads",
     ),
     (
         "server",

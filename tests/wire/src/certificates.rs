@@ -54,6 +54,26 @@ impl Certificates {
         })
     }
 
+    /// Gives all new clients a certificate with this common name.
+    pub fn select(&mut self, common_name: &str) -> Result<()> {
+        let name = format!("client-{common_name}");
+        let file = |extension: &str| self.dir.join(format!("{name}.{extension}"));
+        self.client = CertFiles {
+            cert: file("crt"),
+            key: file("key"),
+        };
+        if !self.client.cert.exists() {
+            let leaf = Leaf {
+                common_name: common_name.to_owned(),
+                ..client_leaf()
+            };
+            self.authority.write(&self.dir, &name, &leaf)?;
+        }
+        self.config = client::config(&self.ca, Some(&self.client), &[b"h2"])?;
+        self.http_config = client::config(&self.ca, Some(&self.client), &[b"http/1.1"])?;
+        Ok(())
+    }
+
     /// The TLS flags for a command like etcdctl.
     pub fn command_flags(&self) -> [String; 3] {
         command_flags(&self.ca, &self.client)

@@ -54,6 +54,7 @@ pub mod server_pair;
 pub mod snapshot;
 pub mod sort_ties;
 pub mod special_comparisons;
+pub mod stores;
 pub mod stream;
 pub mod target;
 pub mod tls;
@@ -152,6 +153,11 @@ pub const SUITES: &[Suite] = &[
         name: "auth",
         about: "users, roles, tokens and permissions, and one case for each security advisory",
         cases: auth::cases,
+    },
+    Suite {
+        name: "stores",
+        about: "many stores in one cluster: isolation, limits, backups, API servers, and the comparison with etcd",
+        cases: stores::cases,
     },
     Suite {
         name: "apiserver",

@@ -18,7 +18,7 @@ pub struct Flags {
     /// Also run cases that take a minute or more
     #[arg(long)]
     pub long: bool,
-    /// Number of seeds (diff, json)
+    /// Number of seeds (diff, json, stores)
     #[arg(long, default_value_t = 20)]
     pub seeds: u64,
     /// First seed (diff, json)
@@ -80,7 +80,7 @@ impl Options {
         }
         let peers = match env_path("MAINSTAY_PEERS") {
             Some(folder) => folder,
-            None if needs(&["apiserver"]) => peers::ensure(peers::STORE)?,
+            None if needs(&["apiserver", "stores"]) => peers::ensure(peers::STORE)?,
             None => peers::ensure(peers::ETCD)?,
         };
         let clients = match env_path("MAINSTAY_CLIENTS") {

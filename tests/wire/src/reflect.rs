@@ -4,12 +4,18 @@
 use std::sync::LazyLock;
 
 use prost::Message;
-use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
+use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor};
 
 static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let pool = DescriptorPool::decode(mainstay_proto::FILE_DESCRIPTORS);
     pool.expect("the build script of mainstay-proto writes the descriptors")
 });
+
+/// All RPCs of our `.proto` files.
+pub fn methods() -> impl Iterator<Item = MethodDescriptor> {
+    POOL.services()
+        .flat_map(|service| Vec::from_iter(service.methods()))
+}
 
 /// The fields of a message of the package `etcdserverpb`.
 pub fn descriptor(name: &str) -> MessageDescriptor {

@@ -129,6 +129,11 @@ pub fn header_revision(response: &pb::WatchResponse) -> i64 {
 impl ServerPair {
     /// Connects to both clusters, which must be empty and have the same size.
     pub async fn open([reference, subject]: &[Cluster; 2]) -> Result<Self> {
+        Self::between(reference, subject).await
+    }
+
+    /// Like [`Self::open`].
+    pub async fn between(reference: &Cluster, subject: &Cluster) -> Result<Self> {
         let mut pair = Self {
             sides: [Side::open(reference).await?, Side::open(subject).await?],
             state: KnownState::new(reference.members.len()),

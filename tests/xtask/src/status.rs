@@ -2,6 +2,9 @@
 
 use serde_json::Value;
 
+use crate::up::Certificates;
+
+const PATH: &str = "maintenance/status";
 /// The time limit for one member, in seconds.
 const TIMEOUT: u64 = 2;
 
@@ -27,9 +30,15 @@ impl Status {
 }
 
 /// Gets the status of every endpoint. Members that do not respond are missing in the result.
-pub fn fetch(endpoints: &[String]) -> Vec<Status> {
+pub fn fetch(endpoints: &[String], certificates: Option<&Certificates>) -> Vec<Status> {
     let fetch_one = |endpoint: &String| {
-        let request = minreq::post(format!("http://{endpoint}/v3/maintenance/status"));
+        if let Some(certificates) = certificates {
+            return parse(
+                endpoint,
+                certificates.post(endpoint, PATH, "{}").ok()?.as_bytes(),
+            );
+        }
+        let request = minreq::post(format!("http://{endpoint}/v3/{PATH}"));
         let response = request.with_body("{}").with_timeout(TIMEOUT).send().ok()?;
         parse(endpoint, response.as_bytes())
     };

@@ -1,5 +1,7 @@
 //! `cargo xtask up`: runs a cluster on loopback and shows the status of its members.
 
+mod stores;
+
 use std::fs;
 use std::io::{BufRead, IsTerminal};
 use std::path::{Path, PathBuf};
@@ -11,6 +13,7 @@ use mainstay_harness::cluster::{Cluster, ClusterConfig};
 use mainstay_harness::{interrupt, process};
 use xtask::{paths, peers, server, setup};
 
+pub use self::stores::Certificates;
 use crate::status;
 
 /// The members must serve clients within this time.
@@ -23,6 +26,9 @@ pub struct Options {
     /// Number of members
     #[arg(long, default_value = "3", value_parser = ["1", "3", "5"])]
     members: String,
+    /// Create this many stores; the cluster then uses TLS and authentication
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(1..=2000))]
+    stores: Option<u16>,
     /// Delete the data of earlier runs
     #[arg(long)]
     reset: bool,
@@ -41,12 +47,12 @@ pub fn run(options: &Options) -> Result<()> {
     let program = server::quick_build()?;
 
     let folder = paths::cache()?.join("up").join(folder_name(options));
-    let config = ClusterConfig {
+    let mut config = ClusterConfig {
         program,
         folder: folder.clone(),
         ports: ports(options)?,
         token: format!("mainstay-up-{}", options.members),
-        secure: false,
+        secure: options.stores.is_some(),
         flags: Vec::new(),
     };
     config.check_ports()?;
@@ -54,6 +60,16 @@ pub fn run(options: &Options) -> Result<()> {
         fs::remove_dir_all(&folder)
             .with_context(|| format!("cannot delete {}", folder.display()))?;
     }
+    let certificates = options
+        .stores
+        .map(|_| Certificates::open(&folder))
+        .transpose()?;
+    let certificates = certificates.as_ref();
+    config.flags.extend(
+        certificates
+            .into_iter()
+            .flat_map(Certificates::member_flags),
+    );
     let has_data = folder.join("m1").exists();
     let mut cluster = Cluster::start(&config)?;
     let took = cluster.wait_until_serving(START_LIMIT)?;
@@ -64,18 +80,28 @@ pub fn run(options: &Options) -> Result<()> {
     let (seconds, members) = (took.as_secs_f64(), &options.members);
     println!("\nserving after {seconds:.1} s with {data}; members: {members}");
     println!("data and logs: {}\n", folder.display());
-    print_example_commands(etcdctl.as_deref(), &cluster.endpoints());
-    let result = run_until_stopped(&mut cluster);
-    stop(&mut cluster)?;
+    let endpoints = cluster.endpoints();
+    match (certificates, options.stores, endpoints.first()) {
+        (Some(certificates), Some(count), Some(first)) => {
+            certificates.create_stores(&config.program, first, count)?
+        }
+        _ => print_example_commands(etcdctl.as_deref(), &endpoints),
+    }
+    let result = run_until_stopped(&mut cluster, certificates);
+    stop(&mut cluster, certificates)?;
     result
 }
 
 /// The data contains the peer URLs of the members, so each set of ports needs its own folder.
 fn folder_name(options: &Options) -> String {
-    match options.port {
-        None => options.members.clone(),
-        Some(port) => format!("{}-at-{port}", options.members),
-    }
+    let port = options.port.map(|port| format!("-at-{port}"));
+    let stores = options.stores.map(|_| "-with-stores");
+    format!(
+        "{}{}{}",
+        options.members,
+        port.unwrap_or_default(),
+        stores.unwrap_or_default()
+    )
 }
 
 /// The client port and the peer port of each member. By default these are etcd's usual ports. With `--port 5000`
@@ -144,7 +170,7 @@ fn print_example_commands(etcdctl: Option<&Path>, endpoints: &[String]) {
 
 /// Shows the status table until the user stops the program. On a terminal the table is updated in
 /// place every few seconds, and Enter prints a new one below. Without a terminal, the table is printed once.
-fn run_until_stopped(cluster: &mut Cluster) -> Result<()> {
+fn run_until_stopped(cluster: &mut Cluster, certificates: Option<&Certificates>) -> Result<()> {
     let endpoints = cluster.endpoints();
     let is_terminal = std::io::stdout().is_terminal();
     let enter_presses = is_terminal.then(watch_enter_key);
@@ -158,7 +184,7 @@ fn run_until_stopped(cluster: &mut Cluster) -> Result<()> {
             .is_some_and(|presses| presses.try_recv().is_ok());
         let is_due = printed_at.is_none_or(|time| is_terminal && time.elapsed() > REFRESH);
         if enter_pressed || is_due {
-            let members = status::fetch(&endpoints);
+            let members = status::fetch(&endpoints, certificates);
             if printed_at.is_some() && !enter_pressed {
                 // Move the cursor above the old table and clear the screen below it.
                 print!("\x1b[{}A\x1b[J", endpoints.len() + 2);
@@ -210,8 +236,8 @@ fn watch_enter_key() -> Receiver<()> {
 }
 
 /// Stops the followers first. If the leader stopped before them, it would have to transfer leadership.
-fn stop(cluster: &mut Cluster) -> Result<()> {
-    let members = status::fetch(&cluster.endpoints());
+fn stop(cluster: &mut Cluster, certificates: Option<&Certificates>) -> Result<()> {
+    let members = status::fetch(&cluster.endpoints(), certificates);
     let leader = members.iter().find(|member| member.role() == "leader");
     println!("\nstopping the followers, then the leader");
     cluster.stop(leader.map(|member| member.endpoint.as_str()))?;

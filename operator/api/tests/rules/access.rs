@@ -121,11 +121,23 @@ fn a_store_keeps_its_cluster_and_only_its_neighbours_choose_clients() {
     let near = store(json!({ "cluster": "db", "clients": ["admin"] }));
     let far = store(json!({ "cluster": "db", "clusterNamespace": "data" }));
     for good in [&near, &far] {
-        assert_eq!(violations("MainstayStore", good, Some(good)), Vec::<String>::new());
+        assert_eq!(
+            violations("MainstayStore", good, Some(good)),
+            Vec::<String>::new()
+        );
     }
-    assert_rejected(violations("MainstayStore", &near, Some(&far)), "cannot be changed");
+    assert_rejected(
+        violations("MainstayStore", &near, Some(&far)),
+        "cannot be changed",
+    );
     let both = store(json!({ "cluster": "db", "clusterNamespace": "data", "clients": ["admin"] }));
-    assert_rejected(violations("MainstayStore", &both, None), "in the namespace of its cluster");
+    assert_rejected(
+        violations("MainstayStore", &both, None),
+        "in the namespace of its cluster",
+    );
     let cluster = resource("MainstayCluster", "db", json!({ "stores": {} }));
-    assert_rejected(violations("MainstayCluster", &cluster, None), "stores need spec.auth");
+    assert_rejected(
+        violations("MainstayCluster", &cluster, None),
+        "stores need spec.auth",
+    );
 }

@@ -28,7 +28,10 @@ fn specs_with(name: &str) -> Vec<(&'static str, Value)> {
             "MainstayUser",
             json!({ "cluster": "db", "certificate": { "secretName": name } }),
         ),
-        ("MainstayStore", json!({ "cluster": "db", "clusterNamespace": name })),
+        (
+            "MainstayStore",
+            json!({ "cluster": "db", "clusterNamespace": name }),
+        ),
         ("MainstayRole", json!({ "cluster": name })),
         (
             "MainstayBackup",

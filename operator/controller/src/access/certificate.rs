@@ -56,7 +56,10 @@ pub async fn issue_if_needed<K: AuthResource>(
     let (name, common_name) = (wanted.secret_name, wanted.common_name);
     if cluster.spec.tls.source != TlsSource::Operator {
         update_trust(reconciler, name).await?;
-        return Ok(Err(no_authority_state(reconciler.object.cluster(), common_name)));
+        return Ok(Err(no_authority_state(
+            reconciler.object.cluster(),
+            common_name,
+        )));
     }
     let ca_secret = tls::ca_secret(reconciler.object.cluster(), Plane::Client);
     let Some(authority) = reconciler
@@ -107,9 +110,18 @@ pub async fn issue_if_needed<K: AuthResource>(
             ]);
         }
     }
-    desired.extend(wanted.endpoints.as_deref().map(|urls| (ENDPOINTS.to_owned(), bytes(urls))));
+    desired.extend(
+        wanted
+            .endpoints
+            .as_deref()
+            .map(|urls| (ENDPOINTS.to_owned(), bytes(urls))),
+    );
     let expires_at = expiry(&desired);
-    if desired != *data || !found.as_ref().is_some_and(|found| reconciler.has_correct_owner(found)) {
+    if desired != *data
+        || !found
+            .as_ref()
+            .is_some_and(|found| reconciler.has_correct_owner(found))
+    {
         reconciler
             .write_secret(name, found.as_ref(), "kubernetes.io/tls", desired)
             .await?;
@@ -127,7 +139,10 @@ fn no_authority_state(cluster: &str, common_name: &str) -> ReadyState {
 
 /// Updates only the trusted CAs in a Secret that the operator wrote before `tls.source` was changed. After this update, the
 /// client trusts members whose certificates come from the new issuer.
-async fn update_trust<K: AuthResource>(reconciler: &Reconciler<'_, K>, name: &str) -> Result<(), Error> {
+async fn update_trust<K: AuthResource>(
+    reconciler: &Reconciler<'_, K>,
+    name: &str,
+) -> Result<(), Error> {
     let found = reconciler.secret(name).await?;
     let Some(found) = found.filter(|found| reconciler.is_own(found)) else {
         return Ok(());
@@ -334,7 +349,11 @@ mod tests {
             },
             object: &user,
         };
-        let certificate = &Wanted { secret_name: "shop-tls", common_name: "shop", endpoints: None };
+        let certificate = &Wanted {
+            secret_name: "shop-tls",
+            common_name: "shop",
+            endpoints: None,
+        };
         let outcome = issue_if_needed(&reconciler, &cluster, certificate).await;
         assert_eq!(outcome.unwrap().unwrap_err().reason, reason::NO_AUTHORITY);
         let changes = requests.changes();

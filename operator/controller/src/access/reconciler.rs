@@ -66,7 +66,10 @@ pub trait AuthResource:
     /// Counts a drift: a change that somebody else made and the operator corrected.
     fn count_drift(status: &mut Self::Status);
     /// Deletes the user or role in the store. Succeeds if it does not exist.
-    fn delete_from_store(&self, session: &Session) -> impl Future<Output = Result<(), Error>> + Send;
+    fn delete_from_store(
+        &self,
+        session: &Session,
+    ) -> impl Future<Output = Result<(), Error>> + Send;
     /// Removes the owner reference from the resource's Secrets, so that Kubernetes does not delete them with the resource.
     fn retain_secrets(
         reconciler: &Reconciler<'_, Self>,
@@ -187,7 +190,9 @@ impl<K: AuthResource> Reconciler<'_, K> {
     }
 
     pub fn cluster_namespace(&self) -> &str {
-        self.object.cluster_namespace().unwrap_or(&self.object_name.namespace)
+        self.object
+            .cluster_namespace()
+            .unwrap_or(&self.object_name.namespace)
     }
 
     pub async fn session(&self) -> Result<Session, SessionError> {
@@ -330,11 +335,7 @@ impl<K: AuthResource> Reconciler<'_, K> {
         if !stays && self.cluster_exists().await? {
             match self.session().await {
                 Ok(session) => {
-                    if let Err(error) = self
-                        .object
-                        .delete_from_store(&session)
-                        .await
-                    {
+                    if let Err(error) = self.object.delete_from_store(&session).await {
                         let status = self.object.status().cloned().unwrap_or_default();
                         self.write_status(status, &error.ready_state()).await?;
                         return Err(error);

@@ -18,7 +18,10 @@ pub type Data = BTreeMap<String, ByteString>;
 
 impl<K: AuthResource> Reconciler<'_, K> {
     fn labels(&self) -> BTreeMap<String, String> {
-        let labels = [(MANAGED_BY, OPERATOR), (K::SECRET_LABEL, &self.object_name.name)];
+        let labels = [
+            (MANAGED_BY, OPERATOR),
+            (K::SECRET_LABEL, &self.object_name.name),
+        ];
         BTreeMap::from(labels.map(|(key, value)| (key.to_owned(), value.to_owned())))
     }
 
@@ -32,7 +35,9 @@ impl<K: AuthResource> Reconciler<'_, K> {
 
     async fn secret_in(&self, namespace: &str, name: &str) -> Result<Option<Secret>, Error> {
         let api = self.controller.context.api::<Secret>(Some(namespace));
-        api.get_opt(name).await.map_err(Error::api("a Secret cannot be read"))
+        api.get_opt(name)
+            .await
+            .map_err(Error::api("a Secret cannot be read"))
     }
 
     /// Whether the operator has created the Secret for this resource, or for an earlier one of the same kind and name.

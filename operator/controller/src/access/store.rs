@@ -82,14 +82,20 @@ pub async fn reconcile(
     controller: &ControllerContext<MainstayStore>,
     object_name: &ObjectName,
 ) -> Result<Option<Duration>, Error> {
-    let api = controller.context.api::<MainstayStore>(Some(&object_name.namespace));
+    let api = controller
+        .context
+        .api::<MainstayStore>(Some(&object_name.namespace));
     let found = api.get_opt(&object_name.name).await;
     let Some(store) = found.map_err(Error::api("the store cannot be read"))? else {
         controller.in_sync.lock().remove(object_name);
         controller.set_ready_metric(object_name, None);
         return Ok(None);
     };
-    let reconciler = Reconciler { controller, object_name, object: &store };
+    let reconciler = Reconciler {
+        controller,
+        object_name,
+        object: &store,
+    };
     if store.metadata.deletion_timestamp.is_some() {
         return reconciler.finalize().await;
     }
@@ -115,8 +121,12 @@ fn is_beside_cluster(store: &MainstayStore, session: &Session) -> bool {
 }
 
 fn is_allowed(store: &MainstayStore, session: &Session) -> bool {
-    let (rules, namespace) = (&session.cluster.spec.stores, store.namespace().unwrap_or_default());
-    is_beside_cluster(store, session) || rules.as_ref().is_some_and(|rules| rules.allows(&namespace))
+    let (rules, namespace) = (
+        &session.cluster.spec.stores,
+        store.namespace().unwrap_or_default(),
+    );
+    is_beside_cluster(store, session)
+        || rules.as_ref().is_some_and(|rules| rules.allows(&namespace))
 }
 
 async fn run(
@@ -129,11 +139,15 @@ async fn run(
         if status.limits.is_some() && !reconciler.has_reason(reason::NOT_ALLOWED) {
             remove_clients(&session.client, &store.store_name()).await?;
         }
-        let message = format!("MainstayCluster {cluster} does not have this namespace in spec.stores.namespaces");
+        let message = format!(
+            "MainstayCluster {cluster} does not have this namespace in spec.stores.namespaces"
+        );
         return Ok(ReadyState::new(reason::NOT_ALLOWED, message));
     }
     if !session.auth.enabled {
-        let message = format!("MainstayCluster {cluster} has authentication disabled: enable it in spec.auth");
+        let message = format!(
+            "MainstayCluster {cluster} has authentication disabled: enable it in spec.auth"
+        );
         return Ok(ReadyState::new(reason::AUTH_DISABLED, message));
     }
     reconciler.set_finalizer(true).await?;
@@ -144,7 +158,11 @@ async fn run(
     if !(is_unchanged && reconciler.is_still_in_sync(session)) {
         let wanted = settings::of(store, &limits);
         match apply(store, session, &rules, &wanted).await? {
-            Ok(true) if is_unchanged => reconciler.report_drift(status, "its settings were set again").await,
+            Ok(true) if is_unchanged => {
+                reconciler
+                    .report_drift(status, "its settings were set again")
+                    .await
+            }
             Ok(_) => {}
             Err(problem) => return Ok(problem),
         }
@@ -167,7 +185,9 @@ async fn run(
         true => ReadyState::new(reason::RECONCILED, "the store matches its spec"),
         false => {
             let fields = excess.join(" and ");
-            let message = format!("the cluster allows less than spec.limits wants for {fields}; the store serves with status.limits");
+            let message = format!(
+                "the cluster allows less than spec.limits wants for {fields}; the store serves with status.limits"
+            );
             ReadyState::new(reason::LIMIT_TOO_HIGH, message)
         }
     })
@@ -197,16 +217,26 @@ async fn apply(
         return Ok(Ok(differs));
     }
     // An API server would take an empty store for a cluster without objects.
-    if named().next().is_some() || store.status.as_ref().is_some_and(|status| status.limits.is_some()) {
+    if named().next().is_some()
+        || store
+            .status
+            .as_ref()
+            .is_some_and(|status| status.limits.is_some())
+    {
         let message = format!(
             "the cluster no longer has the store {name}, or is restoring it. For an empty store, delete this resource and create it again"
         );
         return Ok(Err(ReadyState::new(reason::STORE_MISSING, message)));
     }
     let prefix = format!("{}.", store.namespace().unwrap_or_default());
-    let count = all.iter().filter(|found| found.settings.name.starts_with(&prefix)).count();
+    let count = all
+        .iter()
+        .filter(|found| found.settings.name.starts_with(&prefix))
+        .count();
     if !is_beside_cluster(store, session) && count >= rules.per_namespace as usize {
-        let message = format!("this namespace has {count} stores in the cluster, which is its spec.stores.perNamespace");
+        let message = format!(
+            "this namespace has {count} stores in the cluster, which is its spec.stores.perNamespace"
+        );
         return Ok(Err(ReadyState::new(reason::TOO_MANY_STORES, message)));
     }
     stores.create(wanted).await?;
@@ -216,7 +246,10 @@ async fn apply(
 async fn remove_clients(client: &Client, name: &str) -> Result<(), Error> {
     if let Some(mut found) = client.stores().get(name).await? {
         found.settings.clients.clear();
-        client.stores().update(&found.settings, Some(found.version)).await?;
+        client
+            .stores()
+            .update(&found.settings, Some(found.version))
+            .await?;
     }
     Ok(())
 }

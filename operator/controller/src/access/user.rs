@@ -186,8 +186,13 @@ impl UserReconcile<'_> {
         match &user.spec.certificate {
             None => self.status.certificate_until = None,
             Some(spec) => {
-                let wanted = certificate::Wanted { secret_name: &spec.secret_name, common_name: user.user_name(), endpoints: None };
-                match certificate::issue_if_needed(&self.reconciler, &session.cluster, &wanted).await?
+                let wanted = certificate::Wanted {
+                    secret_name: &spec.secret_name,
+                    common_name: user.user_name(),
+                    endpoints: None,
+                };
+                match certificate::issue_if_needed(&self.reconciler, &session.cluster, &wanted)
+                    .await?
                 {
                     Ok(until) => self.status.certificate_until = Some(until),
                     Err(problem) => self.problems.push(problem),

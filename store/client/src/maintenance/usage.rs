@@ -286,6 +286,7 @@ mod tests {
         };
         let child = node(b"/\xc3\xa4\x1b[2J\n\xff/", 3072, 6144, Vec::new());
         let usage = Usage {
+            stores: Vec::new(),
             revision: 7,
             store_bytes: 12 << 10,
             quota_bytes: Some(2 << 30),

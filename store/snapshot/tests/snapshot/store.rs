@@ -95,7 +95,13 @@ fn backup(store: &Store) -> Vec<u8> {
         assert_eq!(size, exported.len() as u64);
         Vec::new()
     };
-    let streamed = mainstay_snapshot::export_stream(store, &Cancel::default(), begin).unwrap();
+    let streamed = mainstay_snapshot::export_stream(
+        store,
+        mainstay_snapshot::Content::AllStores,
+        &Cancel::default(),
+        begin,
+    )
+    .unwrap();
     assert!(streamed == exported, "the stream differs from the file");
     exported
 }

@@ -14,7 +14,7 @@ use mainstay_proto::etcdserverpb as pb;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::{task::JoinSet, time::sleep};
 
-use super::{Case, scenario};
+use super::{Case, scenario, stores};
 use crate::{
     client::Client,
     cluster::Setup,
@@ -37,17 +37,23 @@ enum Planted {
     AppliedIndexApart,
     /// A progress response is sent before queued events.
     ProgressBeforeEvents,
+    /// The writes of all stores go to one of them.
+    StoreIdIgnored,
 }
 
-const ALL: [Planted; 4] = [
+const ALL: [Planted; 5] = [
     Planted::AckBeforeFsync,
     Planted::ReadWithoutReadIndex,
     Planted::AppliedIndexApart,
     Planted::ProgressBeforeEvents,
+    Planted::StoreIdIgnored,
 ];
 
 /// The number of power cuts in [`cut_power`]. [`kill_during_flush`] has twice as many kills.
 const ROUNDS: u32 = 5;
+
+/// How long the clients of three stores write.
+const STORES_SECONDS: u64 = 5;
 
 /// The number of attempts to get a stale read.
 const READ_ROUNDS: u32 = 12;
@@ -67,6 +73,7 @@ impl Planted {
             Planted::ReadWithoutReadIndex => "read-without-read-index",
             Planted::AppliedIndexApart => "applied-index-apart",
             Planted::ProgressBeforeEvents => "progress-before-events",
+            Planted::StoreIdIgnored => "store-id-ignored",
         }
     }
 
@@ -102,6 +109,9 @@ impl Planted {
             // not converge, so `has_lost_data` is true in this case too.
             Planted::AppliedIndexApart => has_lost_data,
             Planted::ProgressBeforeEvents => violates(&[Rule::WatchBookmarkable]),
+            Planted::StoreIdIgnored => {
+                violates(&[Rule::Ownership, Rule::UnknownWrite, Rule::Orphan])
+            }
         }
     }
 }
@@ -186,6 +196,16 @@ async fn run_scenario(
         planted.name(),
         if with_fault { "on" } else { "off" }
     );
+    if planted == Planted::StoreIdIgnored {
+        let config = LoadConfig {
+            clients: 2,
+            watchers: 0,
+            ..config
+        };
+        let mut findings =
+            stores::run(options, &name, setup, config, STORES_SECONDS, tally).await?;
+        return Ok(findings.swap_remove(0));
+    }
     let mut session = Session::start(options, &name, &setup, config, &mut random).await?;
     let result = match planted {
         Planted::AckBeforeFsync => cut_power(&mut session).await,
@@ -195,6 +215,7 @@ async fn run_scenario(
         }
         Planted::AppliedIndexApart => kill_during_flush(&mut session, &mut random).await,
         Planted::ProgressBeforeEvents => request_progress(&mut session).await,
+        Planted::StoreIdIgnored => Ok(()),
     };
     // With the fault the cluster may never recover. Then only the history until this point is checked.
     tally.outcome("the scenario was completed", result);

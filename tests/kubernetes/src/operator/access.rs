@@ -1,10 +1,11 @@
-//! Tests of the resources MainstayUser, MainstayRole and MainstayKeySet, on a cluster with one
+//! Tests of the resources MainstayUser, MainstayRole, MainstayKeySet and MainstayStore, on a cluster with one
 //! member and authentication enabled.
 
 mod drift;
 mod keys;
 mod outages;
 mod resource;
+mod stores;
 mod users;
 
 use serde_json::json;
@@ -39,6 +40,7 @@ pub fn run(tally: &mut Tally, kubectl: &Kubectl) {
     }
     users::run(tally, &cluster);
     keys::run(tally, &cluster);
+    tally.case("a namespace gets a store", || stores::run(&cluster));
     tally.case("delete a cluster that has authentication enabled", || {
         cluster.delete()?;
         cluster.kubectl.run("delete secret guarded-root")

@@ -65,6 +65,7 @@ pub const SUITES: &[Suite] = &[
     parallel("clients", 5, "mainstay-wire clients --plain && mainstay-wire clients").with_clients().tier(All),
     parallel("apiserver", 8, "mainstay-wire apiserver --tls --objects 1000")
         .long("mainstay-wire apiserver && mainstay-wire apiserver --tls"),
+    parallel("stores", 15, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30"),
     parallel("diff", 10, "mainstay-wire diff --seeds 8")
         .long("mainstay-wire diff --seeds 100 && mainstay-wire diff --tls --seeds 20 --start-seed 101"),
     // The first run also checks the dependencies of the client library.
@@ -84,6 +85,7 @@ pub const SUITES: &[Suite] = &[
     exclusive("chaos", 6, "mainstay-chaos run --seconds 45")
         .long("mainstay-chaos run --seconds 300 && mainstay-chaos run --seconds 120 --members 5")
         .without_root(Except("power cuts")),
+    exclusive("store-faults", 8, "mainstay-chaos stores --seconds 20").long("mainstay-chaos stores --seconds 300"),
     exclusive("planted", 25, "cargo xtask server --planted && mainstay-chaos planted").tier(All),
     exclusive("patterns", 6, "mainstay-chaos patterns --break cut --jobs 3")
         .long("mainstay-chaos patterns --pattern all --break cut --jobs 3 && \

@@ -19,13 +19,20 @@ pub fn limits(wanted: &StoreLimits, highest: &StoreLimits) -> (StoreLimits, Vec<
     let mut excess = Vec::new();
     let mut size = |field, wanted: &Option<String>, highest: &Option<String>, default: &str| {
         let highest = highest.clone().unwrap_or_else(|| default.to_owned());
-        let allowed = wanted.clone().filter(|wanted| quantity::bytes(wanted) <= quantity::bytes(&highest));
+        let allowed = wanted
+            .clone()
+            .filter(|wanted| quantity::bytes(wanted) <= quantity::bytes(&highest));
         excess.extend((allowed != *wanted).then_some(field));
         allowed.or(Some(highest))
     };
     let quota = size("quota", &wanted.quota, &highest.quota, QUOTA);
     let memory = size("memory", &wanted.memory, &highest.memory, MEMORY);
-    let bytes_per_second = size("bytesPerSecond", &wanted.bytes_per_second, &highest.bytes_per_second, BYTES_PER_SECOND);
+    let bytes_per_second = size(
+        "bytesPerSecond",
+        &wanted.bytes_per_second,
+        &highest.bytes_per_second,
+        BYTES_PER_SECOND,
+    );
     let mut count = |field, wanted: Option<u32>, highest: u32| {
         excess.extend((wanted > Some(highest)).then_some(field));
         Some(wanted.map_or(highest, |wanted| wanted.min(highest)))
@@ -35,8 +42,16 @@ pub fn limits(wanted: &StoreLimits, highest: &StoreLimits) -> (StoreLimits, Vec<
         quota,
         memory,
         bytes_per_second,
-        requests_per_second: count("requestsPerSecond", wanted.requests_per_second, requests_max),
-        watchers: count("watchers", wanted.watchers, highest.watchers.unwrap_or(WATCHERS)),
+        requests_per_second: count(
+            "requestsPerSecond",
+            wanted.requests_per_second,
+            requests_max,
+        ),
+        watchers: count(
+            "watchers",
+            wanted.watchers,
+            highest.watchers.unwrap_or(WATCHERS),
+        ),
     };
     (limits, excess)
 }
@@ -45,7 +60,9 @@ pub fn limits(wanted: &StoreLimits, highest: &StoreLimits) -> (StoreLimits, Vec<
 pub fn of(store: &MainstayStore, limits: &StoreLimits) -> StoreSettings {
     let bytes = |size: &Option<String>| {
         let bytes = size.as_deref().and_then(quantity::bytes);
-        bytes.and_then(|bytes| i64::try_from(bytes).ok()).unwrap_or(0)
+        bytes
+            .and_then(|bytes| i64::try_from(bytes).ok())
+            .unwrap_or(0)
     };
     let mut settings = StoreSettings::named(store.store_name());
     settings.clients = vec![store.common_name()];
@@ -59,8 +76,14 @@ pub fn of(store: &MainstayStore, limits: &StoreLimits) -> StoreSettings {
     settings.bytes_per_second = bytes(&limits.bytes_per_second);
     settings.requests_per_second = limits.requests_per_second.unwrap_or(0).into();
     settings.watchers = limits.watchers.unwrap_or(0).into();
-    let retention = store.spec.retention.as_deref().and_then(|time| time.parse::<jiff::SignedDuration>().ok());
-    settings.retention_seconds = retention.map_or(Duration::ZERO, jiff::SignedDuration::unsigned_abs).as_secs();
+    let retention = store
+        .spec
+        .retention
+        .as_deref()
+        .and_then(|time| time.parse::<jiff::SignedDuration>().ok());
+    settings.retention_seconds = retention
+        .map_or(Duration::ZERO, jiff::SignedDuration::unsigned_abs)
+        .as_secs();
     settings
 }
 
@@ -75,12 +98,30 @@ mod tests {
         let highest = from_value(json!({"quota": "1Gi", "watchers": 50})).unwrap();
         for (wanted, quota, watchers, excess) in [
             (json!({}), "1Gi", 50, vec![]),
-            (json!({"quota": "1000M", "watchers": 50}), "1000M", 50, vec![]),
-            (json!({"quota": "1025Mi", "watchers": 5}), "1Gi", 5, vec!["quota"]),
-            (json!({"memory": "65Mi", "watchers": 51}), "1Gi", 50, vec!["memory", "watchers"]),
+            (
+                json!({"quota": "1000M", "watchers": 50}),
+                "1000M",
+                50,
+                vec![],
+            ),
+            (
+                json!({"quota": "1025Mi", "watchers": 5}),
+                "1Gi",
+                5,
+                vec!["quota"],
+            ),
+            (
+                json!({"memory": "65Mi", "watchers": 51}),
+                "1Gi",
+                50,
+                vec!["memory", "watchers"],
+            ),
         ] {
             let (found, too_much) = limits(&from_value(wanted).unwrap(), &highest);
-            assert_eq!((found.quota.unwrap().as_str(), found.watchers, too_much), (quota, Some(watchers), excess));
+            assert_eq!(
+                (found.quota.unwrap().as_str(), found.watchers, too_much),
+                (quota, Some(watchers), excess)
+            );
             assert_eq!(found.memory.unwrap(), MEMORY);
         }
     }
@@ -90,12 +131,20 @@ mod tests {
         let settings = |spec| {
             let mut store = MainstayStore::new("a.b", from_value(spec).unwrap());
             store.metadata.namespace = Some("team".to_owned());
-            of(&store, &limits(&store.spec.limits, &StoreLimits::default()).0)
+            of(
+                &store,
+                &limits(&store.spec.limits, &StoreLimits::default()).0,
+            )
         };
-        let near = settings(json!({"cluster": "db", "clients": ["z", "admin"], "retention": "90m"}));
+        let near =
+            settings(json!({"cluster": "db", "clients": ["z", "admin"], "retention": "90m"}));
         assert_eq!(near.clients, ["admin", "store:team.a.b", "z"]);
-        assert_eq!((near.retention_seconds, near.quota_bytes), (5400, 512 << 20));
-        let far = settings(json!({"cluster": "db", "clusterNamespace": "data", "clients": ["admin"]}));
+        assert_eq!(
+            (near.retention_seconds, near.quota_bytes),
+            (5400, 512 << 20)
+        );
+        let far =
+            settings(json!({"cluster": "db", "clusterNamespace": "data", "clients": ["admin"]}));
         assert_eq!(far.clients, ["store:team.a.b"]);
     }
 }

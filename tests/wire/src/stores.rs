@@ -1,0 +1,33 @@
+//! Many stores in one cluster: each behaves like etcd, and none sees or disturbs another.
+
+mod backups;
+mod commands;
+mod comparison;
+mod control_planes;
+mod hosting;
+mod isolation;
+mod limits;
+mod rows;
+
+use crate::case::{Case, case};
+use crate::options::{Flags, Options};
+
+pub fn cases(flags: &Flags) -> Vec<Case> {
+    let mut cases = vec![
+        case("every RPC and path", isolation::every_call),
+        case("tokens and users", isolation::tokens),
+        case("commands", commands::manage),
+        case("bad input", commands::bad_input),
+        case("quota", limits::quota),
+        case("watchers, memory and retention", limits::others),
+        case("backup of one store", backups::one_store),
+        case("backup of the cluster", backups::cluster),
+        case("continuous backup", backups::archive),
+        case("three API servers", control_planes::run),
+    ];
+    cases.extend(flags.seeds().map(|seed| {
+        let run = async move |options: &Options| comparison::run(options, seed).await;
+        case(format!("comparison with etcd, seed {seed}"), run)
+    }));
+    cases
+}
