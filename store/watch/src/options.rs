@@ -63,7 +63,7 @@ pub struct Options {
     /// however large it is.
     pub pending_bytes_max: usize,
     /// The hubs that are created from clones of these options share `pending_bytes_max`.
-    pub(crate) pending_bytes_of_all: Arc<AtomicUsize>,
+    pub pending_bytes_of_all: Arc<AtomicUsize>,
     /// Interval between progress notifications. Zero means the default. Other values are raised to at
     /// least [`PROGRESS_INTERVAL_MIN`]. Up to a tenth of the interval is added as jitter.
     pub progress_interval: Duration,

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
 use kube::api::PostParams;
-use kube::{Resource, ResourceExt};
 use mainstay_operator_act::replace;
 use mainstay_operator_api::storage::Retention;
 
@@ -16,15 +16,13 @@ use crate::labels::{MANAGED_BY, OPERATOR};
 
 pub type Data = BTreeMap<String, ByteString>;
 
-impl<K: AuthResource> Reconciler<'_, K> {
-    fn labels(&self) -> BTreeMap<String, String> {
-        let labels = [
-            (MANAGED_BY, OPERATOR),
-            (K::SECRET_LABEL, &self.object_name.name),
-        ];
-        BTreeMap::from(labels.map(|(key, value)| (key.to_owned(), value.to_owned())))
-    }
+/// The labels of the Secrets of the resource `name`.
+fn labels_of<K: AuthResource>(name: &str) -> BTreeMap<String, String> {
+    let labels = [(MANAGED_BY, OPERATOR), (K::SECRET_LABEL, name)];
+    BTreeMap::from(labels.map(|(key, value)| (key.to_owned(), value.to_owned())))
+}
 
+impl<K: AuthResource> Reconciler<'_, K> {
     pub async fn secret(&self, name: &str) -> Result<Option<Secret>, Error> {
         self.secret_in(&self.object_name.namespace, name).await
     }
@@ -85,7 +83,7 @@ impl<K: AuthResource> Reconciler<'_, K> {
             metadata: ObjectMeta {
                 name: Some(name.to_owned()),
                 namespace: Some(self.object_name.namespace.clone()),
-                labels: Some(self.labels()),
+                labels: Some(labels_of::<K>(&self.object_name.name)),
                 owner_references: Some(self.owners()),
                 ..ObjectMeta::default()
             },

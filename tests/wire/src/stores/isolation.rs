@@ -190,10 +190,7 @@ async fn fill(hosting: &mut Hosting, owner: &str) -> Result<()> {
     access.add_user("alice", "secret").await?;
     access.add_role("readers").await?;
     access
-        .grant_permission(
-            "readers",
-            Permission::prefix("secret", mainstay_client::access::Rights::Read),
-        )
+        .grant_permission("readers", Permission::read().prefix("secret"))
         .await?;
     access.grant_role("alice", "readers").await?;
     if owner != ROOT {

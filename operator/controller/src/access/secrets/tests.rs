@@ -105,7 +105,7 @@ async fn a_user_stays_until_its_secrets_can_be_retained() {
 /// Because of the label `app.kubernetes.io/instance`, Argo CD treated the Secret as a part of the application.
 #[test]
 fn argo_cd_does_not_delete_secrets_of_users() {
-    let labels = labels_of("shop");
-    assert_eq!(labels[USER], "shop");
+    let labels = labels_of::<MainstayUser>("shop");
+    assert_eq!(labels[MainstayUser::SECRET_LABEL], "shop");
     assert!(!labels.contains_key(INSTANCE), "{labels:?}");
 }
