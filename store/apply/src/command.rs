@@ -63,10 +63,13 @@ impl BatchContext<'_> {
             index,
         };
         let auth_before = context.auth_state();
+        let is_stranger = |name| context.auth.registry().user(name).is_none();
+        let is_stranger =
+            matches!(body, Body::LeaseGrant(_)) && caller.name().is_some_and(is_stranger);
         // Check permissions first: a denied write must not raise an alarm.
         let reply = context
             .authorize(&caller, &body)
-            .and_then(|()| check_scope(self.tenants, store, &body))
+            .and_then(|()| check_scope(self.tenants, store, is_stranger, &body))
             .and_then(|()| self.space.admit(quota, &mut context, &body))
             .and_then(|()| dispatch(&mut context, self.members, &body))
             .split_refusal()?;
@@ -79,10 +82,19 @@ impl BatchContext<'_> {
 }
 
 /// Only the default store has commands for the cluster. It must keep out the clients of the other stores.
-fn check_scope(tenants: &Tenants, store: u64, body: &Body) -> Result<(), Failure> {
+fn check_scope(
+    tenants: &Tenants,
+    store: u64,
+    is_stranger: bool,
+    body: &Body,
+) -> Result<(), Failure> {
     let is_default = store == tenants.default.id;
     match body {
         Body::Publish(_) | Body::ClusterVersion(_) | Body::Downgrade(_) if !is_default => {
+            Err(mainstay_auth::Error::Denied.into())
+        }
+        // The client of a deleted store reaches the default store, and must not fill it.
+        Body::LeaseGrant(_) if is_default && is_stranger && tenants.count_of_others() > 0 => {
             Err(mainstay_auth::Error::Denied.into())
         }
         Body::AuthDisable(_) if is_default && tenants.count_of_others() > 0 => {

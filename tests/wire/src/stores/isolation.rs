@@ -2,6 +2,7 @@
 //! must get the same responses, and the other stores must not change.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
@@ -302,6 +303,7 @@ pub async fn tokens(options: &Options) -> Result<()> {
 /// A certificate of no store, for example of a deleted one, reaches the default store as a user without roles.
 async fn check_strangers(stranger: &Client) -> Result<()> {
     expect_error(stranger.get("k").await, DENIED)?;
+    expect_error(stranger.lease(Duration::from_secs(60)).await, DENIED)?;
     expect_error(stranger.in_store("a").get("k").await, DENIED)?;
     expect_error(
         stranger.in_store("missing").maintenance().status().await,
