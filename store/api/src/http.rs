@@ -100,7 +100,11 @@ async fn route<B: IncomingBody>(
     let gateway_path = path
         .strip_prefix("/v3/")
         .or_else(|| path.strip_prefix("/v3beta/"));
-    if gateway_path.is_some() && certificate_names_a_user(context, &request) {
+    // The client of another store needs the name to select its store, and logs in with a token.
+    if gateway_path.is_some()
+        && context.tenant.is_default()
+        && certificate_names_a_user(context, &request)
+    {
         return text(StatusCode::BAD_REQUEST, CERTIFICATE_IGNORED.to_owned());
     }
     if let Some(gateway_path) = gateway_path {

@@ -140,7 +140,7 @@ impl Tenant {
     /// The estimated memory of the index, the leases and the users.
     pub fn memory_bytes(&self) -> u64 {
         let leases = self.leases.count() as u64 * LEASE_BYTES;
-        self.store().index_bytes() + leases + self.auth.bytes()
+        self.store().needed_index_bytes() + leases + self.auth.bytes()
     }
 
     pub(crate) fn set_row(&self, row: StoreRow) {

@@ -29,6 +29,8 @@ const KEY_OVERHEAD_BYTES: u64 = (size_of::<Latest>() + size_of::<u32>()) as u64;
 pub(crate) struct Index {
     /// The sum of the lengths of the keys in `tree`.
     key_bytes: u64,
+    /// The deleted keys that have outlived a compaction to the newest revision.
+    leftovers: u64,
     pub tree: Tree,
     pub versions: Versions,
 }
@@ -43,6 +45,21 @@ impl Index {
         let used = self.key_bytes + self.tree.len() * KEY_OVERHEAD_BYTES;
         // Leaves have room for a few more keys, and the allocator rounds sizes up.
         used + used / 4
+    }
+
+    /// Like [`Index::bytes`], without the deleted keys that a client cannot remove before its next write.
+    pub fn bytes_without_leftovers(&self) -> u64 {
+        let bytes = self.bytes();
+        bytes - bytes / self.tree.len().max(1) * self.leftovers.min(self.deleted_keys())
+    }
+
+    /// Call this while the newest revision is compacted. A compaction keeps the tombstones of its own revision.
+    pub fn mark_leftovers(&mut self) {
+        self.leftovers = self.deleted_keys();
+    }
+
+    fn deleted_keys(&self) -> u64 {
+        self.tree.len() - self.tree.live_count()
     }
 
     /// Adds a record of a key. Does nothing if the index already has this record or a newer one, so
@@ -126,6 +143,7 @@ impl Index {
             Some(latest) if latest.is_tombstone() && latest.revision() == revision => {
                 self.tree.remove(key);
                 self.key_bytes -= key.len() as u64;
+                self.leftovers = self.leftovers.saturating_sub(1);
                 self.versions.forget(key, revision);
             }
             _ => self.forget_version(key, revision),

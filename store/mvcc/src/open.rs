@@ -63,8 +63,11 @@ pub(crate) fn open_store(
         remove_checkpoint(&database)?;
     }
     let checkpoint_keys = checkpoint.as_ref().map_or(0, |it| it.index.tree.len());
-    let (index, record_count, record_bytes) =
+    let (mut index, record_count, record_bytes) =
         build_index(&db, &state, checkpoint, options.background_threads)?;
+    if state.compact == state.revision {
+        index.mark_leftovers();
+    }
     let shared = Shared {
         index,
         revision: state.revision,

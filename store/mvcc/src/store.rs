@@ -128,6 +128,9 @@ impl Inner {
         }
         shared.revision = state.revision;
         shared.compact = state.compact;
+        if state.compact == state.revision {
+            shared.index.mark_leftovers();
+        }
         self.revision.store(state.revision, Ordering::Release);
         self.compact.store(state.compact, Ordering::Release);
         let logical_bytes = state.accounting.logical_bytes();
@@ -269,6 +272,11 @@ impl Store {
     /// The memory of the index of keys in bytes, estimated from the number and the length of the keys.
     pub fn index_bytes(&self) -> u64 {
         self.inner().shared.read().index.bytes()
+    }
+
+    /// Like [`Store::index_bytes`], without the deleted keys that only a further write and compaction can remove.
+    pub fn needed_index_bytes(&self) -> u64 {
+        self.inner().shared.read().index.bytes_without_leftovers()
     }
 
     /// Bytes of files that RocksDB has yet to merge.

@@ -309,8 +309,12 @@ async fn is_ready(member: &Member, certificates: Option<&Certificates>) -> bool 
             ..RangeRequest::default()
         };
         // With authentication, the member does the linearizable read before it checks the user. So the
-        // error about the missing user also shows that the member is ready.
-        let shows_readiness = |error: Status| error.message().contains("user name is empty");
+        // error about the user also shows that the member is ready.
+        let shows_readiness = |error: Status| {
+            ["user name is empty", "permission denied"]
+                .iter()
+                .any(|text| error.message().contains(text))
+        };
         Some(
             kv.range(request)
                 .await

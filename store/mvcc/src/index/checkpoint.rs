@@ -222,6 +222,7 @@ pub(crate) fn read(
     Ok(Some(Checkpoint {
         index: Index {
             key_bytes,
+            leftovers: 0,
             tree: tree.finish(),
             versions,
         },

@@ -83,7 +83,7 @@ pub async fn bad_input(options: &Options) -> Result<()> {
         ("create b --quota=lots", "--quota"),
         ("update b --quota=1GiB", "no store"),
         ("backup b file", "no store"),
-        ("restore b text", "checksum"),
+        ("restore b text", "cut off"),
         ("restore b missing", "missing"),
     ] {
         hosting.refused(line, text).await?;

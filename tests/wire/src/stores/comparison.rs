@@ -6,6 +6,7 @@ use super::hosting::{self, Hosting};
 use crate::cluster::{Cluster, Plan, with_exit_reports};
 use crate::generate::Generator;
 use crate::options::Options;
+use crate::request::Request;
 use crate::server_pair::ServerPair;
 
 const STORES: [&str; 2] = ["a", "b"];
@@ -32,6 +33,10 @@ pub async fn run(options: &Options, seed: u64) -> Result<()> {
         for at in 0..options.flags.ops {
             for (name, pair, generator) in &mut runs {
                 let op = generator.next(&pair.state);
+                if matches!(op.request, Request::MoveLeader(_)) {
+                    // Only the clients of the default store may do this.
+                    continue;
+                }
                 let position = || format!("  store {name}, operation {at}: {}", op.describe());
                 pair.run(&op).await.with_context(position)?;
                 if at % SETTLE_EVERY == SETTLE_EVERY - 1 {

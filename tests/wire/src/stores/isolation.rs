@@ -23,6 +23,7 @@ use crate::raw::RawCodec;
 use crate::{command, plain_http, reflect};
 
 const DENIED: &str = "permission denied";
+const UNKNOWN_USER: &str = "user name not found";
 
 #[derive(Clone, Copy, Debug)]
 enum Protocol {
@@ -304,10 +305,8 @@ pub async fn tokens(options: &Options) -> Result<()> {
 async fn check_strangers(stranger: &Client) -> Result<()> {
     expect_error(stranger.get("k").await, DENIED)?;
     expect_error(stranger.lease(Duration::from_secs(60)).await, DENIED)?;
-    expect_error(stranger.in_store("a").get("k").await, DENIED)?;
-    expect_error(
-        stranger.in_store("missing").maintenance().status().await,
-        DENIED,
-    )?;
-    expect_error(stranger.stores().list().await, DENIED)
+    for store in ["a", "missing"] {
+        expect_error(stranger.in_store(store).get("k").await, UNKNOWN_USER)?;
+    }
+    expect_error(stranger.stores().list().await, UNKNOWN_USER)
 }

@@ -89,12 +89,12 @@ pub const ROWS: &[Row] = &[
     ("Auth.UserGrantRole", "auth/user/grant", r#"{"user":"root","role":"root"}"#, Same),
     ("Auth.UserAdd", "auth/user/add", r#"{"name":"tenant","options":{"no_password":true}}"#, Same),
     ("Auth.UserGrantRole", "auth/user/grant", r#"{"user":"tenant","role":"root"}"#, Same),
+    ("Auth.AuthDisable", "auth/disable", "{}", Same),
     ("Auth.AuthEnable", "auth/enable", "{}", Same),
     ("Auth.Authenticate", "auth/authenticate", r#"{"name":"root","password":"own"}"#, Varies),
     // The role root of a store is not that of the cluster.
     ("Stores.List", "admin/store/list", "{}", Denied),
     ("Cluster.MemberRemove", "cluster/member/remove", LEASE, Denied),
-    ("Auth.AuthDisable", "auth/disable", "{}", Same),
 ];
 
 /// The pages outside of `/v3/`, and the status that a tenant gets.
