@@ -121,6 +121,27 @@ rules:
 - apiGroups:
   - mainstay.dev
   resources:
+  - mainstaystores
+  verbs:
+  - get
+  - list
+  - watch
+  - patch
+- apiGroups:
+  - mainstay.dev
+  resources:
+  - mainstaystores/status
+  verbs:
+  - patch
+- apiGroups:
+  - mainstay.dev
+  resources:
+  - mainstaystores/finalizers
+  verbs:
+  - update
+- apiGroups:
+  - mainstay.dev
+  resources:
   - mainstaykeysets
   verbs:
   - get
@@ -304,6 +325,7 @@ rules:
   - mainstaybackups
   - mainstaybackupschedules
   - mainstaykeysets
+  - mainstaystores
   verbs:
   - create
   - update
@@ -339,6 +361,7 @@ rules:
   - mainstaybackups
   - mainstaybackupschedules
   - mainstaykeysets
+  - mainstaystores
   verbs:
   - get
   - list
@@ -351,6 +374,7 @@ rules:
   - mainstaybackups/status
   - mainstaybackupschedules/status
   - mainstaykeysets/status
+  - mainstaystores/status
   verbs:
   - get
 ---

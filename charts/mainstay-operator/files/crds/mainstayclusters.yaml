@@ -1958,6 +1958,66 @@ spec:
                   rule: '!has(self.maxSize) || quantity(self.maxSize).compareTo(quantity(self.size)) >= 0'
                 - message: 'class is the old name of storageClassName: set only storageClassName'
                   rule: '!has(self.class) || !has(self.storageClassName) || self.class == self.storageClassName'
+              stores:
+                description: |-
+                  Who may have a `MainstayStore` in this cluster, and with which limits. By default only this namespace. Stores need
+                  `auth`, and all of them together count for `quota`.
+                nullable: true
+                properties:
+                  limits:
+                    default: {}
+                    description: The highest limits of a store, and those of a store that names none.
+                    properties:
+                      bytesPerSecond:
+                        description: 'Size of requests and responses on each member. Default: `64Mi`.'
+                        maxLength: 9
+                        nullable: true
+                        pattern: ^[1-9][0-9]*(Ki|Mi|Gi|k|M|G)$
+                        type: string
+                      memory:
+                        description: 'Memory on each member, for each of these: the index, waiting requests, and unsent events. Default: `64Mi`.'
+                        maxLength: 9
+                        nullable: true
+                        pattern: ^[1-9][0-9]*(Ki|Mi|Gi|k|M|G)$
+                        type: string
+                      quota:
+                        description: 'Size of the keys with their history. Beyond it the store rejects writes. Default: `512Mi`.'
+                        maxLength: 9
+                        nullable: true
+                        pattern: ^[1-9][0-9]*(Ki|Mi|Gi|k|M|G)$
+                        type: string
+                      requestsPerSecond:
+                        description: 'Requests on each member. Further requests wait. Default: 1000.'
+                        format: int32
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      watchers:
+                        description: 'Watchers on each member. Default: 10000.'
+                        format: int32
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                    type: object
+                  namespaces:
+                    description: |-
+                      Other namespaces that may have stores in this cluster; `*` for all. If you remove a namespace, its stores keep
+                      their data, but their clients lose access.
+                    items:
+                      maxLength: 63
+                      pattern: ^([*]|[a-z0-9]([-a-z0-9]*[a-z0-9])?)$
+                      type: string
+                    maxItems: 2000
+                    type: array
+                    x-kubernetes-list-type: set
+                  perNamespace:
+                    default: 10
+                    description: 'The most stores of each other namespace, including those whose resources were deleted. Default: 10.'
+                    format: int32
+                    maximum: 2000.0
+                    minimum: 1.0
+                    type: integer
+                type: object
               tls:
                 default:
                   caDays: 3650
@@ -2137,6 +2197,8 @@ spec:
             x-kubernetes-validations:
             - message: without spec.auth every client with a certificate may read and write all keys. To disable authentication, set auth.enabled to false; then auth can be removed
               rule: has(self.auth) || !has(oldSelf.auth) || !oldSelf.auth.enabled
+            - message: 'stores need spec.auth: without it, the client of a deleted store could read and write the default store'
+              rule: '!has(self.stores) || (has(self.auth) && self.auth.enabled)'
             - message: 'quota must be below the size of the volumes: a full volume stops its member, but an exceeded quota only blocks writes'
               optionalOldSelf: true
               rule: '(!has(self.quota) || quantity(self.quota).compareTo(quantity(has(self.storage.maxSize) ? self.storage.maxSize : self.storage.size)) < 0) || oldSelf.hasValue() && has(oldSelf.value().quota) && oldSelf.value().quota == self.quota && oldSelf.value().storage == self.storage'
