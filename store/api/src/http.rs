@@ -135,6 +135,15 @@ fn certificate_names_a_user<B>(context: &Context, request: &Request<B>) -> bool 
         && name.is_some_and(|name| !name.0.is_empty())
 }
 
+/// The client of a deleted store reaches the default store, which has no user with its name.
+fn may_be_former_tenant<B>(context: &Context, request: &Request<B>) -> bool {
+    let is_unknown = |name: &CertificateName| {
+        !name.0.is_empty() && context.logins.registry().user(&name.0).is_none()
+    };
+    context.applied_state.tenants().others().next().is_some()
+        && request.extensions().get().is_some_and(is_unknown)
+}
+
 async fn page<B>(
     context: &Arc<Context>,
     request: &Request<B>,
@@ -149,6 +158,10 @@ async fn page<B>(
         "/metrics" | "/member" | "/debug/vars" if !context.tenant.is_default() => text(
             StatusCode::FORBIDDEN,
             "This certificate is for one store, and this page is about all stores.\n".to_owned(),
+        ),
+        "/metrics" | "/debug/vars" if is_client_url && may_be_former_tenant(context, request) => text(
+            StatusCode::FORBIDDEN,
+            "The cluster has stores, so this page needs the certificate of a user of the default store.\n".to_owned(),
         ),
         "/health" => health::respond(context, method, query).await,
         "/metrics" => metrics::respond(context, request.headers()).await,

@@ -17,7 +17,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 pub fn excess(context: &Context) -> Option<String> {
     let (limit, bytes) = (
         context.index_bytes_max?,
-        context.applied_state.tenants().index_bytes(),
+        context.applied_state.tenants().needed_index_bytes(),
     );
     (bytes > limit).then(|| {
         format!(

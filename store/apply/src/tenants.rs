@@ -86,4 +86,11 @@ impl Tenants {
     pub fn index_bytes(&self) -> u64 {
         self.all().map(|tenant| tenant.store().index_bytes()).sum()
     }
+
+    /// The bytes to which the limit of the index applies.
+    pub fn needed_index_bytes(&self) -> u64 {
+        self.all()
+            .map(|tenant| tenant.store().needed_index_bytes())
+            .sum()
+    }
 }

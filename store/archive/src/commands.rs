@@ -74,7 +74,11 @@ impl<L: Args> Query<L> {
                     file.display()
                 )?;
                 if restored.stores > 0 {
-                    writeln!(out, "it also has {} other stores", restored.stores)?;
+                    let count = restored.stores;
+                    writeln!(
+                        out,
+                        "that is the default store; the file also has {count} other stores, each up to the target"
+                    )?;
                 }
                 writeln!(
                     out,

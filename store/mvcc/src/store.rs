@@ -274,9 +274,15 @@ impl Store {
         self.inner().shared.read().index.bytes()
     }
 
-    /// Like [`Store::index_bytes`], without the deleted keys that only a further write and compaction can remove.
+    /// The part of [`Store::index_bytes`] that counts against a limit. Deleted keys that only a further write and
+    /// compaction can remove must not prevent that write. After it, they count again beyond a fifth of the index.
     pub fn needed_index_bytes(&self) -> u64 {
-        self.inner().shared.read().index.bytes_without_leftovers()
+        let shared = self.inner().shared.read();
+        let needed = shared.index.bytes_without_leftovers();
+        match shared.compact == shared.revision {
+            true => needed,
+            false => needed.max(shared.index.bytes() / 5 * 4),
+        }
     }
 
     /// Bytes of files that RocksDB has yet to merge.

@@ -109,6 +109,24 @@ fn deleted_keys_leave_the_index_with_their_compaction() {
 }
 
 #[test]
+fn the_keys_of_the_compacted_delete_do_not_prevent_the_next_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
+    put(&mut writer, 0..4000, |_| vec![1]);
+    let full = store.index_bytes();
+    delete(&mut writer, 1000, 4000);
+    assert_eq!(store.needed_index_bytes(), full);
+    let mut batch = writer.begin();
+    batch.compact(store.revision()).unwrap();
+    batch.commit(Bytes::new()).unwrap();
+    drop((store, writer));
+    let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
+    assert_eq!(store.needed_index_bytes() / (full / 100), 25);
+    put(&mut writer, 0..1, |_| vec![2]);
+    assert_eq!(store.needed_index_bytes(), full / 5 * 4);
+}
+
+#[test]
 fn the_compaction_of_a_large_store_is_hashed_only_on_request() {
     for hash_large_compactions in [false, true] {
         let dir = tempfile::tempdir().unwrap();

@@ -168,6 +168,8 @@ fn describe_row(context: &Context, row: StoreRow) -> Store {
 pub fn describe(tenant: &Tenant) -> Store {
     let (row, store) = (tenant.row(), tenant.store());
     let stats = store.stats();
+    // Without the empty key, with which a restore raises the revision.
+    let keys = store.pin(0).and_then(|pinned| pinned.count(&[0], &[0]));
     let mut alarms: Vec<_> = tenant
         .alarms()
         .iter()
@@ -181,7 +183,7 @@ pub fn describe(tenant: &Tenant) -> Store {
         loading: row.restored_by != 0,
         revision: stats.revision,
         bytes: store.logical_bytes(),
-        keys: stats.keys,
+        keys: keys.unwrap_or(stats.keys),
         memory_bytes: tenant.memory_bytes() as i64,
         watchers: tenant.hub.stats().watchers as i64,
         alarms,

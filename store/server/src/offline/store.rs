@@ -155,7 +155,13 @@ async fn call(action: Action) -> Result<String> {
 
 async fn upload(arguments: Restore) -> Result<Store> {
     let file = restore::open(&arguments.file)?;
-    progress::verify(&file).with_context(|| arguments.file.display().to_string())?;
+    let advice = || {
+        format!(
+            "{} must be a complete file of `snapshot save` or `store backup`",
+            arguments.file.display()
+        )
+    };
+    progress::verify(&file).with_context(advice)?;
     let (bytes, file) = (file.metadata()?.len(), restore::open(&arguments.file)?);
     let bar = progress::bytes("uploading", bytes);
     let uploaded = bar.clone();
@@ -179,7 +185,11 @@ async fn upload(arguments: Restore) -> Result<Store> {
         bar.set_message("loading");
         bar.set_position(loaded);
     };
-    let stores = arguments.target.stores()?;
+    let (stores, name) = (arguments.target.stores()?, &settings.name);
+    ensure!(
+        !arguments.replace || !settings.clients.is_empty() || stores.get(name).await?.is_some(),
+        "there is no store {name:?} to replace; to create it, name its --client"
+    );
     let restored = stores
         .restore(&settings, &options, futures::stream::iter(parts), show)
         .await;

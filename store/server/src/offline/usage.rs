@@ -18,10 +18,10 @@ pub struct Arguments {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=16))]
     depth: u32,
     /// The character that ends a level of a key.
-    #[arg(long, default_value = "/")]
+    #[arg(long, default_value = "/", value_parser = separator)]
     separator: String,
     /// Lists a prefix if it has this share of the bytes or of the writes, from 0.1 to 100.
-    #[arg(long, default_value_t = 1.0)]
+    #[arg(long, default_value_t = 1.0, value_parser = percent)]
     min_percent: f64,
     /// Counts writes for this time. 0 counts none.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(..=60))]
@@ -34,6 +34,20 @@ pub struct Arguments {
     json: bool,
     #[command(flatten)]
     server: Server,
+}
+
+fn separator(text: &str) -> Result<String, &'static str> {
+    match text.len() {
+        1 => Ok(text.to_owned()),
+        _ => Err("expected one ASCII character"),
+    }
+}
+
+fn percent(text: &str) -> Result<f64, &'static str> {
+    let percent = text.parse().ok();
+    percent
+        .filter(|percent| (0.1..=100.0).contains(percent))
+        .ok_or("expected a number from 0.1 to 100")
 }
 
 pub fn run(arguments: Arguments) -> Result<()> {

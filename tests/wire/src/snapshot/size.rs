@@ -73,10 +73,9 @@ pub async fn index_limit(tools: &Tools) -> Result<()> {
     disarm(client.clone()).await?;
     wait_for_alarm(&client).await?;
 
-    client
+    let last = client
         .delete("/fits/", Some(DeleteOptions::new().with_prefix()))
         .await?;
-    let last = client.delete("/more/00000", None).await?;
     client
         .compact(last.header().map_or(0, |header| header.revision()), None)
         .await?;
@@ -151,7 +150,7 @@ pub async fn usage(tools: &Tools) -> Result<()> {
     );
     let refused = run(&["--separator=ab"]).await?;
     ensure!(
-        refused.code() == Some(1) && refused.stderr.contains("separator of one byte"),
+        !refused.success() && refused.stderr.contains("--separator"),
         "{refused:?}"
     );
 

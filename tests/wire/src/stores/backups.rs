@@ -72,6 +72,9 @@ pub async fn one_store(options: &Options) -> Result<()> {
 
     let last = a.put("k", "new").await?.revision;
     hosting.refused("restore a a.db", "exists").await?;
+    hosting
+        .refused("restore aa a.db --replace", "no store")
+        .await?;
     refuse_damaged(&hosting.root, std::fs::read(dir.join("a.db"))?).await?;
     ensure!(
         content(&a).await?.starts_with("k=new"),
@@ -130,7 +133,10 @@ async fn expect_filled(options: &Options, file: &Path) -> Result<Hosting> {
         expect_content(&restored.client(name)?, keys).await?;
     }
     let store = restored.root.stores().get("a").await?.unwrap_or_default();
-    ensure!(store.settings.quota_bytes == 5 << 20, "{store:?}");
+    ensure!(
+        store.settings.quota_bytes == 5 << 20 && store.keys == 1,
+        "{store:?}"
+    );
     Ok(restored)
 }
 

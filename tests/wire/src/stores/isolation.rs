@@ -297,6 +297,10 @@ pub async fn tokens(options: &Options) -> Result<()> {
             }
         }
         check_strangers(&hosting.client("stranger")?).await?;
+        for path in ["/metrics", "/debug/vars"] {
+            let page = plain_http::call(hosting.cluster.http_endpoint(0), "GET", path).await?;
+            ensure!(page.status == 403, "{path}: {page:?}");
+        }
     }
     Ok(())
 }
