@@ -36,6 +36,7 @@ const WITHOUT_PATTERN: &[&str] = &[
     "userName",
     "roleName",
     "roles[]",
+    "clients[]",
     "template",
     // Locations of backups.
     "bucket",
