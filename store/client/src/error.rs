@@ -83,6 +83,11 @@ impl Error {
         }
     }
 
+    /// True if the server does not have this call, like etcd or an older release.
+    pub fn is_unimplemented(&self) -> bool {
+        self.code() == Some(Code::Unimplemented)
+    }
+
     /// The gRPC code, if a member rejected the call.
     pub fn code(&self) -> Option<Code> {
         match self {

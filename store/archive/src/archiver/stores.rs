@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use mainstay_client::Code;
 use mainstay_client::stores::Store;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -31,9 +30,7 @@ impl Archiver<'_> {
             Ok(stores) => Ok(Some(
                 stores.into_iter().filter(|store| !store.loading).collect(),
             )),
-            Err(error) if error.is_denied() || error.code() == Some(Code::Unimplemented) => {
-                Ok(None)
-            }
+            Err(error) if error.is_denied() || error.is_unimplemented() => Ok(None),
             Err(error) => Err(error.into()),
         }
     }

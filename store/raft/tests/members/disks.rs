@@ -154,13 +154,13 @@ fn a_follower_with_a_hung_store_does_not_fill_its_log() {
 fn the_log_of_a_large_store_waits_for_a_stopped_follower() {
     let _cpu = CPU.lock();
     let members = started_cluster(3);
+    let mut noise = vec![0; 4 << 20];
+    rand::fill(&mut noise[..]);
     let write_noise = |leader: &Member, mib: usize| {
-        for _ in 0..mib * 8 {
-            let mut value = vec![0; 128 << 10];
-            rand::fill(&mut value[..]);
+        for value in noise.chunks(128 << 10).cycle().take(mib * 8) {
             let put = PutRequest {
                 key: "noise".into(),
-                value: value.into(),
+                value: value.to_vec().into(),
                 ..PutRequest::default()
             };
             let result = leader.propose(Body::Put(put), LIMIT).recv().unwrap();

@@ -24,6 +24,7 @@ use mainstay_transport::{ConnectionLimit, ConnectionLimiter, ListenSocket, Resol
 use mainstay_wal::Wal;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
 
 use self::slow_disk::SlowDisk;
 
@@ -47,6 +48,8 @@ pub struct Member {
     pub log_disk: SlowDisk,
     peer: Peer,
     initial: InitialCluster,
+    /// The member's thread ends when this is dropped, so that it takes no CPU time from the next test.
+    in_use: Option<oneshot::Sender<()>>,
 }
 
 /// A member that was stopped. It can start again at the same address.
@@ -216,10 +219,12 @@ fn spawn(
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("a runtime");
         runtime.block_on(async {
-            let member = start(peer, initial, listener, dir).await;
+            let mut member = start(peer, initial, listener, dir).await;
+            let (in_use, dropped) = oneshot::channel();
+            member.in_use = Some(in_use);
             // Fails if the test has already ended.
             let _ = sender.send(member);
-            std::future::pending::<()>().await;
+            let _ = dropped.await;
         });
     });
 }
@@ -293,6 +298,7 @@ async fn start(peer: Peer, initial: InitialCluster, listener: TcpListener, dir: 
         log_disk,
         peer,
         initial,
+        in_use: None,
     }
 }
 

@@ -18,6 +18,10 @@ pub async fn run(options: &Options, seed: u64) -> Result<()> {
     let mut hosting = Hosting::start(&hosting::plan(options, size), &STORES).await?;
     let (mut references, mut runs) = (Vec::new(), Vec::new());
     for (name, seed) in STORES.into_iter().zip([seed, !seed]) {
+        // `Status` shows the quota, and this is etcd's.
+        hosting
+            .store(&format!("update {name} --quota=2GiB"))
+            .await?;
         // If the stores shared their users, the second would be refused.
         hosting
             .client(name)?
