@@ -126,7 +126,7 @@ rpcs! {
         LeaseGrant "LeaseGrant" Unary Token Refuses Store;
         LeaseRevoke "LeaseRevoke" Unary LeaseKeys Refuses Store;
         LeaseKeepAlive "LeaseKeepAlive" Bidi LeaseKeys Refuses Store;
-        LeaseTimeToLive "LeaseTimeToLive" Unary LeaseKeys Refuses Store;
+        LeaseTimeToLive "LeaseTimeToLive" Unary LeaseKeys Refuses StoreOrRoot;
         LeaseLeases "LeaseLeases" Unary LeaseKeys Refuses Store;
     }
     "etcdserverpb.Cluster" {

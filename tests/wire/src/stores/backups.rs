@@ -1,6 +1,7 @@
 //! Backups and restores of one store, and of all.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
@@ -172,7 +173,9 @@ pub async fn archive(options: &Options) -> Result<()> {
             .map_err(|error| error.context(archiver.log_tail()))
     };
     wait_for("archive status --dir=archive", ": until ", 4).await?;
-    late.put("k", "after the base").await?;
+    let ttl = Duration::from_secs(3000);
+    let lease = late.lease(ttl).await?;
+    late.put("k", "after the base").lease(lease.id()).await?;
     wait_for(
         "archive get --dir=archive/stores/late k",
         "after the base",
@@ -181,5 +184,10 @@ pub async fn archive(options: &Options) -> Result<()> {
     .await?;
     command::output(&mut hosting.program("archive restore --dir=archive all.db")).await?;
     let mut restored = expect_filled(options, &dir.join("all.db")).await?;
-    expect_content(&restored.client("late")?, "k=after the base").await
+    let late = restored.client("late")?;
+    ensure!(
+        late.granted_ttl(lease.id()).await? == Some(ttl),
+        "the lease has lost its TTL"
+    );
+    expect_content(&late, "k=after the base").await
 }
