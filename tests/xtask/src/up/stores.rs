@@ -86,8 +86,12 @@ impl Certificates {
         ]
     }
 
-    /// Calls the JSON API as root.
+    /// Calls the JSON API in the first store. With authentication, the default store refuses certificates there.
     pub fn post(&self, endpoint: &str, path: &str, body: &str) -> Result<String> {
+        self.post_as("store-1", endpoint, path, body)
+    }
+
+    fn post_as(&self, name: &str, endpoint: &str, path: &str, body: &str) -> Result<String> {
         let mut curl = Command::new("curl");
         curl.args([
             "--silent",
@@ -100,7 +104,7 @@ impl Certificates {
             body,
         ]);
         command::output(
-            curl.args(self.client_flags(ROOT))
+            curl.args(self.client_flags(name))
                 .arg(format!("https://{endpoint}/v3/{path}")),
         )
     }
@@ -108,10 +112,12 @@ impl Certificates {
     /// Enables authentication, and creates the stores `store-1` to `store-<count>`. Prints commands to try.
     pub fn create_stores(&self, program: &Path, endpoint: &str, count: u16) -> Result<()> {
         let ensure_done = |path: &str, body: &str| {
-            let response = self.post(endpoint, path, body)?;
+            let response = self.post_as(ROOT, endpoint, path, body)?;
             // The data may be that of an earlier run.
             ensure!(
-                response.contains("\"header\"") || response.contains("exists"),
+                ["\"header\"", "exists", "CommonName"]
+                    .iter()
+                    .any(|text| response.contains(text)),
                 "{path}: {response}"
             );
             Ok(())
@@ -122,22 +128,23 @@ impl Certificates {
         )?;
         ensure_done("auth/user/grant", r#"{"user":"root","role":"root"}"#)?;
         ensure_done("auth/enable", "{}")?;
+        let url = format!("https://{endpoint}");
+        let store = |line: &str| {
+            let mut command = Command::new(program);
+            command
+                .arg("store")
+                .args(line.split(' '))
+                .args(["--endpoints", &url]);
+            command::output(command.args(self.client_flags(ROOT)))
+        };
+        let existing = store("list")?;
         for name in (1..=count).map(|number| format!("store-{number}")) {
             self.issue(&name)?;
-            ensure_done(
-                "admin/store/create",
-                &format!(r#"{{"settings":{{"name":"{name}","clients":["{name}"]}}}}"#),
-            )?;
+            if !existing.contains(&format!("\n{name} ")) {
+                store(&format!("create {name} --client={name}"))?;
+            }
         }
-        let url = format!("https://{endpoint}");
-        let mut list = Command::new(program);
-        println!(
-            "{}",
-            command::output(
-                list.args(["store", "list", "--endpoints", &url])
-                    .args(self.client_flags(ROOT))
-            )?
-        );
+        println!("{}\n", store("list")?);
         let flags = |name: &str| format!("--cacert ca.crt --cert {name}.crt --key {name}.key");
         println!(
             "to try; the certificate selects the store, also for etcdctl:\n  cd {}",
