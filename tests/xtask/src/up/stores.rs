@@ -94,6 +94,8 @@ impl Certificates {
     fn post_as(&self, name: &str, endpoint: &str, path: &str, body: &str) -> Result<String> {
         let mut curl = Command::new("curl");
         curl.args([
+            // Over HTTP/2, curl fails if a refusal arrives before it has sent the body.
+            "--http1.1",
             "--silent",
             "--show-error",
             "--max-time",
