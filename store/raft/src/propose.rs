@@ -191,14 +191,7 @@ impl Proposer {
             return Err(ProposeError::NoLeader);
         }
         let request = self.next_request.fetch_add(1, Ordering::Relaxed);
-        let bytes = mainstay_apply::encode_for(
-            store,
-            self.own_id,
-            request,
-            caller,
-            self.quota_bytes,
-            body,
-        )?;
+        let bytes = self.encode(store, request, caller, body)?;
         let permit = self.limits.acquire(bytes.len())?;
         let mut reply = self.waiters.register(request);
         let state = ProposalState::default();
@@ -227,6 +220,16 @@ impl Proposer {
         }
     }
 
+    fn encode(
+        &self,
+        store: u64,
+        request: u64,
+        caller: Caller,
+        body: Body,
+    ) -> Result<Bytes, ApplyError> {
+        mainstay_apply::encode_for(store, self.own_id, request, caller, self.quota_bytes, body)
+    }
+
     /// Appends commands of this member, each with the id of its store. They have no waiter. Does so
     /// only if this member leads in `term`.
     /// Returns when the commands are applied. If this function returned earlier, the caller could propose to
@@ -238,16 +241,8 @@ impl Proposer {
         let commands = bodies
             .into_iter()
             .map(|(store, body)| {
-                let quota = self.quota_bytes;
-                mainstay_apply::encode_for(
-                    store,
-                    self.own_id,
-                    NO_WAITER,
-                    Caller::Member,
-                    quota,
-                    body,
-                )
-                .map(Command)
+                self.encode(store, NO_WAITER, Caller::Member, body)
+                    .map(Command)
             })
             .collect::<Result<Vec<_>, _>>();
         let Ok(commands) = commands else {

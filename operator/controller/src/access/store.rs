@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
+use mainstay_client::Client;
 use mainstay_client::stores::StoreSettings;
-use mainstay_client::{Client, Code};
 use mainstay_operator_api::MainstayStore;
 use mainstay_operator_api::storage::Retention;
 use mainstay_operator_api::store::{MainstayStoreStatus, StoresSpec};
@@ -202,7 +202,7 @@ async fn apply(
 ) -> Result<Result<bool, ReadyState>, Error> {
     let (stores, name) = (session.client.stores(), &wanted.name);
     let all = match stores.list().await {
-        Err(error) if error.code() == Some(Code::Unimplemented) => {
+        Err(error) if error.is_unimplemented() => {
             let message = "this version of the cluster has no stores: upgrade it";
             return Ok(Err(ReadyState::new(reason::REFUSED, message)));
         }
