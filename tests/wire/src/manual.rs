@@ -26,7 +26,7 @@ fn page<const COUNT: usize>(name: &str) -> Result<[String; COUNT]> {
 }
 
 async fn operate(options: &Options) -> Result<()> {
-    let machines = Machines::new(options, "https", &release::previous_server()?)?;
+    let machines = Machines::new(options, "https", &release::server(release::BEFORE_STORES)?)?;
     let [certs, copy, configure, start, connect, users] = page("standalone")?;
     machines.run(0, &certs).await?;
     machines

@@ -1,5 +1,5 @@
-//! Builds the server of the previous release from the history of this repository, for the test of
-//! a rolling upgrade. The program is built once and stays in the cache.
+//! Earlier releases, from the history of this repository: their files and their servers, for the tests of upgrades.
+//! Each server is built once and stays in the cache.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,19 +9,35 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::{paths, progress};
 
-/// The commits of all releases.
-pub const RELEASES: [&str; 2] = ["1f09a4c6", "2bc161a1"];
+/// The commits of all releases, the oldest first. These three have the version 0.1.
+pub const RELEASES: [&str; 3] = ["1f09a4c6", BEFORE_STORES, "6f1d977b"];
+/// The last release that knows only format 1.
+pub const BEFORE_STORES: &str = "2bc161a1";
 /// The commit of the previous release.
 pub const PREVIOUS: &str = RELEASES[RELEASES.len() - 1];
-/// If this variable is set, it names the program, and nothing is built.
-const VARIABLE: &str = "MAINSTAY_PREVIOUS_BIN";
+/// What a test lacks if a release is not [available](is_available).
+pub const NEED: &str = "git history";
 
-/// Returns the path of the previous release's server, and builds it if necessary.
-pub fn previous_server() -> Result<PathBuf> {
-    if let Some(program) = std::env::var_os(VARIABLE) {
-        return Ok(program.into());
-    }
-    let folder = paths::cache()?.join("releases").join(PREVIOUS);
+/// Whether git can read this commit. A source archive or a shallow clone lacks it.
+pub fn is_available(commit: &str) -> bool {
+    let has_commit = |mut git: Command| {
+        let status = git.args(["cat-file", "-e", commit]).status();
+        status.is_ok_and(|status| status.success())
+    };
+    git().is_ok_and(has_commit)
+}
+
+/// A git command for the checkout's own repository. It never finds a repository in a folder above the checkout.
+fn git() -> Result<Command> {
+    let mut git = Command::new("git");
+    git.arg("--git-dir=.git");
+    git.current_dir(paths::checkout()?).stderr(Stdio::null());
+    Ok(git)
+}
+
+/// Returns the path of a release's server, and builds it if necessary.
+pub fn server(commit: &str) -> Result<PathBuf> {
+    let folder = paths::cache()?.join("releases").join(commit);
     let program = folder.join("mainstay");
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     // Another test program may be building it.
@@ -29,10 +45,10 @@ pub fn previous_server() -> Result<PathBuf> {
     lock.lock()?;
     if !program.exists() {
         let source = folder.join("source");
-        let advice = format!("{VARIABLE} can name the server of the previous release instead");
-        extract(PREVIOUS, &[], &source).context(advice)?;
+        extract(commit, &[], &source)?;
         let temporary = program.with_extension("new");
-        fs::copy(build(&source)?, &temporary).context("cannot copy the previous release")?;
+        fs::copy(build(commit, &source)?, &temporary)
+            .with_context(|| format!("cannot copy the server of {commit}"))?;
         fs::rename(&temporary, &program)?;
         fs::remove_dir_all(&source)?;
     }
@@ -41,8 +57,7 @@ pub fn previous_server() -> Result<PathBuf> {
 
 /// Writes the files of a commit into the new folder `source`: those below `paths`, or all.
 pub fn extract(commit: &str, paths: &[&str], source: &Path) -> Result<()> {
-    let mut git = Command::new("git");
-    git.current_dir(paths::checkout()?).stderr(Stdio::null());
+    let mut git = git()?;
     if source.exists() {
         fs::remove_dir_all(source)?;
     }
@@ -68,11 +83,11 @@ pub fn extract(commit: &str, paths: &[&str], source: &Path) -> Result<()> {
 
 /// Builds in the workspace's target folder, which has the compiled dependencies. The crates get
 /// another version and the program another name, so that they replace none of the workspace's files.
-fn build(source: &Path) -> Result<PathBuf> {
-    eprintln!("building mainstay {PREVIOUS}; this is needed only once");
-    let name = format!("mainstay-{PREVIOUS}");
+fn build(commit: &str, source: &Path) -> Result<PathBuf> {
+    eprintln!("building mainstay {commit}; this is needed only once");
+    let name = format!("mainstay-{commit}");
     edit(&source.join("Cargo.toml"), "version", |version| {
-        format!("{version}+{PREVIOUS}")
+        format!("{version}+{commit}")
     })?;
     let server = source.join("store/server/Cargo.toml");
     let manifest = fs::read_to_string(&server)?;

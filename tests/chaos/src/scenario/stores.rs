@@ -165,7 +165,7 @@ pub async fn run(
 
 async fn upgrade(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     let old = Options {
-        bin: release::previous_server()?,
+        bin: release::server(release::BEFORE_STORES)?,
         ..options.clone()
     };
     let mut cluster =

@@ -33,7 +33,10 @@ pub fn cases(_: &Flags) -> Vec<Case> {
 }
 
 async fn rolling(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
-    let (old, new) = (release::previous_server()?, options.bin.clone());
+    let (old, new) = (
+        release::server(release::BEFORE_STORES)?,
+        options.bin.clone(),
+    );
     let old_options = Options {
         bin: old.clone(),
         ..options.clone()
