@@ -183,3 +183,32 @@ fn contains_path_below(line: &str, root: &str) -> bool {
         !before.is_some_and(|c| c.is_alphanumeric() || "./_-}".contains(c))
     })
 }
+
+/// `test = false` saves the time to link a program without tests. A test that is added later would never run.
+#[test]
+fn no_test_is_in_a_target_whose_tests_are_turned_off() -> Result<()> {
+    let sources = tree::sources(".rs")?;
+    for manifest in tree::sources("/Cargo.toml")? {
+        let folder = manifest.path.trim_end_matches("Cargo.toml");
+        let sections = manifest.text.split("\n\n");
+        for section in sections.filter(|section| section.contains("\ntest = false")) {
+            let is_library = section.contains("[lib]");
+            let mut lines = section.lines();
+            let program = lines.find_map(|line| line.strip_prefix("path = "));
+            let program = program.unwrap_or("src/main.rs").trim_matches('"');
+            let target = format!("{folder}{}", if is_library { "src/" } else { program });
+            for Source { path, text } in
+                sources.iter().filter(|file| file.path.starts_with(&target))
+            {
+                let may_have_tests =
+                    text.contains("test]") || !is_library && text.contains("\nmod ");
+                assert!(
+                    !may_have_tests,
+                    "{path}: remove `test = false` from {}",
+                    manifest.path
+                );
+            }
+        }
+    }
+    Ok(())
+}

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use mainstay_mvcc::{Batch, Error, LongDeleteResult, Options, Store, Writer};
 use mainstay_proto::etcdserverpb::RangeRequest;
 
-use crate::{
+use super::{
     checks::check_range,
     reference::{ReferenceStore, is_in_range},
     steps::{Op, Step, at_revision, key},

@@ -25,7 +25,7 @@ fn the_reference_of_custom_resources_is_up_to_date() {
             add_fields(&mut page, &schema["properties"][part], part);
         }
     }
-    let command = "cargo test --package mainstay-operator-api --test reference";
+    let command = "cargo test --package mainstay-operator-api --test api reference";
     mainstay_harness::generated::check_page("docs/reference/crds.md", &page, command).unwrap();
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use mainstay_mvcc::{Error, PinnedRead};
 use mainstay_proto::{etcdserverpb::RangeRequest, mvccpb::KeyValue};
 
-use crate::{
+use super::{
     harness::Harness,
     reference::{ReadError, ReferenceStore, is_in_range},
     steps::{at_revision, key},

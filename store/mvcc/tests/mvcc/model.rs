@@ -1,19 +1,15 @@
 //! Compares the store with a simple reference store: every kind of read, at every revision, after
 //! every step.
 
-#[path = "support/checks.rs"]
 mod checks;
-#[path = "support/harness.rs"]
 mod harness;
-#[path = "support/reference.rs"]
 mod reference;
-#[path = "support/steps.rs"]
 mod steps;
 
 use mainstay_proto::etcdserverpb::RangeRequest;
 use proptest::{collection::vec, prelude::*};
 
-use crate::{
+use self::{
     harness::Harness,
     steps::{Step, request, step},
 };

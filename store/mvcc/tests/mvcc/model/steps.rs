@@ -3,7 +3,7 @@
 use mainstay_proto::etcdserverpb::RangeRequest;
 use proptest::{collection::vec, prelude::*};
 
-use crate::reference::ReferenceStore;
+use super::reference::ReferenceStore;
 
 #[derive(Debug, Clone)]
 pub enum Op {

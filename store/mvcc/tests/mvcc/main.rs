@@ -1,0 +1,9 @@
+//! Tests of the store through its public interface. They are one program, because each program links RocksDB.
+
+mod concurrent;
+mod damage;
+mod etcd_hash;
+mod model;
+mod restart;
+mod size;
+mod snapshot;

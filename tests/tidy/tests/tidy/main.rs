@@ -1,0 +1,5 @@
+//! The rules of this repository.
+
+mod dependencies;
+mod links;
+mod sources;
