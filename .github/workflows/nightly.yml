@@ -14,7 +14,7 @@ jobs:
     permissions:
       contents: read
     with:
-      command: cargo xtask test --all
+      command: cargo xtask test --all --no-skip
 
   advisories:
     uses: ./.github/workflows/test.yml

@@ -18,4 +18,4 @@ jobs:
     permissions:
       contents: read
     with:
-      command: cargo xtask test
+      command: cargo xtask test --no-skip

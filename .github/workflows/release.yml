@@ -35,7 +35,7 @@ jobs:
     permissions:
       contents: read
     with:
-      command: cargo xtask test
+      command: cargo xtask test --no-skip
 
   build:
     needs: settings

@@ -1,27 +1,48 @@
 //! CPU time, memory and signals of a process, and loops that wait for a condition.
 
 use std::fs;
+use std::process::Child;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid,
+};
 
 /// Times in `/proc/<pid>/stat` are in ticks. The kernel never changes the length of a tick.
 const TICKS_PER_SECOND: u64 = 100;
+/// The numbers that proc(5) gives to the fields with user times.
+const OWN_TIMES: usize = 14;
+const TIMES_OF_CHILDREN: usize = 16;
 /// The interval of loops that wait for a condition.
 pub const POLL: Duration = Duration::from_millis(20);
 
 /// User and system time of all threads of a process since its start, with a resolution of 10 ms.
 pub fn cpu_time(pid: u32) -> Result<Duration> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).context("the process has ended")?;
-    parse_cpu_time(&stat).with_context(|| format!("unexpected /proc/{pid}/stat: {stat}"))
+    read_cpu_time(pid, OWN_TIMES)
 }
 
-/// User and system time are fields 14 and 15 of proc(5). The process name in parentheses may contain
+/// The CPU time of a child process and of all processes that it has waited for, or `None` while it runs. The caller
+/// must still wait for the child.
+pub fn final_cpu_time(child: &Child) -> Result<Option<Duration>> {
+    let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    if waitid(WaitId::Pid(Pid::from_child(child)), options)?.is_none() {
+        return Ok(None);
+    }
+    let own = read_cpu_time(child.id(), OWN_TIMES)?;
+    Ok(Some(own + read_cpu_time(child.id(), TIMES_OF_CHILDREN)?))
+}
+
+fn read_cpu_time(pid: u32, field: usize) -> Result<Duration> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).context("the process has ended")?;
+    parse_cpu_time(&stat, field).with_context(|| format!("unexpected /proc/{pid}/stat: {stat}"))
+}
+
+/// Adds the user time in `field` and the system time after it. The process name in parentheses may contain
 /// spaces and parentheses, so fields are counted after the last `)`.
-fn parse_cpu_time(stat: &str) -> Option<Duration> {
+fn parse_cpu_time(stat: &str, field: usize) -> Option<Duration> {
     let (_, after_name) = stat.rsplit_once(") ")?;
-    let mut fields = after_name.split_whitespace().skip(11);
+    let mut fields = after_name.split_whitespace().skip(field - 3);
     let user: u64 = fields.next()?.parse().ok()?;
     let system: u64 = fields.next()?.parse().ok()?;
     let millis = user.checked_add(system)?.checked_mul(1000)? / TICKS_PER_SECOND;
@@ -148,8 +169,11 @@ mod tests {
     #[test]
     fn cpu_time_is_found_after_a_name_with_parentheses() {
         let stat = "12 (a) b) (c) S 1 1 1 0 -1 4194560 100 0 0 0 250 50 0 0 20 0 9 0 1 2 3";
-        assert_eq!(parse_cpu_time(stat), Some(Duration::from_millis(3000)));
-        assert_eq!(parse_cpu_time("12 (a) S 1"), None);
+        assert_eq!(
+            parse_cpu_time(stat, OWN_TIMES),
+            Some(Duration::from_millis(3000))
+        );
+        assert_eq!(parse_cpu_time("12 (a) S 1", OWN_TIMES), None);
     }
 
     #[test]

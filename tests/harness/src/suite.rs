@@ -163,7 +163,9 @@ fn print_suites<F, P>(suites: &[Suite<F, P>]) {
     println!(
         "These tests run only with a filter: the name of a suite, or a part of the name of a test."
     );
-    println!("`cargo xtask test` runs all of them. `--list` lists the tests. The suites are:");
+    println!(
+        "`cargo xtask test --all` runs all of them. `--list` lists the tests. The suites are:"
+    );
     for suite in suites {
         println!("  {:<14} {}", suite.name, suite.about);
     }

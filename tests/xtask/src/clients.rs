@@ -75,6 +75,11 @@ pub fn check_tools() -> Result<()> {
     setup::install_missing(CLIENTS.iter().flat_map(|client| client.tools).collect())
 }
 
+/// The folder that [`ensure`] fills.
+pub fn folder() -> Result<PathBuf> {
+    Ok(paths::cache()?.join("clients/current"))
+}
+
 /// Installs the named clients (all, if `names` is empty) unless they are installed already. Returns
 /// a folder with one link for each client.
 ///
@@ -85,7 +90,7 @@ pub fn ensure(names: &[&str]) -> Result<PathBuf> {
     tasks::check_names("client", names, &known)?;
     let sources = paths::checkout()?.join("tests/wire/clients");
     let root = paths::cache()?.join("clients");
-    let current = root.join("current");
+    let current = folder()?;
     fs::create_dir_all(&current).with_context(|| format!("cannot create {}", current.display()))?;
     let wanted = |client: &&Client| names.is_empty() || names.contains(&client.name);
     for client in CLIENTS.iter().filter(wanted) {

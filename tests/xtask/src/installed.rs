@@ -11,7 +11,7 @@ use mainstay_harness::cluster::{Cluster, ClusterConfig};
 use mainstay_harness::command;
 use mainstay_harness::ports::free_port;
 use xtask::setup::{self, Tool, runs};
-use xtask::{paths, server, tasks};
+use xtask::{paths, release, server, tasks};
 
 use crate::{deb, dist};
 
@@ -35,7 +35,9 @@ pub fn run(options: &Options) -> Result<()> {
     let folder = env::temp_dir().join(format!("mainstay-installed-{}", std::process::id()));
     fs::create_dir(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let mut outcome = from_packages(&folder);
-    if options.from_git {
+    if options.from_git && !paths::checkout()?.join(".git").exists() {
+        println!("skipped, needs {}: cargo install --git", release::NEED);
+    } else if options.from_git {
         outcome = outcome.and_then(|()| from_git(&folder));
     }
     fs::remove_dir_all(&folder)?;

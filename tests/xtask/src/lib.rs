@@ -2,8 +2,9 @@
 //!
 //! This crate must not depend on a crate of `store/`. Read next: `paths.rs`.
 
-mod cache;
+pub mod cache;
 pub mod clients;
+mod conda;
 pub mod paths;
 pub mod peers;
 mod progress;

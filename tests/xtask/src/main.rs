@@ -16,7 +16,7 @@ mod installed;
 mod kube;
 mod old_programs;
 mod status;
-mod steps;
+mod step;
 mod suites;
 mod test;
 mod tidy;
@@ -27,8 +27,6 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use xtask::{clients, peers, server, setup};
-
-use crate::suites::Tier;
 
 /// Development tasks of this repository
 #[derive(Parser)]
@@ -50,14 +48,10 @@ enum Task {
     /// Check the format, and run the lints and the unit tests; needs neither Go nor root
     Check,
     /// Run all checks that a change must pass
-    Test {
-        /// Run every suite, in its long form; takes hours
-        #[arg(long)]
-        all: bool,
-        /// Run only these suites
-        #[arg(long, value_delimiter = ',', value_name = "NAME,...")]
-        only: Vec<String>,
-    },
+    Test(test::Options),
+    /// A step of a suite
+    #[command(subcommand, hide = true)]
+    Step(step::Task),
     /// Compare the performance of etcd and Mainstay; `bench goals` checks the performance goals, `bench --help`
     /// lists more commands
     #[command(disable_help_flag = true)]
@@ -144,9 +138,9 @@ fn run(task: Task) -> anyhow::Result<()> {
     match task {
         Task::Up(options) => up::run(&options),
         Task::Demo { workers } => demo::run(workers),
-        Task::Check => test::run(Tier::Check, &[]),
-        Task::Test { all: true, only } => test::run(Tier::All, &only),
-        Task::Test { only, .. } => test::run(Tier::Test, &only),
+        Task::Check => test::check(),
+        Task::Test(options) => test::run(&options),
+        Task::Step(task) => step::run(&task),
         Task::Installed(options) => installed::run(&options),
         Task::OldPrograms => old_programs::run(),
         Task::Bench(arguments) => bench::run(&arguments.arguments),

@@ -65,7 +65,7 @@ pub fn run() -> Result<()> {
         "a user of the library gets tokio's test-util"
     );
     let count = manifest.matches("[[bin]]").count();
-    println!("{count} programs of {} compile", RELEASES.join(" and "));
+    println!("{count} programs of {} compile", RELEASES.join(", "));
     Ok(())
 }
 

@@ -61,9 +61,19 @@ pub fn built(profile: &str, program: &str) -> Result<PathBuf> {
     Ok(target()?.join(TARGET).join(profile).join(program))
 }
 
+/// The folder in `$MAINSTAY_PROGRAMS`. `cargo xtask test` sets it, so that its suites use the programs that it has built,
+/// and build none themselves.
+pub fn given_programs() -> Option<PathBuf> {
+    env::var_os("MAINSTAY_PROGRAMS").map(PathBuf::from)
+}
+
 /// The path of a program of the development build. Returns an error if it has not been built.
 pub fn debug_program(name: &str) -> Result<PathBuf> {
-    check_exists(built("debug", name)?, "cargo build --workspace --bins")
+    let program = match given_programs() {
+        Some(folder) => folder.join(name),
+        None => built("debug", name)?,
+    };
+    check_exists(program, "cargo build --workspace --bins")
 }
 
 /// The path of a peer. Returns an error if it has not been built.
@@ -90,10 +100,18 @@ pub fn peers() -> Result<PathBuf> {
 
 /// A cargo command that runs in the checkout and uses the shared target directory.
 pub fn cargo(arguments: &[&str]) -> Result<Command> {
-    let program = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(program);
+    let mut command = Command::new(cargo_program());
+    prepare_for_cargo(command.args(arguments))?;
+    Ok(command)
+}
+
+pub fn cargo_program() -> PathBuf {
+    env::var_os("CARGO").map_or_else(|| "cargo".into(), PathBuf::from)
+}
+
+/// Gives a command the folder and the environment of [`cargo`].
+pub fn prepare_for_cargo(command: &mut Command) -> Result<()> {
     command
-        .args(arguments)
         .current_dir(checkout()?)
         .env("CARGO_TARGET_DIR", target()?);
     // Cargo describes the running package in these variables. A nested cargo would pass them to
@@ -104,5 +122,5 @@ pub fn cargo(arguments: &[&str]) -> Result<Command> {
             command.env_remove(&name);
         }
     }
-    Ok(command)
+    Ok(())
 }

@@ -1,5 +1,5 @@
 //! `cargo xtask peers`: builds the *peers*: etcd, Kubernetes and other programs that the tests run
-//! Mainstay against. `tests/peers` pins their versions.
+//! Mainstay against. `tests/peers` pins their versions. `conda.rs` lists those that need no build.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 
 use crate::cache::{self, replace_link};
-use crate::{paths, setup, tasks};
+use crate::{conda, paths, setup, tasks};
 
 /// The usual Kubernetes. The modules `kubernetes-<version>` pin the oldest and the newest supported version.
 const KUBERNETES: &str = "kubernetes";
@@ -92,9 +92,6 @@ pub const NODE: &[&str] = &[
 /// The S3-compatible server for the backup tests of the operator.
 pub const S3: &[&str] = &["versitygw"];
 
-/// What the tests of continuous backup need in addition to [`STORE`].
-pub const ARCHIVE: &[&str] = &["versitygw", "kube-controller-manager"];
-
 /// cert-manager's controllers, for the test of our sample that uses cert-manager.
 pub const CERT_MANAGER: &[&str] = &["cert-manager"];
 
@@ -118,7 +115,15 @@ pub const STORE: &[&str] = &[
     "kubectl",
 ];
 
-/// Builds the named peers (all, if `names` is empty) unless they are built already, and returns a
+/// The folder that [`ensure`] fills with links to the peers. Its name is a hash of all pinned versions.
+pub fn folder() -> Result<PathBuf> {
+    let modules: Vec<&str> = MODULES.iter().map(|module| module.name).collect();
+    let built = hash_of(&paths::checkout()?.join("tests/peers"), &modules)?;
+    let hash = cache::hash(format!("{built} {:?}", conda::PACKAGES).as_bytes());
+    Ok(paths::cache()?.join("peers").join(hash))
+}
+
+/// Installs or builds the named peers (all, if `names` is empty) unless they exist already, and returns a
 /// folder with links to them.
 ///
 /// Each module has a folder whose name contains a hash of its pinned versions, so a new helm version
@@ -130,30 +135,36 @@ pub fn ensure(names: &[&str]) -> Result<PathBuf> {
     tasks::check_names("peer", names, &known)?;
     let sources = paths::checkout()?.join("tests/peers");
     let root = paths::cache()?.join("peers");
-    let modules: Vec<&str> = MODULES.iter().map(|module| module.name).collect();
-    let hash = hash_of(&sources, &modules)?;
-    let folder = root.join(&hash);
+    let folder = folder()?;
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    // The links are relative, so the cache can be moved.
+    let link = |name: &str, program: &Path| {
+        let target = Path::new("..").join(program.strip_prefix(&root)?);
+        replace_link(&folder.join(name), &target)
+    };
     for module in MODULES {
-        let source = sources.join(module.name);
-        let module_folder = format!("{}-{}", module.name, hash_of(&sources, &[module.name])?);
+        let built = root.join(format!(
+            "{}-{}",
+            module.name,
+            hash_of(&sources, &[module.name])?
+        ));
         for (name, package) in module.programs {
             // A program that is already built gets a link even if `names` does not contain it. So `current` has
             // all built programs.
-            if !root.join(&module_folder).join(name).exists() {
-                if !names.is_empty() && !names.contains(name) {
-                    continue;
-                }
-                build(name, package, &source, &root.join(&module_folder))?;
+            let program = built.join(name);
+            if program.exists() {
+                link(name, &program)?;
+            } else if !names.is_empty() && !names.contains(name) {
+                continue;
+            } else if let Some(ready_made) = conda::ensure(name)? {
+                link(name, &ready_made)?;
+            } else {
+                build(name, package, &sources.join(module.name), &built)?;
+                link(name, &program)?;
             }
-            replace_link(
-                &folder.join(name),
-                &Path::new("..").join(&module_folder).join(name),
-            )?;
         }
     }
-    // The link is relative, so the cache can be moved.
-    replace_link(&root.join("current"), Path::new(&hash))?;
+    replace_link(&root.join("current"), folder.strip_prefix(&root)?)?;
     Ok(folder)
 }
 
@@ -224,13 +235,9 @@ fn build(name: &str, package: &str, module: &Path, folder: &Path) -> Result<()> 
     let partial_path = folder.join(format!("{name}.partial-{}", std::process::id()));
     fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
     eprintln!("peers: building {name}");
-    // `cargo xtask test` compiles the workspace at the same time. The first suites need the workspace but no
-    // peers, so this build gets a lower priority.
-    let mut command = Command::new("nice");
+    let mut command = Command::new("go");
     command
         .args([
-            "-n19",
-            "go",
             "build",
             "-trimpath",
             "-ldflags",

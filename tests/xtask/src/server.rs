@@ -25,7 +25,7 @@ pub fn dev_build() -> Result<PathBuf> {
 }
 
 /// Like [`dev_build`], but our own crates are not optimised, so they compile about five times faster. The server is still
-/// fast enough for manual tests. The unit tests use the same compiled crates.
+/// fast enough for manual tests.
 pub fn quick_build() -> Result<PathBuf> {
     if let Some(program) = std::env::var_os("MAINSTAY_BIN") {
         return Ok(PathBuf::from(program));
@@ -50,10 +50,12 @@ fn has_rocksdb(cache: &Path) -> bool {
     paths.any(|path| path.extension().is_some_and(|extension| extension == "a"))
 }
 
-/// Builds a test program of the workspace and returns its path.
+/// Builds a test program of the workspace, unless [it is given](paths::given_programs), and returns its path.
 pub fn test_program(name: &str) -> Result<PathBuf> {
-    build(&["--workspace", "--bin", name])?;
-    paths::built("debug", name)
+    if paths::given_programs().is_none() {
+        build(&["--workspace", "--bin", name])?;
+    }
+    paths::debug_program(name)
 }
 
 /// Builds the examples of `store/client` and returns their folder.

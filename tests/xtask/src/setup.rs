@@ -20,9 +20,9 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail};
 use mainstay_harness::command;
 
-use crate::{paths, tasks};
+use crate::{cache, conda, paths, tasks};
 
-/// The version of cargo-deny that `.deny.toml` is written for.
+/// The version of cargo-deny that is built where conda-forge's is not available.
 const CARGO_DENY: &str = "0.20.2";
 const CARGO_CYCLONEDX: &str = "0.5.10";
 /// The oldest Go version that we accept. Since this version, Go downloads a newer toolchain if a module requires it.
@@ -117,6 +117,8 @@ pub fn install_missing(tools: Vec<&Tool>) -> Result<()> {
         bail!("missing: {names}; run: sudo apt-get install -y {packages}");
     }
     println!("setup: installing {names}");
+    // Suites run side by side, and apt-get fails while another one runs.
+    let _lock = cache::lock("apt")?;
     for arguments in [vec!["update"], [vec!["install", "-y"], packages].concat()] {
         let mut command = Command::new("apt-get");
         command.args(arguments).stdout(Stdio::null());
@@ -132,7 +134,10 @@ pub fn install_missing(tools: Vec<&Tool>) -> Result<()> {
 
 /// The path of the pinned cargo-deny.
 pub fn ensure_cargo_deny() -> Result<PathBuf> {
-    ensure_cargo_tool("cargo-deny", CARGO_DENY)
+    match conda::ensure("cargo-deny")? {
+        Some(program) => Ok(program),
+        None => ensure_cargo_tool("cargo-deny", CARGO_DENY),
+    }
 }
 
 /// The path of the pinned cargo-cyclonedx, which lists the dependencies of a program.

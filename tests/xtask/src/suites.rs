@@ -4,15 +4,16 @@ mod table;
 
 use std::time::Duration;
 
-use xtask::peers;
-
 pub use table::SUITES;
 
 /// The long form of a suite has this many times its time limit.
 const LONG_FACTOR: u32 = 6;
 
+/// The suite that builds the server and the test programs.
+pub const PROGRAMS: &str = "programs";
+
 /// The first command that runs a suite. Each command also runs the suites of those before it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tier {
     /// `cargo xtask check`. Needs neither Go nor root.
     Check,
@@ -20,17 +21,27 @@ pub enum Tier {
     Test,
     /// `cargo xtask test --all`.
     All,
-    /// Only `--only`.
+    /// Only `--only`, or a suite that needs it.
     ByName,
 }
 
-/// How much of a suite runs when the user is not root.
+/// Something that two suites cannot use at the same time.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum WithoutRoot {
-    Complete,
-    /// All except the named part.
-    Except(&'static str),
-    Skipped,
+pub enum Resource {
+    /// The target folder, which cargo locks.
+    Cargo,
+    /// Go's compiler. With one build at a time, the first peer is ready sooner.
+    Go,
+    /// The Kubernetes node.
+    Node,
+}
+
+/// What a suite needs of the machine or the checkout. Without it, the suite is skipped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requirement {
+    Root,
+    /// The commits of all releases.
+    History,
 }
 
 /// A group of commands that pass or fail together.
@@ -39,49 +50,80 @@ pub struct Suite {
     pub name: &'static str,
     /// The time limit, chosen for a machine with two cores.
     pub time_limit: Duration,
-    /// Commands that run one after another. The first word of each is `cargo`, `cargo-deny`, or a test program of the
+    /// Commands that run one after another. The first word of each is `cargo`, `xtask`, or a test program of the
     /// workspace, which the suite [`PROGRAMS`] builds.
     steps: &'static str,
     /// Replaces `steps` in `cargo xtask test --all`.
     long_steps: Option<&'static str>,
-    /// Needs programs from outside the workspace: [`peers::STORE`], or the pinned version of cargo-deny.
-    pub needs_external: bool,
-    /// Needs these peers in addition to [`peers::STORE`].
-    pub more_peers: &'static [&'static str],
-    /// Needs the programs of `tests/wire/clients`.
-    pub needs_clients: bool,
-    pub without_root: WithoutRoot,
+    /// The names of the suites that must pass before this one starts, separated by spaces.
+    needs: &'static str,
+    /// What the long form needs in addition.
+    long_needs: &'static str,
+    is_long: bool,
+    /// The CPU time that is reserved for it, in percent of one core. A suite that mostly waits has a small load.
+    pub load: u32,
+    pub resource: Option<Resource>,
+    /// Runs at the lowest priority, so that it delays no server.
+    pub is_background: bool,
+    /// Its long form measures time, or needs all cores.
+    is_demanding: bool,
+    pub requirement: Option<Requirement>,
+    /// The part that only root can run.
+    pub root_part: Option<&'static str>,
     pub tier: Tier,
-    /// No other suite runs at the same time, because this suite needs two cores or measures time.
-    pub runs_alone: bool,
 }
-
-/// The suite that builds the server and the test programs.
-pub const PROGRAMS: &str = "programs";
-
-/// If one of these suites fails, no further suite runs: the later suites would fail too, or would test old programs.
-pub const BUILDS: &[&str] = &["build", PROGRAMS];
 
 impl Suite {
     pub fn steps(&self) -> impl Iterator<Item = &'static str> {
         self.steps.split(" && ")
     }
 
-    pub fn long_form(self) -> Suite {
-        match self.long_steps {
-            Some(steps) => Suite {
-                steps,
-                time_limit: self.time_limit * LONG_FACTOR,
-                // The long tests on the node measure time.
-                runs_alone: self.runs_alone || self.more_peers == peers::NODE,
-                ..self
-            },
-            None => self,
+    /// The suites that must pass before this one starts.
+    pub fn needs(&self) -> impl Iterator<Item = &'static str> + use<> {
+        let long_needs = if self.is_long { self.long_needs } else { "" };
+        let names = self
+            .needs
+            .split_whitespace()
+            .chain(long_needs.split_whitespace());
+        self.runs_programs()
+            .then_some(PROGRAMS)
+            .into_iter()
+            .chain(names)
+    }
+
+    /// Whether it runs programs that the suite [`PROGRAMS`] builds.
+    pub fn runs_programs(&self) -> bool {
+        let prefixes = ["mainstay-", "xtask kube", "xtask installed"];
+        let runs = |step: &str| prefixes.iter().any(|prefix| step.starts_with(prefix));
+        self.steps().any(runs)
+    }
+
+    /// Whether no other suite may run at the same time.
+    pub fn runs_alone(&self) -> bool {
+        self.is_long && self.is_demanding
+    }
+
+    pub fn long_form(mut self) -> Suite {
+        self.is_long = true;
+        if let Some(steps) = self.long_steps {
+            self.steps = steps;
+            self.time_limit *= LONG_FACTOR;
         }
+        self
     }
 
     const fn long(mut self, steps: &'static str) -> Suite {
         self.long_steps = Some(steps);
+        self
+    }
+
+    const fn after(mut self, names: &'static str) -> Suite {
+        self.needs = names;
+        self
+    }
+
+    const fn long_after(mut self, names: &'static str) -> Suite {
+        self.long_needs = names;
         self
     }
 
@@ -90,65 +132,66 @@ impl Suite {
         self
     }
 
-    const fn without_root(mut self, part: WithoutRoot) -> Suite {
-        self.without_root = part;
+    const fn requires(mut self, requirement: Requirement) -> Suite {
+        self.requirement = Some(requirement);
         self
     }
 
-    const fn with_clients(mut self) -> Suite {
-        self.needs_clients = true;
+    const fn root_part(mut self, part: &'static str) -> Suite {
+        self.root_part = Some(part);
         self
     }
 
-    const fn with_peers(mut self, peers: &'static [&'static str]) -> Suite {
-        self.more_peers = peers;
+    const fn uses(mut self, resource: Resource) -> Suite {
+        self.resource = Some(resource);
+        self
+    }
+
+    const fn background(mut self) -> Suite {
+        self.is_background = true;
         self
     }
 
     const fn on_node(self) -> Suite {
-        self.with_peers(peers::NODE)
-            .without_root(WithoutRoot::Skipped)
-    }
-
-    /// Whether it runs programs that the suite [`PROGRAMS`] builds.
-    pub fn runs_programs(&self) -> bool {
-        let runs = |step: &str| step.starts_with("mainstay-") || step.starts_with("cargo xtask ");
-        self.steps().any(runs)
-    }
-
-    pub fn runs_cargo_deny(&self) -> bool {
-        self.steps().any(|step| step.starts_with("cargo-deny "))
+        self.uses(Resource::Node).requires(Requirement::Root)
     }
 }
 
-/// A suite that runs exclusively and needs no programs from outside the workspace.
-const fn local(name: &'static str, minutes: u64, steps: &'static str) -> Suite {
+const fn suite(name: &'static str, minutes: u64, load: u32, steps: &'static str) -> Suite {
     Suite {
         name,
         time_limit: Duration::from_secs(60 * minutes),
         steps,
         long_steps: None,
-        needs_external: false,
-        more_peers: &[],
-        needs_clients: false,
-        without_root: WithoutRoot::Complete,
+        needs: "",
+        long_needs: "",
+        is_long: false,
+        load,
+        resource: None,
+        is_background: false,
+        is_demanding: false,
+        requirement: None,
+        root_part: None,
         tier: Tier::Test,
-        runs_alone: true,
     }
 }
 
-/// A suite that needs the peers and runs exclusively.
-const fn exclusive(name: &'static str, minutes: u64, steps: &'static str) -> Suite {
+/// A suite that runs alone in `cargo xtask test --all`.
+const fn demanding(name: &'static str, minutes: u64, load: u32, steps: &'static str) -> Suite {
     Suite {
-        needs_external: true,
-        ..local(name, minutes, steps)
+        is_demanding: true,
+        ..suite(name, minutes, load, steps)
     }
 }
 
-/// A suite that needs the peers and may run in parallel with others.
-const fn parallel(name: &'static str, minutes: u64, steps: &'static str) -> Suite {
-    Suite {
-        runs_alone: false,
-        ..exclusive(name, minutes, steps)
-    }
+/// A suite that compiles in the background. With an empty cache it waits long for CPU time.
+const fn compiler(name: &'static str, load: u32, steps: &'static str) -> Suite {
+    suite(name, 75, load, steps).background()
+}
+
+/// A suite that installs or builds programs for other suites.
+const fn peers(name: &'static str, steps: &'static str) -> Suite {
+    compiler(name, 0, steps)
+        .uses(Resource::Go)
+        .tier(Tier::ByName)
 }

@@ -65,7 +65,7 @@ impl Fixture {
         if self.bucket.is_none() {
             return Ok(self.tools.command("archive"));
         }
-        let mut agent = Command::new(xtask::paths::built("debug", "mainstay-operator")?);
+        let mut agent = Command::new(xtask::paths::debug_program("mainstay-operator")?);
         agent.args(["agent", "archive"]);
         Ok(agent)
     }

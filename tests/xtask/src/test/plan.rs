@@ -1,0 +1,154 @@
+//! Chooses the suites of a run.
+
+use anyhow::Result;
+use xtask::release::{self, RELEASES};
+use xtask::{setup, tasks};
+
+use crate::suites::{Requirement, Resource, SUITES, Suite, Tier};
+
+pub struct Plan {
+    pub tier: Tier,
+    /// The suites to run and those that they need, in the order of the table.
+    pub suites: Vec<Suite>,
+    /// The chosen suites that cannot run here.
+    pub skipped: Vec<(Suite, Requirement)>,
+}
+
+/// Whether this machine and this checkout meet the requirement.
+pub fn is_met(requirement: Requirement) -> bool {
+    match requirement {
+        Requirement::Root => setup::is_root(),
+        Requirement::History => RELEASES.into_iter().all(release::is_available),
+    }
+}
+
+impl Plan {
+    /// Chooses the suites in `only`, or all suites of the tier if `only` is empty. Adds the suites that they need. So no
+    /// old programs are tested.
+    pub fn new(tier: Tier, only: &[String], is_met: impl Fn(Requirement) -> bool) -> Result<Plan> {
+        let names: Vec<&str> = SUITES.iter().map(|suite| suite.name).collect();
+        tasks::check_names("suite", only, &names)?;
+        let mut plan = Plan {
+            tier,
+            suites: Vec::new(),
+            skipped: Vec::new(),
+        };
+        let mut needed: Vec<&str> = Vec::new();
+        // A suite needs only suites that stand before it.
+        for suite in SUITES.iter().rev() {
+            let suite = if tier == Tier::All {
+                suite.long_form()
+            } else {
+                *suite
+            };
+            let is_chosen = match only {
+                [] => suite.tier <= tier,
+                _ => only.iter().any(|name| name == suite.name),
+            };
+            if !is_chosen && !needed.contains(&suite.name) {
+                continue;
+            }
+            match suite.requirement {
+                Some(missing) if !is_met(missing) => plan.skipped.insert(0, (suite, missing)),
+                _ => {
+                    needed.extend(suite.needs());
+                    plan.suites.insert(0, suite);
+                }
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Whether it needs Go and the other tools that the tests of single crates do not need.
+    pub fn needs_test_tools(&self) -> bool {
+        let needs = |suite: &Suite| suite.runs_programs() || suite.resource == Some(Resource::Go);
+        self.suites.iter().any(needs)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn plan(tier: Tier, only: &str, is_met: impl Fn(Requirement) -> bool) -> Plan {
+        let only: Vec<String> = only.split_terminator(',').map(str::to_owned).collect();
+        Plan::new(tier, &only, is_met).unwrap()
+    }
+
+    fn names(plan: &Plan) -> String {
+        Vec::from_iter(plan.suites.iter().map(|suite| suite.name)).join(",")
+    }
+
+    #[test]
+    fn programs_are_built_before_the_first_suite_that_runs_them() {
+        for (only, expected) in [
+            ("fmt,clippy", "fmt,clippy"),
+            ("fmt,diff,http", "fmt,programs,etcd,diff,http"),
+            ("planted", "programs,planted"),
+            ("programs,diff", "programs,etcd,diff"),
+            ("unit", "build,unit"),
+            ("installed", "programs,installed"),
+        ] {
+            assert_eq!(names(&plan(Tier::Test, only, |_| true)), expected);
+        }
+    }
+
+    #[test]
+    fn check_needs_neither_peers_nor_root() {
+        let plan = plan(Tier::Check, "", |_| false);
+        assert!(plan.skipped.is_empty() && !plan.needs_test_tools());
+        assert!(plan.suites.iter().all(|suite| suite.root_part.is_none()));
+    }
+
+    #[test]
+    fn all_runs_the_long_forms() {
+        let steps = |tier| {
+            let half = plan(tier, "half", |_| true).suites.pop().unwrap();
+            half.steps().collect::<String>()
+        };
+        assert!(steps(Tier::Test).contains("--seeds 4 "));
+        assert!(steps(Tier::All).contains("--seeds 200 "));
+    }
+
+    #[test]
+    fn only_the_long_forms_install_the_clients_of_other_languages() {
+        assert!(!names(&plan(Tier::Test, "", |_| true)).contains("other-clients"));
+        assert!(names(&plan(Tier::All, "installations", |_| true)).contains("other-clients"));
+    }
+
+    #[test]
+    fn nothing_is_built_for_a_skipped_suite() {
+        let plan = plan(Tier::Test, "operator,old-programs,fmt", |_| false);
+        assert_eq!(names(&plan), "fmt");
+        let skipped = Vec::from_iter(plan.skipped.iter().map(|(suite, why)| (suite.name, *why)));
+        let expected = [
+            ("old-programs", Requirement::History),
+            ("operator", Requirement::Root),
+        ];
+        assert_eq!(skipped, expected);
+    }
+
+    #[test]
+    fn every_suite_has_a_unique_name_a_time_limit_and_steps() {
+        for (index, suite) in SUITES.iter().enumerate() {
+            let name = suite.name;
+            assert!(suite.time_limit > Duration::ZERO, "{name}");
+            assert!(suite.steps().all(|step| !step.is_empty()), "{name}");
+            let mut later = SUITES.iter().skip(index + 1);
+            assert!(later.all(|other| other.name != name), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_suite_needs_only_earlier_suites_that_are_never_skipped() {
+        for (index, suite) in SUITES.iter().enumerate() {
+            for name in suite.long_form().needs() {
+                let needed = SUITES[..index].iter().find(|other| other.name == name);
+                let can_run = needed.is_some_and(|needed| needed.requirement.is_none());
+                assert!(can_run, "{} needs {name}", suite.name);
+            }
+        }
+    }
+}
