@@ -1,4 +1,4 @@
-//! The files that git tracks.
+//! The files of the repository.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -27,20 +27,14 @@ pub fn root() -> Result<PathBuf> {
     Ok(root.to_path_buf())
 }
 
-/// Every tracked file whose path ends in `ending`, except those deleted from the work tree.
+/// Every tracked file whose path ends in `ending`, except those deleted from the work tree. In a source archive,
+/// all files count as tracked.
 ///
 /// # Errors
-/// When `git ls-files` fails, or a file is not UTF-8.
+/// When the files cannot be listed, or a file is not UTF-8.
 pub fn sources(ending: &str) -> Result<Vec<Source>> {
     let root = root()?;
-    let output = Command::new("git")
-        .args(["ls-files", "-z"])
-        .current_dir(&root)
-        .output()?;
-    if !output.status.success() {
-        bail!("git ls-files: {}", String::from_utf8_lossy(&output.stderr));
-    }
-    let list = String::from_utf8(output.stdout).context("a file name is not UTF-8")?;
+    let list = list_files(&root)?;
     let paths = list.split('\0').filter(|path| path.ends_with(ending));
     let files = paths.filter(|path| root.join(path).is_file());
     let read = |path: &str| -> Result<Source> {
@@ -51,4 +45,27 @@ pub fn sources(ending: &str) -> Result<Vec<Source>> {
         })
     };
     files.map(read).collect()
+}
+
+/// The paths of the files, relative to `root`. Each ends with a zero byte.
+fn list_files(root: &Path) -> Result<String> {
+    let (program, arguments) = match root.join(".git").exists() {
+        true => ("git", "ls-files -z"),
+        false => (
+            "find",
+            r". ( -path ./target -o -path ./dist ) -prune -o -type f -printf %P\0",
+        ),
+    };
+    let output = Command::new(program)
+        .args(arguments.split(' '))
+        .current_dir(root)
+        .output()
+        .with_context(|| format!("cannot run {program}"))?;
+    if !output.status.success() {
+        bail!(
+            "{program} {arguments}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+    }
+    String::from_utf8(output.stdout).context("a file name is not UTF-8")
 }
