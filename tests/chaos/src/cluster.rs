@@ -2,14 +2,15 @@
 
 use std::{path::Path, time::Duration};
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use futures::future::join_all;
 use mainstay_harness::{
-    member::{Member, new_cluster_flags},
+    cluster::{form, new_members, wait_ready},
+    member::Member,
     ports::{Block, free_port},
 };
 use mainstay_proto::etcdserverpb as pb;
-use tokio::{sync::Semaphore, time::Instant};
+use tokio::{sync::Semaphore, time::sleep};
 
 use crate::{
     connection::Connection,
@@ -38,8 +39,6 @@ pub const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time limit of one probe: a request that checks whether a member serves, or whether it is the leader.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
-
-const PROBE_PAUSE: Duration = Duration::from_millis(50);
 
 /// The members of one cluster. Dropping it kills them and unmounts their disks.
 #[derive(Debug, Default)]
@@ -151,39 +150,26 @@ impl Cluster {
     pub fn prepare(options: &Options, setup: &Setup, directory: &Path) -> anyhow::Result<Cluster> {
         let mut cluster = Cluster::default();
         cluster.ports = setup.has_own_ports.then(Block::reserve).transpose()?;
-        let mut ports = Vec::new();
-        for _ in 0..setup.members {
-            ports.push((cluster.free_port()?, cluster.free_port()?));
+        let count = setup.members as usize;
+        let mut members = new_members(&options.bin, directory, count, || cluster.free_port())?;
+        if let Some(names) = setup.names {
+            cluster.name_server = Some(NameServer::start(directory, names, count)?);
+            for (index, member) in members.iter_mut().enumerate() {
+                let host = name_server::host(index);
+                member.advertised_peer_url = Some(format!("http://{host}:{}", member.peer_port));
+            }
         }
-        let url = |port| format!("http://127.0.0.1:{port}");
-        let peer_url = |index: usize, port: u16| match setup.names {
-            Some(_) => format!("http://{}:{port}", name_server::host(index)),
-            None => url(port),
-        };
-        let start_name_server = |names| NameServer::start(directory, names, ports.len());
-        cluster.name_server = setup.names.map(start_name_server).transpose()?;
-        let peers = ports.iter().enumerate();
-        let peers = peers.map(|(index, (_, peer))| format!("m{index}={}", peer_url(index, *peer)));
-        let initial_cluster = peers.collect::<Vec<_>>().join(",");
-        for (index, (client, peer)) in (0..).zip(ports) {
-            let name = format!("m{index}");
-            let home = directory.join(&name);
+        form(&mut members);
+        for (index, mut member) in (0..).zip(members) {
+            let home = directory.join(&member.name);
             let mounted = setup.mounted_members.as_ref();
             let wants_mount = mounted.is_none_or(|mounted| mounted.contains(&index));
             let disk = match wants_mount && options.can_mount {
                 true => Disk::mounted(home, IMAGE_MIB)?,
                 false => Disk::plain(home)?,
             };
-            let urls = (url(client), url(peer));
-            let flags = new_cluster_flags(&name, &disk.data(), &urls.0, &urls.1, &initial_cluster);
-            let mut member = Member::new(&options.bin, name, (client, peer), flags, directory);
-            member.set_flags([
-                format!("--initial-cluster-token=chaos-{}", options.seed),
-                format!(
-                    "--initial-advertise-peer-urls={}",
-                    peer_url(index as usize, peer)
-                ),
-            ]);
+            member.set_data(&disk.data());
+            member.set_flags([format!("--initial-cluster-token=chaos-{}", options.seed)]);
             if !setup.has_default_timing {
                 member.set_flags([
                     format!("--heartbeat-interval={HEARTBEAT_MILLIS}"),
@@ -201,8 +187,11 @@ impl Cluster {
                     links: cluster.links.clone(),
                     seed: options.seed ^ (u64::from(index) << 48),
                 };
-                member.set_flags([format!("--listen-peer-urls={}", url(target.port))]);
-                cluster.relays.push(Relay::start(peer, target)?);
+                member.set_flags([format!(
+                    "--listen-peer-urls=http://127.0.0.1:{}",
+                    target.port
+                )]);
+                cluster.relays.push(Relay::start(member.peer_port, target)?);
             }
             member.set_flags(setup.flags.iter().cloned());
             member.environment = setup.environment.clone();
@@ -212,9 +201,11 @@ impl Cluster {
             cluster
                 .storage
                 .push(Storage::prepare(&mut member, setup.layout)?);
-            cluster.members.push(member);
             cluster.disks.push(disk);
-            cluster.probes.push(Connection::new(index, client)?);
+            cluster
+                .probes
+                .push(Connection::new(index, member.client_port)?);
+            cluster.members.push(member);
         }
         if setup.has_certificates {
             cluster.require_certificates(Certificates::new(directory)?)?;
@@ -224,10 +215,8 @@ impl Cluster {
 
     fn require_certificates(&mut self, certificates: Certificates) -> anyhow::Result<()> {
         for member in &mut self.members {
-            member.secure = true;
-            let urls = ["listen", "advertise"]
-                .map(|kind| format!("--{kind}-client-urls={}", member.client_url()));
-            member.set_flags(urls.into_iter().chain(certificates.flags.clone()));
+            member.set_client_urls(true);
+            member.set_flags(certificates.flags.clone());
         }
         self.certificates = Some(certificates);
         self.act_as(ROOT)
@@ -358,26 +347,15 @@ impl Cluster {
         members: &[usize],
         timeout: Duration,
     ) -> anyhow::Result<()> {
-        let deadline = Instant::now() + timeout;
-        for &index in members {
-            while !self.is_serving(index).await {
-                if let Some(report) = self.members[index].exit_report() {
-                    bail!(report);
-                }
-                if Instant::now() > deadline {
-                    bail!("member {index} did not answer a read within {timeout:?}");
-                }
-                tokio::time::sleep(PROBE_PAUSE).await;
-            }
-        }
-        Ok(())
+        let is_ready = async |index: usize, _: &Member| {
+            !members.contains(&index) || answers_read(&self.probes[index]).await
+        };
+        wait_ready(&mut self.members, timeout, sleep, is_ready).await
     }
 
     /// Whether a member currently answers a linearizable read.
     pub async fn is_serving(&self, index: usize) -> bool {
-        let mut kv = self.probes[index].kv();
-        let read = kv.range(convert::range("health", "", 0, 0, false));
-        matches!(tokio::time::timeout(PROBE_TIMEOUT, read).await, Ok(Ok(_)))
+        answers_read(&self.probes[index]).await
     }
 
     /// Returns a pair for each member: its HashKV at `revision`, and its compacted revision.
@@ -416,4 +394,10 @@ impl Cluster {
     pub fn probe(&self, index: usize) -> &Connection {
         &self.probes[index]
     }
+}
+
+async fn answers_read(probe: &Connection) -> bool {
+    let mut kv = probe.kv();
+    let read = kv.range(convert::range("health", "", 0, 0, false));
+    matches!(tokio::time::timeout(PROBE_TIMEOUT, read).await, Ok(Ok(_)))
 }

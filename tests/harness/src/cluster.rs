@@ -1,14 +1,83 @@
 //! Runs a cluster of real etcd or Mainstay processes on loopback.
+//!
+//! [`Cluster`] is enough for most uses. A test that changes single members takes the steps itself: [`new_members`],
+//! [`form`], [`Member::start`] and [`wait_ready`].
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use crate::member::{Member, new_cluster_flags};
-use crate::process;
+use crate::member::{Member, REPORTED_LINES};
+use crate::process::{self, POLL};
+
+/// The members `m0`, `m1` and so on, as in [`Member::local`].
+pub fn new_members(
+    program: &Path,
+    folder: &Path,
+    count: usize,
+    mut free_port: impl FnMut() -> Result<u16>,
+) -> Result<Vec<Member>> {
+    let member = |index| {
+        let ports = (free_port()?, free_port()?);
+        Ok(Member::local(program, format!("m{index}"), ports, folder))
+    };
+    (0..count).map(member).collect()
+}
+
+/// The value of `--initial-cluster`.
+pub fn initial_cluster(members: &[Member]) -> String {
+    let entry = |member: &Member| format!("{}={}", member.name, member.url_for_peers());
+    Vec::from_iter(members.iter().map(entry)).join(",")
+}
+
+/// Gives the members the flags of one new cluster. Their hosts, ports and `secure` decide the URLs.
+pub fn form(members: &mut [Member]) {
+    let initial_cluster = initial_cluster(members);
+    for member in members {
+        member.set_cluster_flags(&initial_cluster);
+    }
+}
+
+/// Waits until every member has logged that it serves clients, and returns how long that took.
+pub fn wait_until_serving(members: &mut [Member], limit: Duration) -> Result<Duration> {
+    process::wait_until("the cluster serves", limit, || {
+        let mut all_serving = true;
+        for member in members.iter_mut() {
+            if let Some(report) = member.exit_report() {
+                bail!(report);
+            }
+            all_serving &= member.is_serving()?;
+        }
+        Ok(all_serving)
+    })
+}
+
+/// Waits until `is_ready` was true for every member. It gets the index and the member. `sleep` is the sleep function
+/// of the caller's runtime. Fails at once if the member that it waits for has exited.
+pub async fn wait_ready<F: Future>(
+    members: &mut [Member],
+    limit: Duration,
+    sleep: impl Fn(Duration) -> F,
+    is_ready: impl AsyncFn(usize, &Member) -> bool,
+) -> Result<()> {
+    let deadline = Instant::now() + limit;
+    for (index, member) in members.iter_mut().enumerate() {
+        while !is_ready(index, member).await {
+            if let Some(report) = member.exit_report() {
+                bail!(report);
+            }
+            if Instant::now() > deadline {
+                let log = member.log_tail(REPORTED_LINES);
+                bail!("{} is not ready after {limit:?}\n{log}", member.name);
+            }
+            sleep(POLL).await;
+        }
+    }
+    Ok(())
+}
 
 /// How to start a cluster.
 #[derive(Clone, Debug)]
@@ -48,16 +117,7 @@ impl Cluster {
 
     /// Waits until every member serves clients, and returns how long that took.
     pub fn wait_until_serving(&mut self, limit: Duration) -> Result<Duration> {
-        process::wait_until("the cluster serves", limit, || {
-            let mut all_serving = true;
-            for member in &mut self.members {
-                if let Some(report) = member.exit_report() {
-                    bail!(report);
-                }
-                all_serving &= member.is_serving()?;
-            }
-            Ok(all_serving)
-        })
+        wait_until_serving(&mut self.members, limit)
     }
 
     /// `127.0.0.1:port` of the client port of each member.
@@ -103,28 +163,24 @@ impl ClusterConfig {
     }
 
     fn members(&self) -> Vec<Member> {
-        let name = |index: usize| format!("m{}", index + 1);
-        let peers = self.ports.iter().enumerate();
-        let peers = peers.map(|(index, ports)| format!("{}={}", name(index), self.url(ports.1)));
-        let initial_cluster = peers.collect::<Vec<_>>().join(",");
-        let member = |(index, ports): (usize, &(u16, u16))| {
-            let (name, folder) = (name(index), &self.folder);
-            let urls = (self.url(ports.0), self.url(ports.1));
-            let data = folder.join(&name);
-            let mut flags = new_cluster_flags(&name, &data, &urls.0, &urls.1, &initial_cluster);
-            flags.push(format!("--initial-cluster-token={}", self.token));
-            flags.extend(self.flags.iter().cloned());
-            let mut member = Member::new(&self.program, name, *ports, flags, folder);
+        let member = |(number, ports): (usize, &(u16, u16))| {
+            let mut member =
+                Member::local(&self.program, format!("m{number}"), *ports, &self.folder);
+            member.set_data(&self.folder.join(&member.name));
+            member.secure = self.secure;
             // Ctrl-C signals the whole process group. In a group of its own, a member does not get this
             // signal and can be stopped in the right order.
             member.own_group = true;
             member
         };
-        self.ports.iter().enumerate().map(member).collect()
-    }
-
-    fn url(&self, port: u16) -> String {
-        let scheme = if self.secure { "https" } else { "http" };
-        format!("{scheme}://127.0.0.1:{port}")
+        let mut members = Vec::from_iter((1..).zip(&self.ports).map(member));
+        form(&mut members);
+        for member in &mut members {
+            member
+                .flags
+                .push(format!("--initial-cluster-token={}", self.token));
+            member.flags.extend(self.flags.iter().cloned());
+        }
+        members
     }
 }

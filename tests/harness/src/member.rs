@@ -20,7 +20,7 @@ pub const STOP_LIMIT: Duration = Duration::from_secs(15);
 /// interrupted.
 const PAUSE_LIMIT: Duration = Duration::from_secs(20);
 /// When a member has exited, the report contains this many lines of its log.
-const REPORTED_LINES: usize = 15;
+pub(crate) const REPORTED_LINES: usize = 15;
 
 /// A member, which can be started again with the same flags and data. Dropping it kills the process.
 #[derive(Debug)]
@@ -36,6 +36,8 @@ pub struct Member {
     pub host: String,
     pub client_port: u16,
     pub peer_port: u16,
+    /// The URL that other members use, if it is not [`Member::peer_url`]: a relay, or a host name.
+    pub advertised_peer_url: Option<String>,
     /// Whether the client URL is https.
     pub secure: bool,
     /// The file that gets stdout and stderr of the process. Each start appends to this file.
@@ -46,26 +48,6 @@ pub struct Member {
     log_start: u64,
     child: Option<Child>,
     is_paused: bool,
-}
-
-/// The flags that a member of a new cluster needs.
-pub fn new_cluster_flags(
-    name: &str,
-    data: &Path,
-    client_url: &str,
-    peer_url: &str,
-    initial_cluster: &str,
-) -> Vec<String> {
-    vec![
-        format!("--name={name}"),
-        format!("--data-dir={}", data.display()),
-        format!("--listen-client-urls={client_url}"),
-        format!("--advertise-client-urls={client_url}"),
-        format!("--listen-peer-urls={peer_url}"),
-        format!("--initial-advertise-peer-urls={peer_url}"),
-        format!("--initial-cluster={initial_cluster}"),
-        "--initial-cluster-state=new".to_owned(),
-    ]
 }
 
 impl Member {
@@ -91,6 +73,7 @@ impl Member {
             host: host.map_or("127.0.0.1", |(host, _)| host).to_owned(),
             client_port: ports.0,
             peer_port: ports.1,
+            advertised_peer_url: None,
             secure: url.starts_with("https"),
             log: folder.join(format!("{name}.log")),
             name,
@@ -105,6 +88,44 @@ impl Member {
         }
     }
 
+    /// A member on loopback, with its data directory and its log file in `folder`. It gets the flags for its URLs
+    /// from [`crate::cluster::form`].
+    pub fn local(program: &Path, name: String, ports: (u16, u16), folder: &Path) -> Member {
+        let data = folder.join(format!("{name}.data"));
+        let flags = vec![
+            format!("--name={name}"),
+            format!("--data-dir={}", data.display()),
+        ];
+        Member::new(program, name, ports, flags, folder)
+    }
+
+    /// Sets the flags for the URLs of the member, and for the new cluster that it belongs to.
+    pub fn set_cluster_flags(&mut self, initial_cluster: &str) {
+        self.set_client_urls(self.secure);
+        self.set_flags([
+            format!("--listen-peer-urls={}", self.peer_url()),
+            format!("--initial-advertise-peer-urls={}", self.url_for_peers()),
+            format!("--initial-cluster={initial_cluster}"),
+            "--initial-cluster-state=new".to_owned(),
+        ]);
+    }
+
+    /// Sets the flags for the client URL, with or without TLS. The flags for peers stay as they are.
+    pub fn set_client_urls(&mut self, secure: bool) {
+        self.secure = secure;
+        let url = self.client_url();
+        self.set_flags(["listen", "advertise"].map(|kind| format!("--{kind}-client-urls={url}")));
+    }
+
+    pub fn set_data(&mut self, data: &Path) {
+        self.set_flags([format!("--data-dir={}", data.display())]);
+    }
+
+    pub(crate) fn url_for_peers(&self) -> String {
+        let advertised = self.advertised_peer_url.clone();
+        advertised.unwrap_or_else(|| self.peer_url())
+    }
+
     pub fn client_url(&self) -> String {
         let scheme = if self.secure { "https" } else { "http" };
         format!("{scheme}://{}", self.endpoint())
@@ -115,7 +136,7 @@ impl Member {
         format!("{}:{}", self.host, self.client_port)
     }
 
-    /// The URL for other members.
+    /// The URL on which the member listens for other members.
     pub fn peer_url(&self) -> String {
         let scheme = if self.secure { "https" } else { "http" };
         format!("{scheme}://{}:{}", self.host, self.peer_port)

@@ -1,9 +1,10 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
-use mainstay_harness::member::{Member, STOP_LIMIT, new_cluster_flags};
+use mainstay_harness::cluster;
+use mainstay_harness::member::{Member, STOP_LIMIT};
 use mainstay_harness::ports::free_port;
 use mainstay_proto::etcdserverpb::RangeRequest;
 use tempfile::TempDir;
@@ -17,7 +18,6 @@ use crate::target::Connection;
 
 /// How long it may take until each member of a new cluster answers a linearizable read.
 const READY_WAIT: Duration = Duration::from_secs(60);
-const READY_POLL: Duration = Duration::from_millis(25);
 
 /// A running cluster in a temporary directory. Its members run either etcd or the subject.
 #[derive(Debug)]
@@ -119,63 +119,41 @@ impl Cluster {
         let dir = TempDir::with_prefix("mainstay-wire-")?;
         let certificates = plan.tls.then(|| Certificates::new(dir.path()));
         let certificates = certificates.transpose()?;
-        let scheme = if plan.tls { "https" } else { "http" };
         let network = plan.network.then(|| Network::create(plan.size));
         let network = network.transpose()?;
-        let url = |at: usize, port: u16| match &network {
-            Some(network) => format!("{scheme}://{}:{port}", network.address(at)),
-            None => format!("{scheme}://127.0.0.1:{port}"),
-        };
-        let mut ports = Vec::new();
-        for _ in 0..plan.size {
-            ports.push((free_port()?, free_port()?));
+        let mut members = cluster::new_members(&plan.binary, dir.path(), plan.size, free_port)?;
+        for (at, member) in members.iter_mut().enumerate() {
+            member.secure = plan.tls;
+            if let Some(network) = &network {
+                member.host = network.address(at);
+                member.wrapper = network.wrapper(at);
+            }
         }
-        let peers = ports.iter().enumerate();
-        let peers = peers.map(|(at, (_, peer_port))| format!("m{at}={}", url(at, *peer_port)));
-        let initial_cluster = peers.collect::<Vec<_>>().join(",");
-        let (mut members, mut metrics_ports) = (Vec::new(), Vec::new());
-        for (at, (client_port, peer_port)) in ports.into_iter().enumerate() {
-            let name = format!("m{at}");
-            let member = NewMember {
-                data_dir: data_dir(&name, dir.path()),
-                peer_url: url(at, peer_port),
+        cluster::form(&mut members);
+        let initial_cluster = cluster::initial_cluster(&members);
+        let mut metrics_ports = Vec::new();
+        for member in &mut members {
+            let new_member = NewMember {
+                name: member.name.clone(),
+                data_dir: member.data(),
+                peer_url: member.peer_url(),
                 initial_cluster: initial_cluster.clone(),
-                name: name.clone(),
             };
-            prepare(&member).await?;
-            let (data, peer_url) = (&member.data_dir, &member.peer_url);
-            let mut args = new_cluster_flags(
-                &name,
-                data,
-                &url(at, client_port),
-                peer_url,
-                &initial_cluster,
-            );
+            prepare(&new_member).await?;
             if plan.metrics {
                 let port = free_port()?;
-                args.push(format!("--listen-metrics-urls=http://127.0.0.1:{port}"));
+                member.set_flags([format!("--listen-metrics-urls=http://127.0.0.1:{port}")]);
                 metrics_ports.push(port);
             }
             if let Some(certificates) = &certificates {
-                let mut flags = certificates.issue_for_member(&name)?;
+                let mut flags = certificates.issue_for_member(&member.name)?;
                 flags.retain(|flag| {
                     !(plan.without_client_certificates && is_client_auth_flag(flag))
                 });
-                args.extend(flags);
+                member.flags.extend(flags);
             }
-            args.extend(plan.flags.iter().cloned());
-            let mut member = Member::new(
-                &plan.binary,
-                name,
-                (client_port, peer_port),
-                args,
-                dir.path(),
-            );
-            if let Some(network) = &network {
-                member.wrapper = network.wrapper(at);
-            }
+            member.flags.extend(plan.flags.iter().cloned());
             member.start()?;
-            members.push(member);
         }
         let mut cluster = Self {
             label: plan.label,
@@ -192,23 +170,12 @@ impl Cluster {
     /// Waits until every member answers a linearizable read. Fails if a member was killed and not
     /// started again.
     pub async fn wait_ready(&mut self) -> Result<()> {
-        let deadline = Instant::now() + READY_WAIT;
-        for member in &mut self.members {
-            loop {
-                if is_ready(member, self.certificates.as_ref()).await {
-                    break;
-                }
-                if let Some(report) = member.exit_report() {
-                    bail!("{} {report}", self.label);
-                }
-                if Instant::now() > deadline {
-                    let (cluster, name, log) = (self.label, &member.name, member.log_tail(15));
-                    bail!("{cluster} {name} not ready after {READY_WAIT:?}\n{log}");
-                }
-                tokio::time::sleep(READY_POLL).await;
-            }
-        }
-        Ok(())
+        let certificates = self.certificates.as_ref();
+        let probe = async |_, member: &Member| is_ready(member, certificates).await;
+        let ready = cluster::wait_ready(&mut self.members, READY_WAIT, tokio::time::sleep, probe);
+        ready
+            .await
+            .map_err(|error| anyhow!("{} {error}", self.label))
     }
 
     pub fn kill_all(&mut self) -> Result<()> {
@@ -231,9 +198,8 @@ impl Cluster {
 
     /// Adds a member without starting it. It has no flags except its data directory.
     pub fn add_stopped_member(&mut self, binary: &Path, name: String, ports: (u16, u16)) {
-        let data = data_dir(&name, self.dir.path());
-        let args = vec![format!("--data-dir={}", data.display())];
-        let member = Member::new(binary, name, ports, args, self.dir.path());
+        let mut member = Member::local(binary, name, ports, self.dir.path());
+        member.drop_flag("--name");
         self.members.push(member);
     }
 
@@ -243,7 +209,7 @@ impl Cluster {
 
     /// The data directory of a member.
     pub fn data_dir(&self, member: usize) -> PathBuf {
-        data_dir(&format!("m{member}"), self.dir.path())
+        self.dir.path().join(format!("m{member}.data"))
     }
 
     /// All client URLs, separated by commas, for `--endpoints` of etcdctl.
@@ -287,10 +253,6 @@ pub fn with_exit_reports(result: Result<()>, clusters: &mut [Cluster]) -> Result
 /// Whether a flag makes a member require client certificates.
 fn is_client_auth_flag(flag: &str) -> bool {
     flag.starts_with("--client-cert-auth") || flag.starts_with("--trusted-ca-file")
-}
-
-fn data_dir(name: &str, dir: &Path) -> PathBuf {
-    dir.join(format!("{name}.data"))
 }
 
 /// Sends SIGTERM, unless the member has exited already, and waits until it has exited.

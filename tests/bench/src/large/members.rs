@@ -4,11 +4,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use etcd_client::{Client, MemberAddOptions};
-use mainstay_harness::member::{Member, new_cluster_flags};
+use mainstay_harness::cluster;
+use mainstay_harness::member::Member;
 use mainstay_harness::ports::free_port;
-use mainstay_harness::process;
 use tokio::time::{Instant, sleep};
 
 use super::machine::{self, MemoryLimit};
@@ -23,8 +23,8 @@ const CHANGE_PAUSE: Duration = Duration::from_millis(200);
 pub struct Members {
     pub list: Vec<Member>,
     pub folder: PathBuf,
-    /// The id and the entry in `--initial-cluster` of each member.
-    entries: Vec<(u64, String)>,
+    /// The id of each member.
+    ids: Vec<u64>,
     /// They are dropped after the processes.
     limits: Vec<MemoryLimit>,
     created: usize,
@@ -40,7 +40,7 @@ impl Members {
         let mut members = Members {
             list: Vec::new(),
             folder,
-            entries: Vec::new(),
+            ids: Vec::new(),
             limits: Vec::new(),
             created: 0,
             program: product.program.clone(),
@@ -73,53 +73,31 @@ impl Members {
 
     fn create(&mut self, id: u64, peer_port: u16, advertised_port: u16) -> Result<()> {
         self.created += 1;
-        let (name, client_port) = (format!("m{}", self.created), free_port()?);
-        let url = |port: u16| format!("http://127.0.0.1:{port}");
-        self.entries
-            .push((id, format!("{name}={}", url(advertised_port))));
-        let cluster =
-            Vec::from_iter(self.entries.iter().map(|(_, entry)| entry.as_str())).join(",");
-        let flags = new_cluster_flags(
-            &name,
-            &self.folder.join(&name),
-            &url(client_port),
-            &url(advertised_port),
-            &cluster,
-        );
-        let mut member = Member::new(
-            &self.program,
-            name,
-            (client_port, peer_port),
-            flags,
-            &self.folder,
-        );
-        let state = if self.list.is_empty() {
-            "new"
-        } else {
-            "existing"
-        };
-        member.set_flags([
-            format!("--listen-peer-urls={}", url(peer_port)),
-            format!("--initial-cluster-state={state}"),
-        ]);
+        let name = format!("m{}", self.created);
+        let ports = (free_port()?, peer_port);
+        let mut member = Member::local(&self.program, name, ports, &self.folder);
+        member.advertised_peer_url = Some(format!("http://127.0.0.1:{advertised_port}"));
+        let index = self.list.len();
+        self.list.push(member);
+        self.ids.push(id);
+        let initial_cluster = cluster::initial_cluster(&self.list);
+        let member = &mut self.list[index];
+        member.set_cluster_flags(&initial_cluster);
+        if index > 0 {
+            member.set_flags(["--initial-cluster-state=existing".to_owned()]);
+        }
         member.set_flags(self.flags.clone());
         if let Some(mebibytes) = self.memory_mib {
             let limit = MemoryLimit::new(&member.name, mebibytes)?;
             member.wrapper = limit.wrapper.clone();
             self.limits.push(limit);
         }
-        self.list.push(member);
         Ok(())
     }
 
     pub fn start_and_wait(&mut self, member: usize) -> Result<()> {
-        let member = &mut self.list[member];
-        member.start()?;
-        let is_serving = || match member.exit_report() {
-            Some(report) => bail!(report),
-            None => member.is_serving(),
-        };
-        process::wait_until("the member serves", START_LIMIT, is_serving).map(drop)
+        self.list[member].start()?;
+        cluster::wait_until_serving(&mut self.list[member..=member], START_LIMIT).map(drop)
     }
 
     /// Adds a learner, starts it and promotes it. Returns the seconds from its start until it serves.
@@ -135,11 +113,7 @@ impl Members {
     }
 
     pub fn remove_last(&mut self) -> Result<()> {
-        let ((id, _), mut member) = self
-            .entries
-            .pop()
-            .zip(self.list.pop())
-            .context("no member")?;
+        let (id, mut member) = self.ids.pop().zip(self.list.pop()).context("no member")?;
         self.change(async |client| client.member_remove(id).await)?;
         member.kill()?;
         Ok(fs::remove_dir_all(member.data())?)

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use mainstay_harness::member::{Member, new_cluster_flags};
+use mainstay_harness::cluster;
+use mainstay_harness::member::Member;
 use mainstay_harness::ports::free_port;
 use tempfile::TempDir;
 use tokio::process::Command;
@@ -39,18 +40,20 @@ async fn create_certificates(recipes: &[Recipe]) -> Result<TempDir> {
     Ok(dir)
 }
 
+/// A member whose name is its client port, because many members have their files in `dir`.
+fn new_member(binary: &Path, dir: &Path) -> Result<Member> {
+    let ports = (free_port()?, free_port()?);
+    Ok(Member::local(binary, format!("m{}", ports.0), ports, dir))
+}
+
 /// Starts a server with its own data directory. Returns `None` if it exits instead of serving.
 async fn start(binary: &Path, dir: &Path, flags: &[String]) -> Result<Option<Member>> {
-    let (port, peer_port, metrics) = (free_port()?, free_port()?, free_port()?);
-    let url = format!("https://127.0.0.1:{port}");
-    let peer_url = format!("http://127.0.0.1:{peer_port}");
-    let data = dir.join(format!("{port}.data"));
-    let initial_cluster = format!("default={peer_url}");
-    let mut args = new_cluster_flags("default", &data, &url, &peer_url, &initial_cluster);
-    args.push(format!("--listen-metrics-urls=http://127.0.0.1:{metrics}"));
-    args.extend_from_slice(flags);
-    let ports = (port, peer_port);
-    let mut server = Member::new(binary, port.to_string(), ports, args, dir);
+    let mut server = new_member(binary, dir)?;
+    cluster::form(std::slice::from_mut(&mut server));
+    server.set_client_urls(true);
+    let metrics = free_port()?;
+    server.set_flags([format!("--listen-metrics-urls=http://127.0.0.1:{metrics}")]);
+    server.flags.extend_from_slice(flags);
     server.start()?;
     let deadline = Instant::now() + START_WAIT;
     while !is_ready(metrics).await {
@@ -214,22 +217,19 @@ pub async fn peers(options: &Options) -> Result<()> {
 
 /// Whether two members with this certificate can form a cluster.
 async fn can_form_cluster(binary: &Path, dir: &Path, cert: &str) -> Result<bool> {
-    let ports = [free_port()?, free_port()?];
-    let url = |port| format!("https://127.0.0.1:{port}");
-    let cluster = format!("a={},b={}", url(ports[0]), url(ports[1]));
+    let mut members = [new_member(binary, dir)?, new_member(binary, dir)?];
+    for member in &mut members {
+        member.secure = true;
+    }
+    cluster::form(&mut members);
     let metrics = [free_port()?, free_port()?];
-    let mut members = Vec::new();
-    for (at, name) in ["a", "b"].into_iter().enumerate() {
-        let (client, peer) = (free_port()?, ports[at]);
-        let client_url = format!("http://127.0.0.1:{client}");
-        let data = dir.join(format!("{client}.data"));
-        let mut args = new_cluster_flags(name, &data, &client_url, &url(peer), &cluster);
-        let metrics = format!("http://127.0.0.1:{}", metrics[at]);
-        args.push(format!("--listen-metrics-urls={metrics}"));
-        args.extend(flags(dir, "peer-", cert, Some("bundle")));
-        let mut member = Member::new(binary, client.to_string(), (client, peer), args, dir);
+    for (member, port) in members.iter_mut().zip(metrics) {
+        member.set_client_urls(false);
+        member.set_flags([format!("--listen-metrics-urls=http://127.0.0.1:{port}")]);
+        member
+            .flags
+            .extend(flags(dir, "peer-", cert, Some("bundle")));
         member.start()?;
-        members.push(member);
     }
     let ready = async {
         while !is_ready(metrics[0]).await {

@@ -1,10 +1,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use mainstay_harness::member::{Member, new_cluster_flags};
+use anyhow::Result;
+use mainstay_harness::cluster;
+use mainstay_harness::member::Member;
 use mainstay_harness::ports::free_port;
-use mainstay_harness::process::wait_async;
 use mainstay_pki::{Authority, CertFiles, Leaf, write_atomically};
 use tempfile::TempDir;
 use time::Duration as Validity;
@@ -127,57 +127,31 @@ impl TlsCluster {
 
     /// Starts the members with these flags and waits until they are ready.
     async fn spawn(mut self, binary: &Path, flags: &[String]) -> Result<TlsCluster> {
-        let mut ports = Vec::new();
-        for _ in 0..3 {
-            ports.push((free_port()?, free_port()?));
-            self.metrics_ports.push(free_port()?);
-            self.secure_metrics_ports.push(free_port()?);
+        let mut members = cluster::new_members(binary, self.dir(), 3, free_port)?;
+        for member in &mut members {
+            member.secure = true;
         }
-        let url = |port: u16| format!("https://127.0.0.1:{port}");
-        let initial_cluster: Vec<String> = ports
-            .iter()
-            .enumerate()
-            .map(|(at, port)| format!("m{at}={}", url(port.1)))
-            .collect();
-        for (at, port) in ports.into_iter().enumerate() {
-            let name = format!("m{at}");
-            let (client, peer) = (url(port.0), url(port.1));
-            let data = self.path(&format!("{name}.data"));
-            let mut args =
-                new_cluster_flags(&name, &data, &client, &peer, &initial_cluster.join(","));
-            args.push(format!(
-                "--listen-metrics-urls=http://127.0.0.1:{},{}",
-                self.metrics_ports[at],
-                url(self.secure_metrics_ports[at])
-            ));
-            if at == 1 {
-                args.push(format!("--listen-client-http-urls={}", url(self.http_port)));
-            }
+        cluster::form(&mut members);
+        let http_url = format!("https://127.0.0.1:{}", self.http_port);
+        members[1].set_flags([format!("--listen-client-http-urls={http_url}")]);
+        for mut member in members {
+            let plain = free_port()?;
+            let secure = free_port()?;
+            member.set_flags([format!(
+                "--listen-metrics-urls=http://127.0.0.1:{plain},https://127.0.0.1:{secure}"
+            )]);
             if !flags.iter().any(|flag| flag == AUTO_TLS) {
-                args.extend(certificate_flags(self.dir(), &name));
+                member.set_flags(certificate_flags(self.dir(), &member.name));
             }
-            args.extend_from_slice(flags);
-            let mut member = Member::new(binary, name, port, args, self.dir());
+            member.flags.extend_from_slice(flags);
             member.start()?;
             self.members.push(member);
+            self.metrics_ports.push(plain);
+            self.secure_metrics_ports.push(secure);
         }
-        self.wait_ready().await?;
+        let probe = async |at: usize, _: &Member| is_ready(self.metrics_ports[at]).await;
+        cluster::wait_ready(&mut self.members, READY_WAIT, tokio::time::sleep, probe).await?;
         Ok(self)
-    }
-
-    async fn wait_ready(&mut self) -> Result<()> {
-        for (member, port) in self.members.iter_mut().zip(&self.metrics_ports) {
-            let what = format!("{} is ready", member.name);
-            let wait = wait_async(&what, READY_WAIT, tokio::time::sleep, async || {
-                if let Some(report) = member.exit_report() {
-                    bail!(report);
-                }
-                Ok(is_ready(*port).await)
-            });
-            let result = wait.await;
-            result.with_context(|| member.log_tail(15))?;
-        }
-        Ok(())
     }
 
     /// Connects to the first member with this client certificate.
