@@ -9,6 +9,7 @@ use mainstay_harness::{
     member::Member,
     ports::{Block, free_port},
 };
+use mainstay_network::name_server::PrivateNameServer;
 use mainstay_proto::etcdserverpb as pb;
 use tokio::{sync::Semaphore, time::sleep};
 
@@ -17,7 +18,7 @@ use crate::{
     convert,
     disk::{Disk, IMAGE_MIB},
     links::Links,
-    name_server::{self, NameServer, Names},
+    name_server::{self, Names},
     options::Options,
     relay::{Relay, Target},
     storage::{Layout, Storage},
@@ -51,7 +52,7 @@ pub struct Cluster {
     /// The directories and volumes of each member.
     pub storage: Vec<Storage>,
     /// `None` unless [`Setup::names`] is set.
-    pub name_server: Option<NameServer>,
+    pub name_server: Option<PrivateNameServer>,
     /// Empty unless [`Setup::uses_relays`] is set.
     relays: Vec<Relay>,
     /// Has no effect unless [`Setup::uses_relays`] is set.
@@ -153,11 +154,7 @@ impl Cluster {
         let count = setup.members as usize;
         let mut members = new_members(&options.bin, directory, count, || cluster.free_port())?;
         if let Some(names) = setup.names {
-            cluster.name_server = Some(NameServer::start(directory, names, count)?);
-            for (index, member) in members.iter_mut().enumerate() {
-                let host = name_server::host(index);
-                member.advertised_peer_url = Some(format!("http://{host}:{}", member.peer_port));
-            }
+            cluster.name_server = Some(name_server::start(directory, names, &mut members)?);
         }
         form(&mut members);
         for (index, mut member) in (0..).zip(members) {
@@ -194,10 +191,7 @@ impl Cluster {
                 cluster.relays.push(Relay::start(member.peer_port, target)?);
             }
             member.set_flags(setup.flags.iter().cloned());
-            member.environment = setup.environment.clone();
-            if let Some(name_server) = &cluster.name_server {
-                name_server.attach(&mut member);
-            }
+            member.environment.extend(setup.environment.iter().cloned());
             cluster
                 .storage
                 .push(Storage::prepare(&mut member, setup.layout)?);
@@ -288,7 +282,7 @@ impl Cluster {
     pub fn heal(&mut self) -> anyhow::Result<()> {
         self.links.repair();
         self.storage.iter().for_each(Storage::repair);
-        self.name_server.iter().for_each(NameServer::repair);
+        self.name_server.iter().for_each(PrivateNameServer::repair);
         for member in &mut self.members {
             member.resume()?;
             member.start()?;

@@ -13,8 +13,9 @@ mod requests;
 mod restart;
 mod values;
 
-use crate::case::{Case, block_on, case};
-use crate::name_server::NameServer;
+use mainstay_network::name_server::PrivateNameServer;
+
+use crate::case::{Case, case};
 use crate::options::{Flags, Options};
 use etcd_data::replaced;
 use file_permissions::{another_user, read_only_root, unreadable_directory, volumes};
@@ -77,8 +78,8 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
     cases.extend(listeners::cases());
     cases.extend(log_texts::cases());
     cases.extend(requests::busy_clients::cases());
-    // Only root can run the name server, so `can_run` shows whether the tests run as root.
-    let is_root = block_on(NameServer::can_run());
+    // Only root can run the name server, so this shows whether the tests run as root.
+    let is_root = PrivateNameServer::is_available();
     let with_root = cases_with_root().into_iter();
     cases.extend(with_root.map(|case| case.needs("root", is_root)));
     cases

@@ -34,7 +34,6 @@ pub mod known_state;
 pub mod lock;
 pub mod manual;
 pub mod member;
-pub mod name_server;
 pub mod network;
 pub mod normalise;
 pub mod observe;

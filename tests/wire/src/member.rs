@@ -13,16 +13,16 @@ mod stopped;
 use std::path::Path;
 
 use anyhow::{Result, bail};
+use mainstay_network::name_server::PrivateNameServer;
 
-use crate::case::{Case, block_on, case};
+use crate::case::{Case, case};
 use crate::cluster::Plan;
-use crate::name_server::NameServer;
 use crate::options::{Flags, Options};
 use crate::outcome::excerpt;
 use scenario::Scenario;
 
 pub fn cases(_flags: &Flags) -> Vec<Case> {
-    let can_run_name_server = block_on(NameServer::can_run());
+    let can_run_name_server = PrivateNameServer::is_available();
     vec![
         compared_case("learner added, promoted and removed", 3, steps::learner),
         compared_case("voters added to a single member", 1, steps::voters),

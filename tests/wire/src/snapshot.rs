@@ -16,10 +16,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use etcd_client::{Client, ConnectOptions};
+use mainstay_network::name_server::PrivateNameServer;
 
-use crate::case::{Case, block_on, case};
+use crate::case::{Case, case};
 use crate::cluster::{Cluster, NewMember, Plan};
-use crate::name_server::NameServer;
 use crate::options::{Flags, Options};
 use contents::Contents;
 use tools::Tools;
@@ -49,7 +49,7 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         with_tools("bumped-revision", bumped_revision),
         with_tools("restore-by-intent", restore_intent::run),
         with_tools("restore-on-small-volume", restore_intent::on_small_volume)
-            .needs("root", block_on(NameServer::can_run())),
+            .needs("root", PrivateNameServer::is_available()),
         with_tools("import", import),
         with_tools("round-trip", async move |tools| {
             round_trip::run(tools, keys).await

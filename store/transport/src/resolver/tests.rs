@@ -4,6 +4,7 @@ mod network;
 
 use hickory_resolver::proto::rr::RecordType::{A, AAAA, PTR};
 use hickory_resolver::proto::rr::rdata;
+use mainstay_network::name_server::record;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
@@ -40,7 +41,7 @@ async fn wait_for_answer(network: &Network, name: &str, expected: &str) {
 #[tokio::test]
 async fn addresses_and_the_hosts_file_need_no_query() {
     let hosts = b"10.0.0.1 four my_db # old\n# \xff\nfd00::1\tSix.test\nbad line\n10.0.0.2 my_db";
-    let network = Network::start(1, hosts, "a.test").await;
+    let network = Network::start(1, hosts, "a.test");
     for (name, expected) in [
         ("10.1.2.3", "10.1.2.3"),
         ("::1", "::1"),
@@ -65,7 +66,7 @@ async fn addresses_and_the_hosts_file_need_no_query() {
 
 #[tokio::test]
 async fn changes_of_both_files_take_effect() {
-    let network = Network::start(2, b"10.0.0.1 db", "a.test").await;
+    let network = Network::start(2, b"10.0.0.1 db", "a.test");
     network.set(0, "db.a.test.", &["10.0.0.3"]);
     network.set(1, "db.b.test.", &["10.0.0.4"]);
     assert_eq!(resolve(&network, "db").await, "10.0.0.1");
@@ -80,7 +81,7 @@ async fn changes_of_both_files_take_effect() {
 #[tokio::test]
 async fn a_silent_record_type_does_not_delay_the_other() {
     for (held, expected) in [(AAAA, "10.0.0.1"), (A, "fd00::1")] {
-        let network = Network::start(1, b"", "a.test b.test c.test").await;
+        let network = Network::start(1, b"", "a.test b.test c.test");
         network.set(0, "db.c.test.", &["10.0.0.1", "fd00::1"]);
         network.hold(0, &[held]);
         assert_eq!(resolve(&network, "db").await, expected);
@@ -92,7 +93,7 @@ async fn a_silent_record_type_does_not_delay_the_other() {
 #[tokio::test]
 async fn one_working_name_server_of_three_is_enough() {
     for working in 0..3 {
-        let network = Network::start(3, b"", "a.test b.test c.test").await;
+        let network = Network::start(3, b"", "a.test b.test c.test");
         network.set(working, "db.b.test.", &["10.0.0.1"]);
         network.set(working, "db.c.test.", &["10.0.0.2"]);
         network.hold((working + 1) % 3, ALL);
@@ -103,7 +104,7 @@ async fn one_working_name_server_of_three_is_enough() {
 
 #[tokio::test]
 async fn a_later_server_that_lacks_the_name_does_not_overrule_a_slow_one() {
-    let network = Network::start(2, b"", "a.test").await;
+    let network = Network::start(2, b"", "a.test");
     network.set(0, "db.test.", &["10.0.0.1"]);
     network.hold(0, ALL);
     let release = async {
@@ -120,7 +121,7 @@ async fn a_later_server_that_lacks_the_name_does_not_overrule_a_slow_one() {
 async fn the_last_answer_is_used_until_a_server_gives_another() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let local = listener.local_addr().unwrap();
-    let network = Network::start(1, b"", "a.test").await;
+    let network = Network::start(1, b"", "a.test");
     network.set(0, "db.a.test.", &["127.0.0.1"]);
     assert_eq!(resolve(&network, "db").await, "127.0.0.1");
     network.set(0, "db.a.test.", &["127.0.0.9"]);
@@ -148,7 +149,7 @@ async fn the_last_answer_is_used_until_a_server_gives_another() {
 
 #[tokio::test]
 async fn an_answer_that_comes_after_the_caller_gave_up_is_not_lost() {
-    let network = Network::start(1, b"", "a.test").await;
+    let network = Network::start(1, b"", "a.test");
     network.set(0, "db.test.", &["10.0.0.1"]);
     network.hold(0, ALL);
     let mut zone = network.zones[0].subscribe();
@@ -174,9 +175,10 @@ async fn an_answer_that_comes_after_the_caller_gave_up_is_not_lost() {
 
 #[tokio::test]
 async fn a_wildcard_is_compared_with_the_names_of_the_address() {
-    let network = Network::start(1, b"", "a.test").await;
+    let network = Network::start(1, b"", "a.test");
     let name = RData::PTR(rdata::PTR(Name::from_ascii("db.a.test.").unwrap()));
-    network.zones[0].send_modify(|zone| zone.records.push(("1.0.0.10.in-addr.arpa.", name)));
+    let pointer = record("1.0.0.10.in-addr.arpa.", name).unwrap();
+    network.zones[0].send_modify(|zone| zone.records.push(pointer));
     for (wildcard, address, expected) in [
         ("*.a.test", "10.0.0.1", true),
         ("*.test", "10.0.0.1", false),

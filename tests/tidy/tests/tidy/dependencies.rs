@@ -151,6 +151,15 @@ fn state_machine_and_log_depend_on_no_network_crate() -> Result<()> {
     forbid("store", &names, &network)
 }
 
+/// Every `cargo xtask` command waits for the harness, and unit tests in `store/` use `tests/network`.
+#[test]
+fn shared_test_crates_depend_on_no_crate_of_the_workspace() -> Result<()> {
+    let manifests = manifest::all()?;
+    let workspace = Vec::from_iter(manifests.iter().map(|manifest| manifest.name.as_str()));
+    forbid("tests", &["harness", "network"], &workspace)?;
+    forbid("tests", &["harness"], &["tokio"])
+}
+
 #[test]
 fn only_store_raft_depends_on_openraft() -> Result<()> {
     for manifest in manifest::all()? {

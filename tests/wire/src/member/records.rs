@@ -1,13 +1,12 @@
 //! Members find each other by DNS SRV records. This suite runs the name server that has these records.
 
 use anyhow::Result;
-use hickory_proto::rr::Record;
+use mainstay_network::name_server::{self, PrivateNameServer, Record};
 use mainstay_pki::Leaf;
 
 use super::discovery::prepare_member;
 use super::scenario::{GET_ALL, Scenario};
 use crate::certificates::Certificates;
-use crate::name_server::{self, NameServer};
 
 /// The domain of the records, and the `--discovery-srv-name` of some members.
 const DOMAIN: &str = "cluster.test";
@@ -33,8 +32,8 @@ fn srv_records(scenario: &Scenario, at: usize, suffix: &str) -> Result<Vec<Recor
 }
 
 /// Starts a name server. From now on, etcdctl and all members that start use this server.
-async fn start_name_server(scenario: &mut Scenario, records: Vec<Record>) -> Result<NameServer> {
-    let server = NameServer::start(scenario.cluster.dir(), records).await?;
+fn start_name_server(scenario: &mut Scenario, records: Vec<Record>) -> Result<PrivateNameServer> {
+    let server = PrivateNameServer::start(scenario.cluster.dir(), records)?;
     for peer in &mut scenario.cluster.members {
         peer.wrapper = server.wrapper();
     }
@@ -57,7 +56,7 @@ pub async fn plain(scenario: &mut Scenario) -> Result<()> {
         };
         records.extend(srv_records(scenario, at, &suffix)?);
     }
-    let _name_server = start_name_server(scenario, records).await?;
+    let _name_server = start_name_server(scenario, records)?;
     let domain_flag = format!("--discovery-srv={DOMAIN}");
     let name_flag = format!("--discovery-srv-name={SRV_NAME}");
     for at in 1..=8 {
@@ -123,7 +122,7 @@ pub async fn over_tls(scenario: &mut Scenario) -> Result<()> {
     for at in 1..=IMPOSTOR {
         records.extend(prepare_tls_member(scenario, at, &certificates)?);
     }
-    let _name_server = start_name_server(scenario, records).await?;
+    let _name_server = start_name_server(scenario, records)?;
     for at in 1..=IMPOSTOR {
         scenario.peer(at).start()?;
     }
