@@ -9,7 +9,7 @@ use mainstay_harness::{
     member::Member,
     ports::{Block, free_port},
 };
-use mainstay_network::name_server::PrivateNameServer;
+use mainstay_network::{name_server::PrivateNameServer, relay::Relay};
 use mainstay_proto::etcdserverpb as pb;
 use tokio::{sync::Semaphore, time::sleep};
 
@@ -20,7 +20,7 @@ use crate::{
     links::Links,
     name_server::{self, Names},
     options::Options,
-    relay::{Relay, Target},
+    relay::{self, Target},
     storage::{Layout, Storage},
     stores::{Certificates, Identity, ROOT},
 };
@@ -188,7 +188,7 @@ impl Cluster {
                     "--listen-peer-urls=http://127.0.0.1:{}",
                     target.port
                 )]);
-                cluster.relays.push(Relay::start(member.peer_port, target)?);
+                cluster.relays.push(relay::start(member.peer_port, target)?);
             }
             member.set_flags(setup.flags.iter().cloned());
             member.environment.extend(setup.environment.iter().cloned());

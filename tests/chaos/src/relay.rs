@@ -2,19 +2,13 @@
 //! mesh: the member advertises one address and listens on another. It also breaks links
 //! ([`crate::links`]). For that, it reads which member has opened a connection.
 
-use std::{io, net::Ipv4Addr, sync::OnceLock, time::Duration};
+use std::{io, sync::OnceLock, time::Duration};
 
-use anyhow::Context;
+use mainstay_network::relay::{Action, Flow, Link, Relay};
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{ReadHalf, WriteHalf};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::sleep;
+use tokio::{net::TcpStream, sync::Mutex, time::sleep};
 
 use crate::links::{Break, Links, State};
-
-const BUFFER_BYTES: usize = 64 << 10;
 
 /// The share of packets that a lossy link loses.
 const LOSS: f64 = 0.2;
@@ -22,12 +16,6 @@ const LOSS: f64 = 0.2;
 const RETRANSMISSION: Duration = Duration::from_millis(200);
 /// A connection breaks if the same packet is lost this many times.
 const LOSSES_MAX: u32 = 3;
-
-/// Forwards connections until it is dropped.
-#[derive(Debug)]
-pub struct Relay {
-    accept_task: JoinHandle<()>,
-}
 
 /// The member behind a relay.
 #[derive(Clone, Debug)]
@@ -39,45 +27,20 @@ pub struct Target {
     pub seed: u64,
 }
 
-impl Relay {
-    /// Listens on one port of loopback and connects to another.
-    ///
-    /// # Errors
-    /// If the port is in use.
-    pub fn start(listen_port: u16, target: Target) -> anyhow::Result<Relay> {
-        let socket = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, listen_port));
-        let socket = socket.with_context(|| format!("cannot listen on port {listen_port}"))?;
-        socket.set_nonblocking(true)?;
-        let accept_task = tokio::spawn(accept(TcpListener::from_std(socket)?, target));
-        Ok(Relay { accept_task })
-    }
-}
-
-impl Drop for Relay {
-    fn drop(&mut self) {
-        self.accept_task.abort();
-    }
-}
-
-/// Accepts connections. All relayed connections end when this task ends.
-async fn accept(listener: TcpListener, mut target: Target) {
-    let mut connections = JoinSet::new();
-    while let Ok((from, _)) = listener.accept().await {
+/// Listens on one port of loopback and connects to another.
+///
+/// # Errors
+/// If the port is in use.
+pub fn start(listen_port: u16, mut target: Target) -> anyhow::Result<Relay> {
+    Relay::start(listen_port, target.port, move || {
         target.seed = target.seed.wrapping_add(1);
-        let connection = Relayed {
+        let random = |flow: u64| Mutex::new(StdRng::seed_from_u64(target.seed ^ (flow << 32)));
+        Relayed {
             target: target.clone(),
             dialler: OnceLock::new(),
-        };
-        connections.spawn(async move { connection.run(from).await });
-        while connections.try_join_next().is_some() {}
-    }
-}
-
-/// The direction of bytes on a connection.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Flow {
-    FromDialler,
-    ToDialler,
+            random: [0, 1].map(random),
+        }
+    })
 }
 
 /// One relayed connection.
@@ -85,63 +48,52 @@ struct Relayed {
     target: Target,
     /// The id of the member that has opened the connection, as soon as it is known.
     dialler: OnceLock<u64>,
+    /// One for each [`Flow`].
+    random: [Mutex<StdRng>; 2],
+}
+
+impl Link for Relayed {
+    async fn admits(&self, dialler: &TcpStream) -> io::Result<bool> {
+        let mut first = [0; 1024];
+        let length = dialler.peek(&mut first).await?;
+        self.identify(&first[..length]);
+        Ok(self.wait_passable(Flow::FromDialler).await != Some(Break::Cut))
+    }
+
+    async fn pass(&self, flow: Flow, bytes: &[u8]) -> Action {
+        if flow == Flow::FromDialler {
+            self.identify(bytes);
+        }
+        // A black hole also hides that the sender has closed the connection.
+        match self.wait_passable(flow).await {
+            _ if bytes.is_empty() => return Action::Close,
+            Some(Break::Cut) if flow == Flow::FromDialler => return Action::Close,
+            Some(Break::Slow {
+                delay,
+                bytes_per_second,
+            }) => sleep(delay + Duration::from_secs(bytes.len() as u64) / bytes_per_second).await,
+            Some(Break::Lossy) => {
+                let mut random = self.random[flow as usize].lock().await;
+                let losses = (0..LOSSES_MAX).take_while(|_| random.random_bool(LOSS));
+                let losses = losses.count() as u32;
+                sleep(RETRANSMISSION * ((1 << losses) - 1)).await;
+                if losses == LOSSES_MAX {
+                    return Action::Close;
+                }
+            }
+            _ => {}
+        }
+        Action::Forward
+    }
+
+    async fn broken(&self) {
+        let mut state = self.target.links.subscribe();
+        let is_cut = |state: &State| self.link(state, Flow::FromDialler) == Some(Break::Cut);
+        drop(state.wait_for(is_cut).await);
+    }
 }
 
 impl Relayed {
-    /// Closes both directions when one of them ends, as many proxies do.
-    async fn run(&self, mut from: TcpStream) -> io::Result<()> {
-        let mut first = [0; 1024];
-        let length = from.peek(&mut first).await?;
-        self.identify(&first[..length]);
-        if self.wait_passable(Flow::FromDialler).await == Some(Break::Cut) {
-            return Ok(());
-        }
-        let mut to = TcpStream::connect((Ipv4Addr::LOCALHOST, self.target.port)).await?;
-        from.set_nodelay(true).and(to.set_nodelay(true))?;
-        let ((from_reader, from_writer), (to_reader, to_writer)) = (from.split(), to.split());
-        let mut state = self.target.links.subscribe();
-        let is_cut = |state: &State| self.link(state, Flow::FromDialler) == Some(Break::Cut);
-        tokio::select! {
-            () = self.copy(from_reader, to_writer, Flow::FromDialler) => {}
-            () = self.copy(to_reader, from_writer, Flow::ToDialler) => {}
-            _ = state.wait_for(is_cut) => {}
-        }
-        Ok(())
-    }
-
-    async fn copy(&self, mut reader: ReadHalf<'_>, mut writer: WriteHalf<'_>, flow: Flow) {
-        let mut buffer = vec![0; BUFFER_BYTES];
-        let mut random = StdRng::seed_from_u64(self.target.seed ^ ((flow as u64) << 32));
-        loop {
-            let length = reader.read(&mut buffer).await.unwrap_or(0);
-            if flow == Flow::FromDialler {
-                self.identify(&buffer[..length]);
-            }
-            // A black hole also hides that the sender has closed the connection.
-            match self.wait_passable(flow).await {
-                _ if length == 0 => return,
-                Some(Break::Cut) if flow == Flow::FromDialler => return,
-                Some(Break::Slow {
-                    delay,
-                    bytes_per_second,
-                }) => sleep(delay + Duration::from_secs(length as u64) / bytes_per_second).await,
-                Some(Break::Lossy) => {
-                    let losses = (0..LOSSES_MAX).take_while(|_| random.random_bool(LOSS));
-                    let losses = losses.count() as u32;
-                    sleep(RETRANSMISSION * ((1 << losses) - 1)).await;
-                    if losses == LOSSES_MAX {
-                        return;
-                    }
-                }
-                _ => {}
-            }
-            if writer.write_all(&buffer[..length]).await.is_err() {
-                // The receiver has closed. The other direction passes that on, if its link works.
-                return std::future::pending().await;
-            }
-        }
-    }
-
     /// Waits while the link is a black hole, and returns its state after that.
     async fn wait_passable(&self, flow: Flow) -> Option<Break> {
         let mut state = self.target.links.subscribe();
@@ -182,7 +134,11 @@ fn sender_id(bytes: &[u8]) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
     use mainstay_harness::ports::free_port;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
     use tokio::time::timeout;
 
     use super::*;
@@ -200,7 +156,7 @@ mod tests {
             seed: 0,
         };
         let port = free_port().unwrap();
-        let relay = Relay::start(port, target).unwrap();
+        let relay = start(port, target).unwrap();
         let mut dialler = TcpStream::connect((Ipv4Addr::LOCALHOST, port))
             .await
             .unwrap();

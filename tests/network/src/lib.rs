@@ -3,3 +3,4 @@
 //! Unit tests in `store/` use this crate, so it must not depend on another crate of the workspace.
 
 pub mod name_server;
+pub mod relay;

@@ -1,24 +1,22 @@
 //! A slow link to a member's peer port that breaks at given amounts of data.
 
-use std::net::{Ipv4Addr, TcpListener as StdListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::Result;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use mainstay_network::relay::{self, Action, Flow, Relay};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, sleep_until};
 
-const BUFFER_BYTES: usize = 64 << 10;
 /// After a pause, the link can send this much of its time at once.
 const BURST: Duration = Duration::from_millis(20);
 
 /// Dropping it closes the link.
 pub struct Link {
     shared: Arc<Shared>,
+    _relay: Relay,
     _runtime: Runtime,
 }
 
@@ -38,20 +36,19 @@ impl Link {
             .worker_threads(1)
             .enable_all()
             .build()?;
-        let listener = StdListener::bind((Ipv4Addr::LOCALHOST, from))?;
-        listener.set_nonblocking(true)?;
-        let (bytes, free_at, broken) =
-            (AtomicU64::new(0), Mutex::new(Instant::now()), Notify::new());
         let shared = Arc::new(Shared {
             bytes_per_second,
             breaks_at,
-            bytes,
-            free_at,
-            broken,
+            bytes: AtomicU64::new(0),
+            free_at: Mutex::new(Instant::now()),
+            broken: Notify::new(),
         });
-        runtime.spawn(accept(listener, to, shared.clone()));
+        let for_relay = shared.clone();
+        let new_link = move || Connection(for_relay.clone());
+        let relay = runtime.block_on(async { Relay::start(from, to, new_link) })?;
         Ok(Link {
             shared,
+            _relay: relay,
             _runtime: runtime,
         })
     }
@@ -62,31 +59,18 @@ impl Link {
     }
 }
 
-async fn accept(listener: StdListener, to: u16, shared: Arc<Shared>) -> Result<()> {
-    let listener = TcpListener::from_std(listener)?;
-    loop {
-        tokio::spawn(forward(listener.accept().await?.0, to, shared.clone()));
-    }
-}
+struct Connection(Arc<Shared>);
 
-async fn forward(mut near: TcpStream, to: u16, shared: Arc<Shared>) -> Result<()> {
-    let mut far = TcpStream::connect((Ipv4Addr::LOCALHOST, to)).await?;
-    near.set_nodelay(true)?;
-    far.set_nodelay(true)?;
-    let ((mut near_reader, mut near_writer), (mut far_reader, mut far_writer)) =
-        (near.split(), far.split());
-    let slowly = async {
-        let mut buffer = vec![0; BUFFER_BYTES];
-        while let count @ 1.. = near_reader.read(&mut buffer).await? {
-            shared.pass(count as u64).await;
-            far_writer.write_all(&buffer[..count]).await?;
+impl relay::Link for Connection {
+    async fn pass(&self, flow: Flow, bytes: &[u8]) -> Action {
+        if flow == Flow::FromDialler {
+            self.0.pass(bytes.len() as u64).await;
         }
-        Ok(())
-    };
-    tokio::select! {
-        ended = slowly => ended,
-        ended = tokio::io::copy(&mut far_reader, &mut near_writer) => Ok(ended.map(drop)?),
-        () = shared.broken.notified() => Ok(()),
+        Action::Forward
+    }
+
+    async fn broken(&self) {
+        self.0.broken.notified().await;
     }
 }
 
