@@ -14,4 +14,5 @@ pub mod member;
 pub mod ports;
 pub mod process;
 pub mod shared;
+pub mod stage;
 pub mod suite;

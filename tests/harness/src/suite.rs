@@ -4,6 +4,7 @@
 //! `cargo xtask test` runs the one in `src/main.rs`. Without a filter, each target only lists its suites. If it
 //! ran all cases, `cargo test --workspace` would take hours.
 
+use std::fmt;
 use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::time::Instant;
 use anyhow::Result;
 use clap::{Args, Parser};
 pub use libtest_mimic::Conclusion;
-use libtest_mimic::{Arguments, Trial};
+use libtest_mimic::{Arguments, Completion, Trial};
 
 use crate::interrupt;
 
@@ -32,8 +33,22 @@ pub struct Case<P> {
     name: String,
     /// Something that the case needs but this machine does not have. If it is `Some`, the case is skipped.
     missing: Option<&'static str>,
+    /// The case also runs after an interrupt.
+    pub(crate) cleans_up: bool,
     pub(crate) run: Run<P>,
 }
+
+/// The error of a case that did not run, because a case that it needs has failed.
+#[derive(Debug)]
+pub(crate) struct Skipped;
+
+impl fmt::Display for Skipped {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("needs a case that has failed")
+    }
+}
+
+impl std::error::Error for Skipped {}
 
 impl<P> Case<P> {
     pub fn new(
@@ -43,6 +58,7 @@ impl<P> Case<P> {
         Case {
             name: name.into(),
             missing: None,
+            cleans_up: false,
             run: Box::new(run),
         }
     }
@@ -117,6 +133,16 @@ pub fn run<F: Args, P: Send + Sync + 'static>(
     libtest_mimic::run(&test, selected.into_iter().map(trial).collect())
 }
 
+/// Runs these cases one after another, for a program that has its own command line.
+pub(crate) fn run_cases(cases: Vec<Case<()>>) -> Conclusion {
+    let test = Arguments {
+        test_threads: Some(1),
+        ..Arguments::default()
+    };
+    let trial = |case| trial(case, Arc::new(()));
+    libtest_mimic::run(&test, cases.into_iter().map(trial).collect())
+}
+
 /// The exit code of a test program. Unlike in `cargo test`, a filter that selects nothing is an error:
 /// otherwise `cargo xtask test` would not notice that a suite was renamed.
 pub fn exit_code(conclusion: &Conclusion) -> ExitCode {
@@ -140,12 +166,17 @@ fn is_selected<F, P>(test: &Arguments, suites: &[Suite<F, P>], suite: &str, case
 }
 
 fn trial<P: Send + Sync + 'static>(case: Case<P>, programs: Arc<P>) -> Trial {
-    let Case { name, missing, run } = case;
+    let Case {
+        name,
+        missing,
+        cleans_up,
+        run,
+    } = case;
     if let Some(need) = missing {
         println!("skipped, needs {need}: {name}");
     }
     let run_and_print_time = move || {
-        if interrupt::requested() {
+        if interrupt::requested() && !cleans_up {
             return Err("interrupted".into());
         }
         let begin = Instant::now();
@@ -154,9 +185,13 @@ fn trial<P: Send + Sync + 'static>(case: Case<P>, programs: Arc<P>) -> Trial {
         // text.
         print!("({:.1} s) ", begin.elapsed().as_secs_f64());
         std::io::stdout().flush()?;
-        result.map_err(|error| format!("{error:#}").into())
+        match result {
+            Ok(()) => Ok(Completion::Completed),
+            Err(error) if error.is::<Skipped>() => Ok(Completion::ignored_with(error)),
+            Err(error) => Err(format!("{error:#}").into()),
+        }
     };
-    Trial::test(name, run_and_print_time).with_ignored_flag(missing.is_some())
+    Trial::ignorable_test(name, run_and_print_time).with_ignored_flag(missing.is_some())
 }
 
 fn print_suites<F, P>(suites: &[Suite<F, P>]) {

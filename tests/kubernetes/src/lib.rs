@@ -12,6 +12,7 @@
 mod addresses;
 mod cgroup;
 mod control_plane;
+mod expect;
 mod folder;
 mod host_changes;
 mod identity;
@@ -26,7 +27,6 @@ mod objects;
 pub mod operator;
 pub mod provisioner;
 pub mod suite;
-mod tally;
 mod tools;
 mod worker;
 

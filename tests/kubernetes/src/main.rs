@@ -73,25 +73,24 @@ struct NodeArguments {
 }
 
 #[derive(Args)]
-#[group(multiple = false)]
 struct ScopeArguments {
     /// Only the basic operations of clusters
-    #[arg(long)]
+    #[arg(long, group = "scope")]
     core: bool,
-    /// Only users, roles and key sets
-    #[arg(long)]
+    /// Only users, roles and key sets; with --core, both groups of tests run on one node
+    #[arg(long, conflicts_with_all = ["backups", "cert_manager", "long", "platform"])]
     access: bool,
     /// Only backups
-    #[arg(long)]
+    #[arg(long, group = "scope")]
     backups: bool,
     /// Only the sample for cert-manager, with the controllers of cert-manager
-    #[arg(long)]
+    #[arg(long, group = "scope")]
     cert_manager: bool,
     /// The standard tests, and additional tests and measurements
-    #[arg(long)]
+    #[arg(long, group = "scope")]
     long: bool,
     /// Only a few operations, on a special platform
-    #[arg(long)]
+    #[arg(long, group = "scope")]
     platform: Option<Platform>,
 }
 
@@ -101,6 +100,7 @@ impl ScopeArguments {
             return TestScope::Platform(platform);
         }
         let scopes = [
+            (self.core && self.access, TestScope::CoreAndAccess),
             (self.core, TestScope::Core),
             (self.access, TestScope::Access),
             (self.backups, TestScope::Backups),

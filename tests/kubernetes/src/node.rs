@@ -95,14 +95,6 @@ impl Node {
         }
     }
 
-    /// Starts a program on this machine, outside of the node's namespaces. The program is killed when the
-    /// node stops.
-    pub(crate) fn spawn(&self, program: Program) -> Result<Background> {
-        let background = program.spawn(&self.folder)?;
-        cgroup::add(background.child.id())?;
-        Ok(background)
-    }
-
     /// Returns an error if a program of the node has exited since the node was ready.
     pub fn check(&self) -> Result<()> {
         let errors = init::errors(&self.folder)?;
@@ -119,6 +111,14 @@ impl Node {
         exited.context("cannot wait for the node's process")?;
         Ok(())
     }
+}
+
+/// Starts a program on this machine, outside of the node's namespaces. The program is killed when the
+/// node stops.
+pub(crate) fn spawn(folder: &Folder, program: Program) -> Result<Background> {
+    let background = program.spawn(folder)?;
+    cgroup::add(background.child.id())?;
+    Ok(background)
 }
 
 /// Stops the node and deletes everything except the logs. Also cleans up after a run that was

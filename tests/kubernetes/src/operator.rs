@@ -18,15 +18,16 @@ mod same_name;
 mod scenarios;
 mod times;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
+use mainstay_harness::stage::{self, Stage};
 use serde_json::json;
 
 use crate::image;
+use crate::kubectl::Kubectl;
 use crate::node::{Node, Options};
 use crate::objects::restricted_namespace;
-use crate::tally::Tally;
 use cluster::Cluster;
 use install::Release;
 pub use scenarios::Platform;
@@ -54,6 +55,8 @@ pub struct Programs {
 pub enum TestScope {
     /// A few operations on a special platform, such as OpenShift or a network with only IPv6.
     Platform(Platform),
+    /// `Core` and `Access`, on one node.
+    CoreAndAccess,
     /// The basic operations of clusters: create, scale, replace a failed leader, update, recover, restore, delete. Every change of
     /// the project must pass these tests, and `cargo xtask test` runs them.
     Core,
@@ -69,7 +72,7 @@ pub enum TestScope {
     Long,
 }
 
-/// Runs the tests on a new node and stops the node afterwards. Returns true if all cases passed. `only` is for [`Tally::only`].
+/// Runs the tests on a new node and stops the node afterwards. Returns true if all cases passed. `only` is for [`stage::run`].
 pub fn run(
     options: &Options,
     programs: &Programs,
@@ -95,22 +98,22 @@ pub fn run(
     }
     let paths = images.iter().map(|image| image.to_path_buf());
     options.images.extend(paths);
-    let mut tally = Tally::only(only);
-    if let Some(node) = tally.step("start the node", || Node::up(&options)) {
-        let result = run_on(&mut tally, &node, programs, scope);
-        tally.step("no program of the node has exited", || {
-            result.and(node.check())
-        });
-        tally.step("stop the node", || node.down());
-    }
-    Ok(tally.close())
+    let conclusion = stage::run(only, |first| {
+        let node_options = options.clone();
+        let node = first.step("start the node", move |()| Node::up(&node_options));
+        add_cases(&node, &options, programs, scope);
+        node.step("no program of the node has exited", |node| node.check());
+        node.finish("stop the node", Node::down);
+    });
+    times::print();
+    Ok(!conclusion.has_failed())
 }
 
 /// Installs the operator on a running node, applies the smallest sample and waits until its cluster
 /// is ready. For manual use, see `cargo xtask kube up`.
 pub fn install_with_sample(node: &Node, programs: &Programs) -> Result<()> {
     println!("operator: installing the chart");
-    Release::new(node, programs).install()?;
+    Release::new(&node.kubectl, programs).install()?;
     let sample = programs.checkout.join("deploy/samples/minimal.yaml");
     println!("operator: applying {}", sample.display());
     let apply = format!("apply --server-side -f {}", sample.display());
@@ -122,69 +125,71 @@ pub fn install_with_sample(node: &Node, programs: &Programs) -> Result<()> {
     Ok(())
 }
 
-/// Runs the tests on a node that is running.
-fn run_on(tally: &mut Tally, node: &Node, programs: &Programs, scope: TestScope) -> Result<()> {
-    let release = Release::new(node, programs);
-    // In these namespaces, Kubernetes rejects pods that violate the restricted Pod Security standard.
-    let namespaces = [cluster::NAMESPACE, install::NAMESPACE];
-    node.kubectl.apply(&namespaces.map(restricted_namespace))?;
-    if let TestScope::Platform(platform) = scope {
-        platform.prepare(&node.kubectl)?;
-    }
-    if tally.step("helm install", || release.install()).is_none() {
-        return Ok(());
-    }
-    let cluster = Cluster::new(&node.kubectl, "db");
-    if scope == TestScope::Access || scope >= TestScope::Standard {
-        access::run(tally, &node.kubectl);
+/// Adds the cases from the installation of the operator to its removal.
+fn add_cases(node: &Stage<Node>, options: &Options, programs: &Programs, scope: TestScope) {
+    let release = Release::new(&Kubectl::new(&options.peers, &options.folder), programs);
+    let to_install = release.clone();
+    let installed = node.step("helm install", move |node| {
+        // In these namespaces, Kubernetes rejects pods that violate the restricted Pod Security standard.
+        let namespaces = [cluster::NAMESPACE, install::NAMESPACE];
+        node.kubectl.apply(&namespaces.map(restricted_namespace))?;
+        if let TestScope::Platform(platform) = scope {
+            platform.prepare(&node.kubectl)?;
+        }
+        to_install.install()?;
+        Ok(node.kubectl.clone())
+    });
+    if matches!(scope, TestScope::Access | TestScope::CoreAndAccess) || scope >= TestScope::Standard
+    {
+        access::add_cases(&installed);
     }
     if matches!(scope, TestScope::CertManager | TestScope::Long) {
-        scenarios::cert_manager(tally, node, programs);
+        scenarios::cert_manager(&installed, options.folder.clone(), programs.clone());
     }
     if !matches!(scope, TestScope::Access | TestScope::CertManager) {
-        run_with_cluster(tally, node, programs, scope, &cluster, &release);
-        tally.case("delete the cluster", || cluster.delete());
+        let cluster = installed.map(|kubectl| Cluster::new(kubectl, "db"));
+        let volumes = options.folder.volumes();
+        add_with_cluster(&cluster, scope, &release, &programs.checkout, volumes);
+        cluster.case("delete the cluster", |cluster| cluster.delete());
     }
-    tally.case("helm uninstall keeps the CRDs", || release.uninstall());
-    times::print();
-    Ok(())
+    installed.case("helm uninstall keeps the CRDs", move |_| {
+        release.uninstall()
+    });
 }
 
-/// Creates the cluster and runs the tests that use it.
-fn run_with_cluster(
-    tally: &mut Tally,
-    node: &Node,
-    programs: &Programs,
+/// Adds the cases that create the cluster and that use it. `volumes` is the node's folder for volumes.
+fn add_with_cluster(
+    cluster: &Stage<Cluster>,
     scope: TestScope,
-    cluster: &Cluster,
     release: &Release,
+    checkout: &Path,
+    volumes: PathBuf,
 ) {
     let created = match scope {
-        TestScope::Backups => tally.step("create a cluster with one member", || {
-            cluster.apply_and_wait(1, &json!({})).map(drop)
+        TestScope::Backups => cluster.step("create a cluster with one member", |cluster| {
+            cluster.apply_and_wait(1, &json!({}))?;
+            Ok(cluster.clone())
         }),
-        TestScope::Platform(platform) => platform.run(tally, cluster),
-        _ => scenarios::run_core(tally, cluster, scope),
+        TestScope::Platform(platform) => return platform.add_cases(cluster),
+        _ => scenarios::add_core(cluster, scope),
     };
-    if created.is_none() {
-        return;
-    }
+    let kubectl = created.map(|cluster| cluster.kubectl.clone());
     if scope >= TestScope::Standard {
-        scenarios::run_on_same_cluster(tally, cluster, release, scope);
-        let checkout = &programs.checkout;
-        scenarios::run_on_separate_clusters(tally, &cluster.kubectl, checkout, scope);
+        scenarios::add_on_same_cluster(&created, release.clone(), scope);
+        scenarios::add_on_separate_clusters(&kubectl, checkout.to_owned(), scope);
     }
     if scope >= TestScope::Backups {
-        tally.case("a lost cluster is restored from its archive, twice", || {
-            archive::lose_and_restore(&cluster.kubectl, 2)
+        kubectl.case(
+            "a lost cluster is restored from its archive, twice",
+            |kubectl| archive::lose_and_restore(kubectl, 2),
+        );
+        backups::add_cases(&created, volumes);
+        kubectl.case("a cluster is restored under its own name", |kubectl| {
+            same_name::run(kubectl)
         });
-        backups::run(tally, cluster, node.folder.volumes());
-        tally.case("a cluster is restored under its own name", || {
-            same_name::run(&cluster.kubectl)
-        });
-    } else if scope == TestScope::Core {
-        tally.case("a backup is restored", || {
-            backups::restore_once(cluster, node.folder.volumes())
+    } else {
+        created.case("a backup is restored", |cluster| {
+            backups::restore_once(cluster, volumes)
         });
     }
 }

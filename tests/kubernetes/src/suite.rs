@@ -5,11 +5,15 @@ mod machine;
 mod server;
 mod workload;
 
+use std::path::PathBuf;
+use std::sync::Arc;
+
 use anyhow::{Context, Result, bail};
 use mainstay_harness::process;
+use mainstay_harness::stage::{self, Case, Stage};
 
+use crate::expect::expect_error;
 use crate::node::{Node, Options, down, load};
-use crate::tally::{Case, Tally, expect_error};
 use crate::{cgroup, image, network};
 use machine::MachineState;
 use workload::Workload;
@@ -18,47 +22,54 @@ pub(crate) use workload::fetch;
 /// Runs all test cases on a new node. Returns true if all passed.
 pub fn run(options: &Options) -> Result<bool> {
     down(&options.folder)?;
-    let before = MachineState::read()?;
+    let before = Arc::new(MachineState::read()?);
     // `cargo xtask kube test` passes the images of Mainstay in `options.images`.
     let has_mainstay_image = !options.images.is_empty();
     let mut options = options.clone();
     let busybox = image::busybox()?.write_temporary()?;
     options.images.push(busybox.to_path_buf());
-    let mut tally = Tally::default();
-    let node = tally.case("up", || Node::up(&options));
-    if let Some(node) = &node {
-        let folder = &node.folder;
-        tally.case("load-image", || load(folder, &busybox));
-        tally.cases(&Workload::new(node), WORKLOAD_CASES);
-        tally.case("api-server-reachable-after-bridge-change", || {
-            check_bridge_change(node)
+    let conclusion = stage::run(&[], |first| {
+        let stage_options = options.clone();
+        let machine = first.map(|()| stage_options);
+        let node = machine.case("up", |options| Node::up(options));
+        add_on_node(&node, options, busybox.to_path_buf(), has_mainstay_image);
+        let expected = Arc::clone(&before);
+        node.finish("down-restores-the-machine", move |node| {
+            node.down()?;
+            expected.expect_same(&MachineState::read()?)
         });
-        if has_mainstay_image {
-            tally.case("mainstay-image", || server::check_server(&node.kubectl));
-        }
-        tally.case("lists-use-range-stream", || check_range_stream(node));
-        tally.case("node-is-locked", || check_node_is_locked(&options));
-        tally.case("no-program-has-exited", || node.check());
+        machine.case("up-after-a-killed-run", |options| {
+            start_after_killed_run(options)
+        });
+        machine.finish("second-down-restores-the-machine", move |options| {
+            down(&options.folder)?;
+            before.expect_same(&MachineState::read()?)
+        });
+    });
+    Ok(!conclusion.has_failed())
+}
+
+/// Adds the cases that need a running node.
+fn add_on_node(node: &Stage<Node>, options: Options, busybox: PathBuf, has_mainstay_image: bool) {
+    node.case("load-image", move |node| load(&node.folder, &busybox));
+    node.map(Workload::new).cases(WORKLOAD_CASES);
+    node.case("api-server-reachable-after-bridge-change", |node| {
+        check_bridge_change(node)
+    });
+    if has_mainstay_image {
+        node.case("mainstay-image", |node| server::check_server(&node.kubectl));
+    }
+    node.case("lists-use-range-stream", |node| check_range_stream(node));
+    node.case("node-is-locked", move |_| check_node_is_locked(&options));
+    node.case("no-program-has-exited", |node| {
         if let Err(error) = machine::print_memory() {
             println!("      memory: {error:#}");
         }
-        tally.case("program-exit-is-reported", || {
-            check_program_exit_reported(node)
-        });
-    }
-    tally.case("down-restores-the-machine", || {
-        match node {
-            Some(node) => node.down()?,
-            None => down(&options.folder)?,
-        }
-        before.expect_same(&MachineState::read()?)
+        node.check()
     });
-    tally.case("up-after-a-killed-run", || start_after_killed_run(&options));
-    tally.case("second-down-restores-the-machine", || {
-        down(&options.folder)?;
-        before.expect_same(&MachineState::read()?)
+    node.case("program-exit-is-reported", |node| {
+        check_program_exit_reported(node)
     });
-    Ok(tally.close())
 }
 
 /// Each case uses the objects that earlier cases created.

@@ -8,17 +8,17 @@ mod resource;
 mod stores;
 mod users;
 
+use mainstay_harness::stage::Stage;
 use serde_json::json;
 
 use super::cluster::Cluster;
 use super::times;
 use crate::kubectl::Kubectl;
-use crate::tally::Tally;
 
-/// Runs all test cases in a new cluster. The last case deletes this cluster.
-pub fn run(tally: &mut Tally, kubectl: &Kubectl) {
-    let cluster = Cluster::new(kubectl, "guarded");
-    let created = tally.step("create a cluster and enable authentication", || {
+/// Adds all test cases, which run in a new cluster. The last case deletes this cluster.
+pub fn add_cases(installed: &Stage<Kubectl>) {
+    let created = installed.step("create a cluster and enable authentication", |kubectl| {
+        let cluster = Cluster::new(kubectl, "guarded");
         let took = cluster.apply_and_wait(1, &json!({}))?;
         times::record(
             "from the creation of a cluster until its member is ready",
@@ -33,16 +33,17 @@ pub fn run(tally: &mut Tally, kubectl: &Kubectl) {
             "from enabling authentication until the member is ready",
             took,
         );
-        users::check_user_after_auth(&cluster)
+        users::check_user_after_auth(&cluster)?;
+        Ok(cluster)
     });
-    if created.is_none() {
-        return;
-    }
-    users::run(tally, &cluster);
-    keys::run(tally, &cluster);
-    tally.case("a namespace gets a store", || stores::run(&cluster));
-    tally.case("delete a cluster that has authentication enabled", || {
-        cluster.delete()?;
-        cluster.kubectl.run("delete secret guarded-root")
-    });
+    users::add_cases(&created);
+    keys::add_cases(&created);
+    created.case("a namespace gets a store", |cluster| stores::run(cluster));
+    created.case(
+        "delete a cluster that has authentication enabled",
+        |cluster| {
+            cluster.delete()?;
+            cluster.kubectl.run("delete secret guarded-root")
+        },
+    );
 }

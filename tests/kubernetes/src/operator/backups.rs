@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use mainstay_harness::stage::{Case, Stage};
 use mainstay_operator_api::quantity;
 use mainstay_pki::Authority;
 use serde_json::{Value, json};
@@ -18,7 +19,6 @@ use super::{s3, times};
 use crate::kubectl::wait_output;
 use crate::objects::custom_resource;
 use crate::provisioner;
-use crate::tally::{Case, Tally};
 
 /// The claim of the volume for backups.
 pub const CLAIM: &str = "backups";
@@ -41,30 +41,28 @@ struct BackupTest {
     volumes: PathBuf,
 }
 
-/// Runs all test cases and deletes everything that they create.
-pub fn run(tally: &mut Tally, cluster: &Cluster, volumes: PathBuf) {
-    let kubectl = &cluster.kubectl;
-    let content = tally.step("create a backup schedule", || {
+/// Adds all test cases. The last one deletes everything that they create.
+pub fn add_cases(cluster: &Stage<Cluster>, volumes: PathBuf) {
+    let test = cluster.step("create a backup schedule", |cluster| {
         content::fill(cluster)?;
         let content = Content::read(cluster)?;
-        kubectl.apply(&[s3::claim(CLAIM), schedule()])?;
-        Ok(content)
+        cluster.kubectl.apply(&[s3::claim(CLAIM), schedule()])?;
+        Ok(BackupTest {
+            cluster: cluster.clone(),
+            content,
+            volumes,
+        })
     });
-    let Some(content) = content else { return };
-    let test = BackupTest {
-        cluster: cluster.clone(),
-        content,
-        volumes,
-    };
-    tally.cases(&test, CASES);
-    tally.step("delete all backups", || {
+    test.cases(CASES);
+    test.step("delete all backups", |test| {
+        let kubectl = &test.cluster.kubectl;
         kubectl.run("delete mbs,mbk --all --timeout=120s")?;
         kubectl.run(&format!("delete pvc {CLAIM} --timeout=60s"))?;
         s3::stop(kubectl)
     });
 }
 
-/// The short form of [`run`]: one backup to a volume, and a cluster that restores it.
+/// The short form of [`add_cases`]: one backup to a volume, and a cluster that restores it.
 pub fn restore_once(cluster: &Cluster, volumes: PathBuf) -> Result<()> {
     content::fill(cluster)?;
     cluster.kubectl.apply(&[s3::claim(CLAIM)])?;

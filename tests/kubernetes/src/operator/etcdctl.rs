@@ -20,8 +20,8 @@ use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
 use super::cluster::{Cluster, LIMIT};
+use crate::expect::expect_error;
 use crate::kubectl::wait_output;
-use crate::tally::expect_error;
 
 /// The time limit of a command. It is longer than a leader election takes on a busy machine.
 const TIMEOUT_FLAG: &str = "--command-timeout=15s";

@@ -10,7 +10,6 @@ use serde_json::json;
 
 use super::Programs;
 use crate::kubectl::{Kubectl, wait_output};
-use crate::node::Node;
 use crate::suite::fetch;
 
 pub const NAMESPACE: &str = "mainstay-system";
@@ -20,6 +19,7 @@ pub const DEPLOYMENT: &str = "deployment mainstay-operator --namespace=mainstay-
 pub const AS_OPERATOR: &str = "--as=system:serviceaccount:mainstay-system:mainstay-operator";
 
 /// The Helm release of the operator.
+#[derive(Clone)]
 pub struct Release {
     kubectl: Kubectl,
     helm: PathBuf,
@@ -27,9 +27,9 @@ pub struct Release {
 }
 
 impl Release {
-    pub fn new(node: &Node, programs: &Programs) -> Self {
+    pub fn new(kubectl: &Kubectl, programs: &Programs) -> Self {
         Self {
-            kubectl: node.kubectl.clone(),
+            kubectl: kubectl.clone(),
             helm: programs.helm.clone(),
             chart: programs.checkout.join("charts/mainstay-operator"),
         }

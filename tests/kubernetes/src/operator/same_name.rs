@@ -7,9 +7,9 @@ use super::backups::back_up;
 use super::cluster::Cluster;
 use super::content::{self, Content};
 use super::{plugin, s3, times};
+use crate::expect::expect_error;
 use crate::kubectl::Kubectl;
 use crate::objects::custom_resource;
-use crate::tally::expect_error;
 
 const CLAIM: &str = "phoenix-backups";
 const BACKUP: &str = "phoenix-good";

@@ -25,10 +25,11 @@ mod sizes;
 mod tenant;
 mod volumes;
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use mainstay_harness::stage::{Case, Stage};
 use serde_json::json;
 
 use super::cluster::Cluster;
@@ -36,12 +37,11 @@ use super::install::Release;
 use super::load::Load;
 use super::{TestScope, times};
 use crate::kubectl::Kubectl;
-use crate::tally::{Case, Tally};
 use misconfigurations::{
     check_invalid_changes, check_user_secrets, correct_misconfigurations, exceed_quota,
 };
 
-pub use cert_manager::run as cert_manager;
+pub use cert_manager::add_cases as cert_manager;
 pub use certificates::rotate_authorities;
 pub use platforms::Platform;
 
@@ -51,45 +51,50 @@ pub use platforms::Platform;
 const GAP_LIMIT: Duration = Duration::from_secs(20);
 const SCALE_TO_ONE: &str = "scale 3 to 1";
 
-/// Runs the basic scenarios. Returns `None` if the cluster could not be created or clients could not
-/// write.
-pub fn run_core(tally: &mut Tally, cluster: &Cluster, scope: TestScope) -> Option<()> {
-    let load = create_with_load(tally, cluster)?;
-    run_under_load(tally, cluster, scope, load);
-    tally.case("quorum lost because volumes are lost", || {
+/// A cluster, and clients that write to it.
+type UnderLoad = Stage<(Cluster, Load)>;
+
+/// Adds the basic scenarios. The returned stage needs a cluster to which clients could write.
+pub fn add_core(cluster: &Stage<Cluster>, scope: TestScope) -> Stage<Cluster> {
+    let loaded = create_with_load(cluster);
+    let created = loaded.map(|(cluster, _)| cluster.clone());
+    add_under_load(loaded, scope);
+    created.case("quorum lost because volumes are lost", |cluster| {
         quorum::lose_volumes(cluster)
     });
-    tally.cases(&cluster.kubectl, CORE_CASES);
-    Some(())
+    let kubectl = created.map(|cluster| cluster.kubectl.clone());
+    kubectl.cases(CORE_CASES);
+    created
 }
 
-/// Creates a cluster with three members and starts the clients.
-fn create_with_load(tally: &mut Tally, cluster: &Cluster) -> Option<Load> {
-    tally.step("create a cluster with three members", || {
+/// Adds the steps that create a cluster with three members and start the clients.
+fn create_with_load(cluster: &Stage<Cluster>) -> UnderLoad {
+    let created = cluster.step("create a cluster with three members", |cluster| {
         let took = cluster.apply_and_wait(3, &json!({}))?;
         times::record("create a cluster, until 3/3 are ready", took);
-        members::check_one_leader(cluster)
-    })?;
-    tally.step("clients write through the Service", || {
+        members::check_one_leader(cluster)?;
+        Ok(cluster.clone())
+    });
+    created.step("clients write through the Service", |cluster| {
         let load = Load::start(cluster)?;
         load.wait_write()?;
-        Ok(load)
+        Ok((cluster.clone(), load))
     })
 }
 
-fn run_under_load(tally: &mut Tally, cluster: &Cluster, scope: TestScope, mut load: Load) {
+fn add_under_load(loaded: UnderLoad, scope: TestScope) {
     for (name, count) in [
         ("scale 3 to 5", 5),
         ("scale 5 to 3", 3),
         (SCALE_TO_ONE, 1),
         ("scale 1 to 3", 3),
     ] {
-        tally.case(name, || {
+        loaded.case(name, move |(cluster, load)| {
             load.during(name, || members::scale(cluster, count, name))
         });
     }
-    let mut case = |name: &'static str, scenario: Case<Cluster>| {
-        run_case_under_load(tally, cluster, &mut load, (name, scenario));
+    let case = |name: &'static str, scenario: Case<Cluster>| {
+        add_case_under_load(&loaded, (name, scenario));
     };
     case("leader's pod killed", members::kill_leader);
     if scope > TestScope::Core {
@@ -99,17 +104,14 @@ fn run_under_load(tally: &mut Tally, cluster: &Cluster, scope: TestScope, mut lo
     case("rolling update", members::rolling_update);
     case("rotation of certificates", certificates::rotate_leaves);
     case("rotation of CAs", certificates::rotate_authorities);
-    tally.step("the client history is linearizable", || check_clients(load));
+    loaded.finish("the client history is linearizable", |(_, load)| {
+        check_clients(load)
+    });
 }
 
-/// Runs a scenario while the clients work, then checks that they can write.
-fn run_case_under_load(
-    tally: &mut Tally,
-    cluster: &Cluster,
-    load: &mut Load,
-    (name, scenario): (&'static str, Case<Cluster>),
-) {
-    tally.case(name, || {
+/// The case runs a scenario while the clients work, then checks that they can write.
+fn add_case_under_load(loaded: &UnderLoad, (name, scenario): (&'static str, Case<Cluster>)) {
+    loaded.case(name, move |(cluster, load)| {
         load.during(name, || scenario(cluster))?;
         load.wait_write()
     });
@@ -125,44 +127,40 @@ fn check_clients(load: Load) -> Result<()> {
     Ok(())
 }
 
-/// Runs more scenarios with the cluster of [`run_core`].
-pub fn run_on_same_cluster(
-    tally: &mut Tally,
-    cluster: &Cluster,
-    release: &Release,
-    scope: TestScope,
-) {
+/// Adds more scenarios with the cluster of [`add_core`].
+pub fn add_on_same_cluster(cluster: &Stage<Cluster>, release: Release, scope: TestScope) {
     let (transfers, kills) = match scope {
         TestScope::Long => (100, 5),
         _ => (50, 2),
     };
-    tally.case("role labels change when leadership is transferred", || {
-        role_labels::measure_transfers(cluster, transfers)
-    });
-    tally.case("role labels change when the leader is killed", || {
-        role_labels::measure_kills(cluster, kills)
-    });
-    tally.cases(cluster, CASES);
-    tally.case("the operator is uninstalled and installed again", || {
-        reinstall::reinstall(cluster, release)
-    });
+    cluster.case(
+        "role labels change when leadership is transferred",
+        move |cluster| role_labels::measure_transfers(cluster, transfers),
+    );
+    cluster.case(
+        "role labels change when the leader is killed",
+        move |cluster| role_labels::measure_kills(cluster, kills),
+    );
+    cluster.cases(CASES);
+    cluster.case(
+        "the operator is uninstalled and installed again",
+        move |cluster| reinstall::reinstall(cluster, &release),
+    );
 }
 
-/// Runs the scenarios that create their own clusters.
-pub fn run_on_separate_clusters(
-    tally: &mut Tally,
-    kubectl: &Kubectl,
-    checkout: &Path,
-    scope: TestScope,
-) {
+/// Adds the scenarios that create their own clusters.
+pub fn add_on_separate_clusters(kubectl: &Stage<Kubectl>, checkout: PathBuf, scope: TestScope) {
     if scope == TestScope::Long {
-        tally.case("samples", || samples::check_ready(kubectl, checkout));
+        kubectl.case("samples", move |kubectl| {
+            samples::check_ready(kubectl, &checkout)
+        });
     }
     let rollouts = if scope == TestScope::Long { 30 } else { 3 };
-    tally.case("rollouts beside evictions keep the quorum", || {
-        evictions::run(kubectl, rollouts)
-    });
-    tally.cases(kubectl, CASES_ON_SEPARATE_CLUSTERS);
+    kubectl.case(
+        "rollouts beside evictions keep the quorum",
+        move |kubectl| evictions::run(kubectl, rollouts),
+    );
+    kubectl.cases(CASES_ON_SEPARATE_CLUSTERS);
 }
 
 const CORE_CASES: &[(&str, Case<Kubectl>)] = &[

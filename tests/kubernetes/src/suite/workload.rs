@@ -7,11 +7,11 @@ use anyhow::{Context, Result, bail, ensure};
 use mainstay_harness::command;
 use serde_json::{Value, json};
 
+use crate::expect::expect_error;
 use crate::kubectl::Kubectl;
 use crate::node::Node;
 use crate::objects::{core_object, restricted_pod, secret};
 use crate::provisioner;
-use crate::tally::expect_error;
 
 /// Each server responds with its own name, which it stores in its volume.
 const SERVE: &str = "test -e /data/index.html || echo $HOSTNAME > /data/index.html; \

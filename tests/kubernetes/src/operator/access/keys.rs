@@ -6,29 +6,30 @@ mod permissions;
 mod sources;
 
 use anyhow::{Result, ensure};
+use mainstay_harness::stage::{Case, Stage};
 use serde_json::{Value, json};
 
 use super::{drift, outages};
+use crate::expect::expect_error;
 use crate::operator::cluster::{Cluster, condition};
 use crate::operator::etcdctl::Etcdctl;
-use crate::tally::{Case, Tally, expect_error};
 
-pub fn run(tally: &mut Tally, cluster_with_auth: &Cluster) {
-    tally.cases(cluster_with_auth, CASES_WITH_AUTH);
-    let cluster = Cluster::new(&cluster_with_auth.kubectl, "kept");
-    let created = tally.case("create a cluster with three members for key sets", || {
-        cluster.apply_and_wait(3, &json!({}))
+pub fn add_cases(with_auth: &Stage<Cluster>) {
+    with_auth.cases(CASES_WITH_AUTH);
+    let created = with_auth.case(
+        "create a cluster with three members for key sets",
+        |other| {
+            let cluster = Cluster::new(&other.kubectl, "kept");
+            cluster.apply_and_wait(3, &json!({}))?;
+            Ok(cluster)
+        },
+    );
+    let applied = created.case("keys from ConfigMaps, Secrets and templates", |cluster| {
+        sources::check_all_sources(cluster)?;
+        Ok(cluster.clone())
     });
-    if created.is_none() {
-        return;
-    }
-    let applied = tally.case("keys from ConfigMaps, Secrets and templates", || {
-        sources::check_all_sources(&cluster)
-    });
-    if applied.is_some() {
-        tally.cases(&cluster, CASES_WITH_SOURCES);
-    }
-    tally.cases(&cluster, CASES);
+    applied.cases(CASES_WITH_SOURCES);
+    created.cases(CASES);
 }
 
 const CASES_WITH_AUTH: &[(&str, Case<Cluster>)] = &[

@@ -5,9 +5,9 @@ use std::time::Duration;
 use anyhow::Result;
 use serde_json::{Value, json};
 
+use crate::expect::expect_rejected;
 use crate::objects::custom_resource;
 use crate::operator::cluster::{Cluster, condition, is_ready};
-use crate::tally::expect_rejected;
 
 pub struct Resource<'a> {
     pub cluster: &'a Cluster,

@@ -4,12 +4,13 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use mainstay_harness::process::wait_until;
+use mainstay_harness::stage::{Case, Stage};
 use serde_json::{Value, json};
 
+use crate::expect::expect_error;
 use crate::operator::cluster::{Cluster, LIMIT, condition, is_ready};
 use crate::operator::etcdctl::Etcdctl;
 use crate::operator::{scenarios, times};
-use crate::tally::{Case, Tally, expect_error};
 
 // Errors of the cluster, as etcdctl prints them.
 const PERMISSION_DENIED: &str = "permission denied";
@@ -17,14 +18,13 @@ const AUTH_FAILED: &str = "authentication failed";
 const NO_USER: &str = "user name not found";
 const NO_ROLE: &str = "role name not found";
 
-pub fn run(tally: &mut Tally, cluster: &Cluster) {
-    tally.cases(cluster, INDEPENDENT_CASES);
-    let created = tally.case("users log in with a certificate or a password", || {
-        create_users(cluster)
+pub fn add_cases(cluster: &Stage<Cluster>) {
+    cluster.cases(INDEPENDENT_CASES);
+    let created = cluster.case("users log in with a certificate or a password", |cluster| {
+        create_users(cluster)?;
+        Ok(cluster.clone())
     });
-    if created.is_some() {
-        tally.cases(cluster, CASES);
-    }
+    created.cases(CASES);
 }
 
 /// These cases do not need the objects of [`create_users`].

@@ -5,21 +5,23 @@ mod trust;
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
 use mainstay_harness::command;
+use mainstay_harness::stage::{Case, Stage};
 use serde_json::{Value, json};
 
 use super::{certificates, check_clients, samples};
+use crate::folder::Folder;
 use crate::kubectl::Kubectl;
-use crate::node::Node;
+use crate::node;
 use crate::node_config::Program;
 use crate::objects::restricted_namespace;
 use crate::operator::cluster::{Cluster, expect_same_pods};
 use crate::operator::load::Load;
 use crate::operator::{Programs, times};
-use crate::tally::{Case, Tally};
 use trust::TrustMonitor;
 
 const MODULE: &str = "github.com/cert-manager/cert-manager";
@@ -40,36 +42,37 @@ const OTHER_CERTIFICATES: &[&str] = &[
     "issued-operator-issued",
 ];
 
-/// Runs all cases. If the cluster does not become ready, the other cases are skipped.
-pub fn run(tally: &mut Tally, node: &Node, programs: &Programs) {
-    let cluster = Cluster::in_namespace(&node.kubectl, samples::NAMESPACE, "issued");
-    let started = tally.case("sample for cert-manager", || {
-        let namespace = restricted_namespace(samples::NAMESPACE);
-        node.kubectl.apply(&[namespace])?;
-        install_crds(&node.kubectl, &programs.checkout)?;
-        let flag = format!("--kubeconfig={}", node.folder.kubeconfig().display());
+/// Adds all cases. If the cluster does not become ready, the other cases are skipped.
+pub fn add_cases(installed: &Stage<Kubectl>, folder: Folder, programs: Programs) {
+    let started = installed.case("sample for cert-manager", move |kubectl| {
+        let cluster = Cluster::in_namespace(kubectl, samples::NAMESPACE, "issued");
+        kubectl.apply(&[restricted_namespace(samples::NAMESPACE)])?;
+        install_crds(kubectl, &programs.checkout)?;
+        let flag = format!("--kubeconfig={}", folder.kubeconfig().display());
         let controllers = Program::new("cert-manager", &programs.cert_manager);
-        let controllers = node.spawn(controllers.arguments(&flag))?;
+        let controllers = node::spawn(&folder, controllers.arguments(&flag))?;
         let sample = samples::objects(&cluster.kubectl, &programs.checkout, "cert-manager")?;
         cluster.kubectl.apply(&sample)?;
         times::record("sample cert-manager: 3/3 ready", cluster.wait_ready(3)?);
         let load = Load::start(&cluster)?;
         load.wait_write()?;
-        Ok((controllers, load))
+        Ok((cluster, load, Arc::new(controllers)))
     });
-    let Some((_controllers, mut load)) = started else {
-        return;
-    };
+    // The controllers run until the cluster is deleted.
+    let created = started.map(|(cluster, _, controllers)| (cluster.clone(), controllers.clone()));
     for &(name, scenario) in SCENARIOS {
-        tally.case(name, || load.during(name, || scenario(&cluster)));
+        started.case(name, move |(cluster, load, _)| {
+            load.during(name, || scenario(cluster))
+        });
     }
-    tally.case(
+    started.finish(
         "the client history with cert-manager is linearizable",
-        || check_clients(load),
+        |(_, load, _)| check_clients(load),
     );
-    tally.case("delete the cluster of cert-manager's sample", || {
-        samples::delete(&cluster)
-    });
+    created.case(
+        "delete the cluster of cert-manager's sample",
+        |(cluster, _)| samples::delete(cluster),
+    );
 }
 
 const SCENARIOS: &[(&str, Case<Cluster>)] = &[

@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 
 use super::certificates::{self, Issuer};
 use super::{auth, volumes};
+use crate::expect::expect_rejected;
 use crate::kubectl::Kubectl;
 use crate::operator::cluster::{Cluster, LIMIT, condition, is_current, is_ready};
 use crate::operator::etcdctl::Etcdctl;
 use crate::operator::{NEXT_VERSION, times};
-use crate::tally::expect_rejected;
 use crate::{objects, provisioner};
 
 /// The namespace of the misconfigured clusters.

@@ -5,16 +5,16 @@ use std::net::{IpAddr, SocketAddr};
 use anyhow::{Result, bail, ensure};
 use mainstay_harness::api_server::OPENSHIFT;
 use mainstay_harness::command;
+use mainstay_harness::stage::{Case, Stage};
 use serde_json::{Value, json};
 
-use super::{backup_pods, check_clients, create_with_load, members, run_case_under_load};
+use super::{add_case_under_load, backup_pods, check_clients, create_with_load, members};
 use crate::IpFamilies;
 use crate::kubectl::{Kubectl, wait_output};
 use crate::objects::{core_object, restricted_pod};
 use crate::operator::cluster::Cluster;
 use crate::operator::etcdctl::Etcdctl;
 use crate::operator::install::Metrics;
-use crate::tally::{Case, Tally};
 
 /// The first user id in the range that [`OPENSHIFT`] allows.
 const ASSIGNED_USER: &str = "1000680000";
@@ -71,9 +71,9 @@ impl Platform {
         }
     }
 
-    /// Runs the scenarios. Returns `None` if the cluster could not be created or clients could not write.
-    pub(crate) fn run(self, tally: &mut Tally, cluster: &Cluster) -> Option<()> {
-        let mut load = create_with_load(tally, cluster)?;
+    pub(crate) fn add_cases(self, cluster: &Stage<Cluster>) {
+        let loaded = create_with_load(cluster);
+        let created = loaded.map(|(cluster, _)| cluster.clone());
         let platform_case: (_, Case<Cluster>) = match self {
             Self::Ipv6 => ("pods have only IPv6 addresses", check_ipv6_only),
             Self::DualStack => ("a Service has both IP families", check_both_families),
@@ -81,15 +81,18 @@ impl Platform {
             Self::Arm64 => ("rolling update to arm64", members::rolling_update),
         };
         for case in [platform_case, ("leader's pod killed", members::kill_leader)] {
-            run_case_under_load(tally, cluster, &mut load, case);
+            add_case_under_load(&loaded, case);
         }
-        tally.case("the client history is linearizable", || check_clients(load));
-        tally.case("a backup is verified", || backup_pods::back_up(cluster));
-        tally.case("the operator serves metrics", || {
+        loaded.finish("the client history is linearizable", |(_, load)| {
+            check_clients(load)
+        });
+        created.case("a backup is verified", |cluster| {
+            backup_pods::back_up(cluster)
+        });
+        created.case("the operator serves metrics", |cluster| {
             let metrics = Metrics::read(&Metrics::url(&cluster.kubectl)?)?;
             metrics.value("mainstay_operator_leader")
         });
-        Some(())
     }
 }
 

@@ -5,13 +5,13 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::manual::run_commands;
+use crate::expect::expect_error;
 use crate::kubectl::{Kubectl, wait_output};
 use crate::objects;
 use crate::operator::backups::{CLAIM, back_up, on_volume};
 use crate::operator::cluster::Cluster;
 use crate::operator::etcdctl::Etcdctl;
 use crate::operator::{plugin, s3};
-use crate::tally::expect_error;
 
 const NAMESPACE: &str = "protected";
 const CLAIMS: [&str; 4] = ["data-db-0", "data-db-1", "data-db-2", CLAIM];

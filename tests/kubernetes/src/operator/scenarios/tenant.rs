@@ -4,11 +4,11 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
 use super::foreign_objects::{changeable_fields, disruption_budget};
+use crate::expect::expect_error;
 use crate::kubectl::Kubectl;
 use crate::objects::{core_object, custom_resource, namespace, restricted_namespace, secret};
 use crate::operator::cluster::Cluster;
 use crate::operator::install;
-use crate::tally::expect_error;
 
 const NAMESPACE: &str = "tenant";
 /// A namespace in which the tenant has no permissions.
