@@ -1,6 +1,8 @@
 //! RocksDB as this crate uses it: one column family, no WAL, records decoded as they are read.
 
 mod copy;
+pub(crate) mod directory;
+pub(crate) mod links;
 mod record_reader;
 mod rows;
 mod space;
@@ -23,10 +25,13 @@ pub(crate) use self::{
     space::RowCounts,
 };
 use crate::{
-    Error, Options, links,
-    record::Record,
-    revision::Revision,
-    schema::{self, record_key},
+    error::Error,
+    format::{
+        record::Record,
+        revision::Revision,
+        schema::{self, record_key},
+    },
+    options::Options,
 };
 
 /// Read-ahead when a whole database is read, in bytes.

@@ -5,7 +5,6 @@
 //! revision before the deletion starts from the tombstone.
 
 pub(crate) mod checkpoint;
-pub(crate) mod checkpoint_schedule;
 mod keys;
 pub(crate) mod leaf;
 pub(crate) mod tree;
@@ -20,7 +19,10 @@ use tree::Tree;
 use version_list::Version;
 use versions::{ReadStart, Versions};
 
-use crate::{range::Bounds, record::Record, revision::Revision};
+use crate::{
+    format::{record::Record, revision::Revision},
+    read::range::Bounds,
+};
 
 /// The memory of a key in addition to its text: its state and its position in the leaf.
 const KEY_OVERHEAD_BYTES: u64 = (size_of::<Latest>() + size_of::<u32>()) as u64;

@@ -1,5 +1,9 @@
 //! Opens a store: reads the state row and loads the index.
 
+pub(crate) mod check;
+pub(crate) mod inspect;
+mod replay;
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -7,27 +11,30 @@ use std::{
 };
 
 use crate::{
-    Error, Options, Store, Writer,
-    background::Background,
-    compaction::Compactor,
-    db::Db,
-    directory,
+    db::{Db, directory},
+    error::Error,
+    format::{
+        revision::{EMPTY_STORE, Revision},
+        schema,
+        state::State,
+    },
     index::{
         Index,
         checkpoint::{self, Checkpoint},
     },
-    long_delete,
-    removal::{self, Progress},
-    replay,
-    revision::{EMPTY_STORE, Revision},
-    schema,
-    state::State,
-    store::{Handle, Inner, Shared},
+    options::Options,
+    store::{Handle, Inner, Shared, Store},
     stores::checkpoint_stem,
+    upkeep::{
+        background::Background,
+        compaction::Compactor,
+        removal::{self, Progress},
+    },
+    write::{batch::Writer, long_delete},
 };
 
 pub(crate) fn open(options: Options) -> Result<(Store, Writer), Error> {
-    crate::check(&options.dir)?;
+    check::check(&options.dir)?;
     let database = directory::open_current(&options.dir)?;
     open_database(options, database)
 }

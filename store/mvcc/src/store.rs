@@ -14,19 +14,28 @@ use mainstay_proto::etcdserverpb::RangeRequest;
 use parking_lot::{RwLock, RwLockWriteGuard};
 
 use crate::{
-    Change, Error, HashKv, Options, PinnedRead, RangeResult, Size, SnapshotInfo, Stats, Writer,
-    background::{Database, Registration},
-    compaction::{self, Compactor},
+    copy::snapshot::{self, SnapshotInfo},
     db::Db,
-    hash, history,
+    error::Error,
+    format::{revision::Revision, schema, state::State},
     index::Index,
-    pending::PendingWrite,
-    range::{self, Bounds},
-    reader::Reader,
-    revision::Revision,
-    schema, snapshot,
-    state::State,
-    stats::Counters,
+    options::Options,
+    read::{
+        hash::{self, HashKv},
+        history::{self, Change},
+        pinned_read::PinnedRead,
+        range::{self, Bounds, RangeResult},
+        reader::Reader,
+    },
+    shared::{
+        pending::PendingWrite,
+        stats::{Counters, Size, Stats},
+    },
+    upkeep::{
+        background::{Database, Registration},
+        compaction::{self, Compactor},
+    },
+    write::batch::Writer,
 };
 
 /// Maximum attempts to read at the latest revision. The read is retried if that revision was compacted

@@ -10,8 +10,14 @@ use std::{
 use bytes::Bytes;
 
 use crate::{
-    DEFAULT_STORE, Error, Store, Writer, db::Db, directory, open, pending::Pending, record::Record,
-    schema, state::State, store::Inner,
+    DEFAULT_STORE,
+    db::{Db, directory},
+    error::Error,
+    format::{record::Record, schema, state::State},
+    open,
+    shared::pending::Pending,
+    store::{Inner, Store},
+    write::batch::Writer,
 };
 
 impl Store {

@@ -12,7 +12,7 @@ use std::{
 };
 
 use super::Db;
-use crate::{Error, links};
+use crate::{db::links, error::Error};
 
 /// The file with the name of the current `MANIFEST`.
 const CURRENT: &str = "CURRENT";

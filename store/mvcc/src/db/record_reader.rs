@@ -8,7 +8,10 @@ use bytes::Bytes;
 use mainstay_rocksdb::{DBRawIterator, ReadOptions};
 
 use super::{Db, tuning::BLOCK_BYTES};
-use crate::{Error, record::Record, revision::Revision, schema::record_key};
+use crate::{
+    error::Error,
+    format::{record::Record, revision::Revision, schema::record_key},
+};
 
 /// Two records are near each other if their main revisions differ by at most this number. It is also
 /// the maximum number of rows that the iterator moves over to reach the next record. More steps would

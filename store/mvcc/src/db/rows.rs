@@ -6,7 +6,11 @@ use bytes::Bytes;
 use mainstay_rocksdb::WriteBatch;
 
 use super::{Db, Row, after_prefix};
-use crate::{DEFAULT_STORE, Error, revision::Revision, schema};
+use crate::{
+    DEFAULT_STORE,
+    error::Error,
+    format::{revision::Revision, schema},
+};
 
 const PREFIX_BYTES: usize = 9;
 

@@ -3,7 +3,7 @@
 use mainstay_rocksdb::{BottommostLevelCompaction, CompactOptions, properties};
 
 use super::Db;
-use crate::Error;
+use crate::error::Error;
 
 /// One call of [`Db::rewrite`] covers about this many table files.
 const TABLES_PER_REWRITE: usize = 8;

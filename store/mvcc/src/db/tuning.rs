@@ -2,7 +2,7 @@
 
 use mainstay_rocksdb::{BlockBasedOptions, DBCompressionType, LogLevel, Options as RocksOptions};
 
-use crate::Options;
+use crate::options::Options;
 
 /// Maximum number of memtables. RocksDB stops all writes while this many wait for their flush.
 const WRITE_BUFFERS: i32 = 4;

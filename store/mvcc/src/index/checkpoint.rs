@@ -21,7 +21,12 @@ use super::{
     versions::Versions,
 };
 use crate::{
-    DEFAULT_STORE, Error, directory, range::Bounds, revision::Revision, store::Inner, varint,
+    DEFAULT_STORE,
+    db::directory,
+    error::Error,
+    format::{revision::Revision, varint},
+    read::range::Bounds,
+    store::Inner,
 };
 
 /// First bytes of the file. The last two are the version of the format.

@@ -1,7 +1,7 @@
 //! A leaf of the index: up to [`LEAF_KEYS_MAX`] keys with the newest state of each.
 
 use super::keys::{GROW_KEYS, Keys};
-use crate::revision::Revision;
+use crate::format::revision::Revision;
 
 /// A leaf with more keys than this is split.
 pub(super) const LEAF_KEYS_MAX: usize = 64;

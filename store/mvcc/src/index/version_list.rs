@@ -6,7 +6,7 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use crate::revision::Revision;
+use crate::format::revision::Revision;
 
 /// Maximum number of versions in a chunk.
 const CHUNK_VERSIONS: usize = 1024;

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 
 use super::version_list::{Version, VersionList};
-use crate::revision::Revision;
+use crate::format::revision::Revision;
 
 /// A key with more uncompacted versions than this gets a list.
 pub(crate) const LIST_ABOVE: u32 = 32;

@@ -1,0 +1,219 @@
+//! Reads the whole store at one commit, while writes continue.
+
+mod read_ahead;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mainstay_rocksdb::{Direction, IteratorMode, ReadOptions, Snapshot};
+
+use crate::{
+    db::{Prefix, Row},
+    error::Error,
+    format::{
+        backend_row::BackendRow,
+        record::Record,
+        revision::Revision,
+        schema::{self, record_key, record_revision},
+        state::State,
+    },
+    store::Store,
+    upkeep::removal::Progress,
+};
+
+/// All rows of the store at one commit. RocksDB cannot free overwritten data while a `FrozenStore`
+/// exists, so callers drop it as soon as they have copied the rows.
+pub struct FrozenStore<'a> {
+    snapshot: Arc<Snapshot<'a>>,
+    prefix: Prefix,
+    state: State,
+    /// Sorted revisions of superseded records that are compacted but not removed yet.
+    superseded: Vec<Revision>,
+}
+
+impl Store {
+    /// Freezes the store at the latest commit. If a compaction is still removing records, this reads the
+    /// rest of them, so do not call it on a thread that other tasks need.
+    pub fn freeze(&self) -> Result<FrozenStore<'_>, Error> {
+        let db = &self.inner().db;
+        FrozenStore::of(Arc::new(db.snapshot()), db.prefix)
+    }
+}
+
+impl<'a> FrozenStore<'a> {
+    /// Another store of the same database, at the same commit.
+    pub fn other(&self, id: u64) -> Result<FrozenStore<'a>, Error> {
+        FrozenStore::of(self.snapshot.clone(), Prefix::of(id))
+    }
+
+    fn of(snapshot: Arc<Snapshot<'a>>, prefix: Prefix) -> Result<FrozenStore<'a>, Error> {
+        let state = match snapshot.get(prefix.add(schema::STATE))? {
+            Some(row) => State::decode(&row)?,
+            None => State::default(),
+        };
+        let progress = Progress::decode(snapshot.get(prefix.add(schema::PROGRESS))?.as_deref())?;
+        let mut frozen = FrozenStore {
+            snapshot,
+            prefix,
+            state,
+            superseded: Vec::new(),
+        };
+        if progress.superseded_through < state.compact {
+            frozen.superseded = frozen.superseded_after(progress.superseded_through)?;
+        }
+        Ok(frozen)
+    }
+
+    /// The revisions of superseded records. A record is included if the newer record that supersedes it is
+    /// above `main` and at or below the compact revision.
+    fn superseded_after(&self, main: i64) -> Result<Vec<Revision>, Error> {
+        let first = Revision::new(main.saturating_add(1).max(0), 0);
+        let mut superseded = Vec::new();
+        for record in self.records(first, Revision::last_of(self.state.compact)) {
+            let record = record?;
+            if record.follows_value() {
+                superseded.extend(record.prev);
+            }
+        }
+        superseded.sort_unstable();
+        Ok(superseded)
+    }
+
+    pub fn revision(&self) -> i64 {
+        self.state.revision
+    }
+
+    /// -1 when the store was never compacted.
+    pub fn compact_revision(&self) -> i64 {
+        self.state.compact
+    }
+
+    /// The applied position of the commit. Only the default store has one.
+    pub fn applied(&self) -> Result<Option<Bytes>, Error> {
+        Ok(self
+            .snapshot
+            .get(self.prefix.add(schema::APPLIED))?
+            .map(Bytes::from))
+    }
+
+    pub fn meta(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        let row = self.snapshot.get(self.prefix.add(&schema::meta_key(key)))?;
+        Ok(row.map(Bytes::from))
+    }
+
+    /// Metadata rows whose key begins with `prefix`, in order.
+    pub fn meta_scan(&self, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>, Error> {
+        let first = schema::meta_key(prefix);
+        let rows = self.rows(&first, self.prefix.end(&first));
+        rows.map(|row| row.map(schema::meta_row)).collect()
+    }
+
+    /// Converts every uncompacted record to a row of etcd's bucket `key`. Calls `visit` with the key and
+    /// value of each row, in order. Stops if `visit` returns an error.
+    pub fn backend_rows<E: From<Error>>(
+        &self,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let compact = self.state.compact;
+        let mut row = BackendRow::default();
+        // Stop at the revision of the store: an unfinished long delete may have written tombstones
+        // above this revision.
+        let extent = (
+            self.state.revision,
+            self.state.accounting.logical_bytes().unsigned_abs(),
+        );
+        let read = |from, to| self.records(from, to);
+        read_ahead::visit_records(extent, read, |record| {
+            let main = record.revision.main;
+            // A tombstone below the compact revision is compacted. It still exists only because its removal
+            // waits for an index checkpoint.
+            let compacted = main <= compact
+                && ((record.tombstone && main < compact)
+                    || self.superseded.binary_search(&record.revision).is_ok());
+            if !compacted {
+                row.set(record);
+                visit(&row.key, &row.value)?;
+            }
+            Ok(())
+        })
+    }
+
+    fn records(
+        &self,
+        from: Revision,
+        to: Revision,
+    ) -> impl Iterator<Item = Result<Record, Error>> + '_ {
+        let mut end = self.prefix.add(&record_key(to)).into_owned();
+        end.push(0);
+        self.rows(&record_key(from), end).map(|row| {
+            let (key, value) = row?;
+            Record::decode(record_revision(&key)?, value)
+        })
+    }
+
+    fn rows<'s>(
+        &'s self,
+        from: &[u8],
+        end: Vec<u8>,
+    ) -> impl Iterator<Item = Result<Row, Error>> + use<'s, 'a> {
+        let mut options = ReadOptions::default();
+        // A backup reads every row once. These reads must not evict blocks that others read often.
+        options.fill_cache(false);
+        options.set_iterate_upper_bound(end);
+        let from = self.prefix.add(from);
+        let mode = IteratorMode::From(&from, Direction::Forward);
+        let rows = self.snapshot.iterator_opt(mode, options);
+        rows.map(|row| Ok(self.prefix.row(row?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Options, Writer};
+
+    fn delete(writer: &mut Writer, key: &str) {
+        let mut batch = writer.begin();
+        let mut mutation = batch.mutate();
+        mutation.delete_range(key.as_bytes(), b"", false).unwrap();
+        mutation.finish();
+        batch.commit(Bytes::new()).unwrap();
+    }
+
+    fn keys(frozen: &FrozenStore<'_>) -> Vec<Vec<u8>> {
+        let mut keys = Vec::new();
+        let visit = |key: &[u8], _: &[u8]| {
+            keys.push(key.to_vec());
+            Ok::<_, Error>(())
+        };
+        frozen.backend_rows(visit).unwrap();
+        keys
+    }
+
+    #[test]
+    fn compacted_records_that_are_not_removed_yet_are_left_out() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
+        for key in ["a", "b", "a", "c"] {
+            writer.put_one(key);
+        }
+        delete(&mut writer, "b");
+        delete(&mut writer, "c");
+        writer.put_one("a");
+        let guard = store.inner().compactor.block_removal();
+        let mut batch = writer.begin();
+        batch.compact(7).unwrap();
+        batch.commit(Bytes::new()).unwrap();
+        let before_removal = keys(&store.freeze().unwrap());
+        drop(guard);
+        store.wait_compacted(7).unwrap();
+        let frozen = store.freeze().unwrap();
+        assert_eq!(before_removal, keys(&frozen));
+        // Three records remain: the value that exists at the compact revision, the tombstone of that
+        // revision, and the later put.
+        let mains: Vec<u8> = before_removal.iter().map(|key| key[7]).collect();
+        assert_eq!(mains, [4, 7, 8]);
+        writer.put_one("later");
+        assert_eq!((frozen.revision(), keys(&frozen).len()), (8, 3));
+    }
+}

@@ -1,0 +1,9 @@
+//! Reads of keys, changes and hashes, from any thread. Read `reader.rs` first.
+
+pub(crate) mod hash;
+pub(crate) mod history;
+pub(crate) mod pinned_read;
+pub(crate) mod previous;
+pub(crate) mod range;
+pub(crate) mod reader;
+pub(crate) mod survey;

@@ -1,0 +1,156 @@
+//! etcd's HashKV: equal on members and clusters that hold the same history.
+//!
+//! CRC-32C over the text "key" (the name of etcd's bucket), then over every record up to the requested
+//! revision: its key in etcd's bucket, and its value as etcd encodes it.
+//!
+//! A record at or below the compact revision counts only if it is the newest one of a key that exists at
+//! the requested revision. A tombstone at the compact revision never counts. So the hash does not depend
+//! on how far the removal of compacted records has progressed.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::{
+    error::Error,
+    format::{
+        backend_row::BackendRow,
+        revision::{EMPTY_STORE, Revision},
+    },
+    read::{range::Bounds, reader::Reader},
+    store::Inner,
+};
+
+/// The name of etcd's bucket. The hash begins with it.
+const SEED: &[u8] = b"key";
+
+/// Response to HashKV.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HashKv {
+    pub hash: u32,
+    /// -1 when the store was never compacted.
+    pub compact_revision: i64,
+    /// The revision that was hashed.
+    pub hash_revision: i64,
+}
+
+pub(crate) fn hash_kv(inner: &Inner, revision: i64) -> Result<HashKv, Error> {
+    // Compactions store their hashes. Such a hash is returned even if its revision is compacted by now, as in etcd.
+    if let Some(hash) = inner.compactor.hash_of(revision) {
+        return Ok(hash);
+    }
+    compute(inner, revision, None)
+}
+
+pub(crate) fn hash_kv_at(inner: &Inner, revision: i64, compact: i64) -> Result<HashKv, Error> {
+    match inner.compactor.hash_of(revision) {
+        Some(hash) if hash.compact_revision == compact => Ok(hash),
+        _ => compute(inner, revision, Some(compact)),
+    }
+}
+
+fn compute(inner: &Inner, revision: i64, required_compact: Option<i64>) -> Result<HashKv, Error> {
+    let _guard = inner.compactor.block_removal();
+    let (current, compact_revision) = {
+        let shared = inner.shared.read();
+        (shared.revision, shared.compact)
+    };
+    let has_other_compact = required_compact.is_some_and(|required| required != compact_revision);
+    if has_other_compact || (revision > 0 && revision < compact_revision) {
+        return Err(Error::Compacted);
+    }
+    if revision > current {
+        return Err(Error::FutureRevision);
+    }
+    let hash_revision = if revision == 0 { current } else { revision };
+    let survivors = match find_survivors(inner, hash_revision, compact_revision)? {
+        // If no key exists at the revision, etcd hashes everything that the compaction has left.
+        None if compact_revision > 0 => find_survivors(inner, compact_revision, compact_revision)?,
+        found => found,
+    };
+    let survivors = survivors.unwrap_or_default();
+    let hash = digest(inner, hash_revision, compact_revision, &survivors)?;
+    Ok(HashKv {
+        hash,
+        compact_revision,
+        hash_revision,
+    })
+}
+
+/// The hash of a compaction to the revision `main`, computed before any record is removed.
+/// `previous_compact` is the compact revision before this compaction.
+pub(crate) fn of_compaction(
+    inner: &Inner,
+    main: i64,
+    previous_compact: i64,
+) -> Result<HashKv, Error> {
+    let survivors = find_survivors(inner, main, previous_compact)?.unwrap_or_default();
+    let hash = digest(inner, main, previous_compact, &survivors)?;
+    Ok(HashKv {
+        hash,
+        compact_revision: previous_compact,
+        hash_revision: main,
+    })
+}
+
+/// Hashes the records up to the revision `main`. A record at or below the revision `compact` counts only if
+/// it is in `survivors`. The caller must make sure that no records are removed during the call.
+fn digest(inner: &Inner, main: i64, compact: i64, survivors: &[Revision]) -> Result<u32, Error> {
+    let mut crc = crc32c::crc32c(SEED);
+    if main < 0 {
+        return Ok(crc);
+    }
+    let mut survivors = survivors.iter().peekable();
+    let mut row = BackendRow::default();
+    for record in inner
+        .db
+        .records_uncached(Revision::default(), Revision::last_of(main))
+    {
+        let record = record?;
+        inner.hash_progress.fetch_add(1, Relaxed);
+        if record.revision.main <= compact {
+            while survivors.next_if(|r| **r < record.revision).is_some() {}
+            if survivors.peek() != Some(&&record.revision) {
+                continue;
+            }
+        }
+        if record.tombstone && record.revision.main == compact {
+            continue;
+        }
+        row.set(record);
+        crc = crc32c::crc32c_append(crc, &row.key);
+        crc = crc32c::crc32c_append(crc, &row.value);
+    }
+    Ok(crc)
+}
+
+/// Finds the newest record of each key that exists at the revision `main`. Returns the sorted revisions of these
+/// records, but only those at or below `compact`. Returns `None` if no key exists at `main`.
+fn find_survivors(inner: &Inner, main: i64, compact: i64) -> Result<Option<Vec<Revision>>, Error> {
+    let (mut revisions, mut has_keys) = (Vec::new(), false);
+    if main < EMPTY_STORE {
+        return Ok(None);
+    }
+    let all = Bounds::Span {
+        from: &[],
+        end: None,
+    };
+    Reader { inner, batch: None }.scan(&all, main, usize::MAX, |hit| {
+        has_keys = true;
+        inner.hash_progress.fetch_add(1, Relaxed);
+        if hit.latest.main <= compact {
+            revisions.push(hit.latest.revision());
+        }
+    })?;
+    revisions.sort_unstable();
+    Ok(has_keys.then_some(revisions))
+}
+
+/// Hashes all rows of the store, metadata included.
+pub(crate) fn hash(inner: &Inner) -> Result<u32, Error> {
+    let mut crc = 0;
+    for row in inner.db.rows(&[]) {
+        let (key, value) = row?;
+        crc = crc32c::crc32c_append(crc, &key);
+        crc = crc32c::crc32c_append(crc, &value);
+    }
+    Ok(crc)
+}

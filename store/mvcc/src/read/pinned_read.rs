@@ -1,0 +1,75 @@
+//! Reads one revision in several chunks.
+
+use bytes::Bytes;
+use mainstay_proto::mvccpb::KeyValue;
+
+use crate::{
+    error::Error,
+    read::{
+        range::Bounds,
+        reader::{Hit, ReadRevision},
+    },
+    store::Store,
+};
+
+/// Reads the store at one revision. It does not delay compaction: after a compaction beyond the
+/// revision, reads fail with [`Error::Compacted`].
+#[derive(Clone)]
+pub struct PinnedRead {
+    store: Store,
+    read_revision: ReadRevision,
+}
+
+impl PinnedRead {
+    pub(crate) fn new(store: Store, read_revision: ReadRevision) -> PinnedRead {
+        PinnedRead {
+            store,
+            read_revision,
+        }
+    }
+
+    pub fn revision(&self) -> i64 {
+        self.read_revision.main
+    }
+
+    /// The latest revision of the store at the time when this `PinnedRead` was created.
+    pub fn store_revision(&self) -> i64 {
+        self.read_revision.current
+    }
+
+    /// Returns the first `limit` records of a range that begins at `from`. `range_end` has the same
+    /// meaning as in a range request (empty means one key). If there are fewer than `limit` records, this
+    /// is the last chunk. Otherwise the next one begins at the [`PinnedRead::next_key`] of the last key.
+    /// With `keys_only`, value and lease are left out.
+    ///
+    /// Errors: `Compacted`, also if the compaction happened while this chunk was read.
+    pub fn range_chunk(
+        &self,
+        from: &[u8],
+        range_end: &[u8],
+        limit: usize,
+        keys_only: bool,
+    ) -> Result<Vec<KeyValue>, Error> {
+        let reader = self.store.reader();
+        let hits = reader.gather(&Bounds::new(from, range_end), &self.read_revision, limit)?;
+        let kvs = match keys_only {
+            true => hits.into_iter().map(Hit::into_keys_only_kv).collect(),
+            false => reader.fetch(hits, &self.read_revision)?,
+        };
+        reader.ensure_not_compacted(&self.read_revision)?;
+        Ok(kvs)
+    }
+
+    /// Number of keys in the range at this revision.
+    pub fn count(&self, key: &[u8], range_end: &[u8]) -> Result<i64, Error> {
+        let reader = self.store.reader();
+        let count = reader.count(&Bounds::new(key, range_end), &self.read_revision)?;
+        reader.ensure_not_compacted(&self.read_revision)?;
+        Ok(count as i64)
+    }
+
+    /// The smallest key greater than `key`.
+    pub fn next_key(key: &[u8]) -> Bytes {
+        [key, &[0]].concat().into()
+    }
+}

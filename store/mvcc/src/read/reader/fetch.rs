@@ -1,0 +1,51 @@
+//! Reads the values of a list from their records, on several threads if they are not in the cache.
+
+use mainstay_proto::mvccpb::KeyValue;
+
+use super::{Hit, ReadRevision, Reader};
+use crate::{error::Error, format::schema::record_key, shared::parallel::PART_ITEMS};
+
+/// A long list checks this many of its records to guess whether all are in the cache.
+const CACHE_SAMPLES: usize = 4;
+
+impl Reader<'_> {
+    /// Reads the missing values of the hits.
+    pub fn fetch(
+        &self,
+        mut hits: Vec<Hit>,
+        read_revision: &ReadRevision,
+    ) -> Result<Vec<KeyValue>, Error> {
+        let mut unread: Vec<_> = hits.iter_mut().filter(|hit| hit.value.is_none()).collect();
+        // Records are stored by revision. Reading them in this order is much cheaper.
+        unread.sort_unstable_by_key(|hit| hit.latest.revision());
+        let (committed, db) = (
+            Reader {
+                inner: self.inner,
+                batch: None,
+            },
+            &self.inner.db,
+        );
+        let read = |hits: &mut [&mut Hit]| {
+            let mut records = db.record_reader();
+            for hit in hits {
+                let revision = hit.latest.revision();
+                let found = records.read(revision)?;
+                let record = committed.must_exist(found, &hit.key, revision, read_revision.main)?;
+                hit.value = Some(record.value);
+            }
+            Ok(())
+        };
+        let is_cached = |hit: &&mut Hit| db.is_cached(&record_key(hit.latest.revision()));
+        if unread.len() < 2 * PART_ITEMS
+            || unread
+                .iter()
+                .step_by(unread.len() / CACHE_SAMPLES)
+                .all(is_cached)
+        {
+            read(&mut unread)?;
+        } else {
+            self.inner.database().helpers.share(&mut unread, read)?;
+        }
+        Ok(hits.into_iter().map(Hit::into_kv).collect())
+    }
+}

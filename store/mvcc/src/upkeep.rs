@@ -1,0 +1,8 @@
+//! The work of the background thread: it frees space and writes checkpoints of the index.
+
+pub(crate) mod background;
+pub(crate) mod compaction;
+#[cfg(test)]
+mod compaction_tests;
+pub(crate) mod reclaim;
+pub(crate) mod removal;

@@ -1,0 +1,5 @@
+//! The one writer of a store and its commits. Read `batch.rs` first.
+
+pub(crate) mod batch;
+pub(crate) mod long_delete;
+pub(crate) mod mutation;
