@@ -1,6 +1,8 @@
 //! Converts between openraft's types and our own messages, for the network and the disk. openraft's
 //! serde support is not used: its format is not under our control.
 
+pub mod applied;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::membership::Members;
 use crate::peer::frame::MessageKind;
-use crate::peers::Peers;
+use crate::peer::peers::Peers;
 pub use comparison::{HashComparison, HashError, MemberHash};
 use counts::{CheckCounts, CheckKind};
 pub use hasher::KeyHasher;

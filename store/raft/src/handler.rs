@@ -1,5 +1,7 @@
 //! Handles requests from other members.
 
+pub mod listen;
+pub mod serve;
 #[cfg(test)]
 mod tests;
 
@@ -15,24 +17,24 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use crate::admission::Admission;
 use crate::codec::{self, DecodeError};
 use crate::corruption::KeyHasher;
-use crate::former_leader::FormerLeader;
 use crate::health::Health;
-use crate::heartbeat;
 use crate::leadership::Leadership;
-use crate::lease::local::LocalLeases;
-use crate::lost_entries::CommittedAtStart;
+use crate::leadership::former_leader::FormerLeader;
 use crate::membership::change::MembershipChanger;
 use crate::membership::list_members;
+use crate::membership::versions::newer_append;
 use crate::peer::frame::MessageKind;
-use crate::peers::Peers;
-use crate::propose::Proposer;
-use crate::read_index::ReadIndex;
-use crate::tasks::Tasks;
+use crate::peer::peers::Peers;
+use crate::process::tasks::Tasks;
+use crate::replication::admission::Admission;
+use crate::replication::heartbeat;
+use crate::replication::lost_entries::CommittedAtStart;
+use crate::requests::lease::local::LocalLeases;
+use crate::requests::propose::Proposer;
+use crate::requests::read_index::ReadIndex;
 use crate::types::{AppendRequest, AppendResponse, Raft, TypeConfig, term_of};
-use crate::versions::newer_append;
 
 /// Before this member sends the member list to a joining member, it catches up with the leader, for
 /// at most this long.

@@ -2,14 +2,11 @@
 //!
 //! Raft replaces a leader only when its heartbeats stop. But a leader with a hung disk, or with too
 //! few working links, still sends heartbeats. So each member measures its disks (`backlog`) and its
-//! links (`links`), and tells the others in its responses to their probes. `rules` compares these
-//! reports, and `monitor` acts on the result. None of this affects safety: the worst effect of a
+//! links (`peer/links`), and tells the others in its responses to their probes. `leadership/monitor`
+//! compares these reports and acts on the result. None of this affects safety: the worst effect of a
 //! wrong decision is an election.
 
 pub mod backlog;
-pub mod links;
-pub mod monitor;
-mod rules;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,10 +26,10 @@ pub struct Health {
     /// Committed entries that are not applied yet.
     pub apply: Arc<Backlog>,
     /// See [`peer::Health::has_quorum`].
-    has_quorum: AtomicBool,
-    is_disk_hung: AtomicBool,
+    pub has_quorum: AtomicBool,
+    pub is_disk_hung: AtomicBool,
     /// The term in which this member leads but must send nothing.
-    silent_term: watch::Sender<Option<u64>>,
+    pub silent_term: watch::Sender<Option<u64>>,
 }
 
 impl Health {
@@ -78,7 +75,7 @@ impl Health {
         }
     }
 
-    fn recent_delay(&self, now: Instant) -> Duration {
+    pub fn recent_delay(&self, now: Instant) -> Duration {
         self.log.recent_delay(now).max(self.apply.recent_delay(now))
     }
 }

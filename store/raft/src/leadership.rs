@@ -5,6 +5,12 @@
 //! counts only if this member has heard from it recently or, on the leader itself, if a quorum has
 //! confirmed it.
 
+pub mod changes;
+pub mod former_leader;
+pub mod monitor;
+pub mod pauses;
+pub mod transfer;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +24,7 @@ use openraft::type_config::alias::WatchReceiverOf;
 use tokio::time::Instant;
 
 use crate::health::Health;
-use crate::peers::Peers;
+use crate::peer::peers::Peers;
 use crate::types::{Raft, TypeConfig};
 
 /// A leader no longer counts if nothing was heard from it for this many election timeouts. etcd's

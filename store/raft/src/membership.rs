@@ -9,9 +9,11 @@
 
 pub mod change;
 pub mod connectivity;
+pub mod identity;
 pub mod joining;
-pub mod removal;
 pub mod rules;
+pub mod same_urls;
+pub mod versions;
 
 use mainstay_apply::{AppliedState, Attributes};
 use mainstay_proto::peer;

@@ -1,5 +1,7 @@
 //! The handle by which the rest of the server uses raft.
 
+pub mod status;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,23 +14,23 @@ use mainstay_proto::entry::{self, command::Body};
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::apply_thread::ApplyThread;
-use crate::changes::ClusterChanges;
 use crate::corruption::CorruptionChecker;
 use crate::health::Health;
 use crate::leadership::Leadership;
-use crate::lease::{LeaseCalls, LeaseError};
+use crate::leadership::changes::ClusterChanges;
+use crate::leadership::pauses::{HeartbeatGaps, LongestPauses, Pauses};
+use crate::leadership::transfer::{LeadershipTransfer, TransferError};
 use crate::membership::change::{MembershipChangeError, MembershipChanger};
-use crate::membership::removal::Removal;
 use crate::membership::rules::MembershipChange;
 use crate::membership::{Member, is_learner, list_members};
-use crate::pauses::{HeartbeatGaps, LongestPauses, Pauses};
-use crate::peers::Peers;
-use crate::propose::{ProposeError, Proposer};
-use crate::read_index::{ReadError, ReadIndex};
-use crate::status::{NodeMetrics, NodeStatus};
-use crate::tasks::Tasks;
-use crate::transfer::{LeadershipTransfer, TransferError};
+use crate::node::status::{NodeMetrics, NodeStatus};
+use crate::peer::peers::Peers;
+use crate::process::removal::Removal;
+use crate::process::tasks::Tasks;
+use crate::requests::lease::{LeaseCalls, LeaseError};
+use crate::requests::propose::{ProposeError, Proposer};
+use crate::requests::read_index::{ReadError, ReadIndex};
+use crate::storage::apply_thread::ApplyThread;
 use crate::types::Raft;
 
 /// Pause before the next attempt to publish the name and client URLs of this member.

@@ -1,20 +1,21 @@
-//! The protocol between members: frames, and both sides of the connections. The module `network`
-//! sends the messages, and the module `handler` responds to them.
+//! The protocol between members: frames, and the connections to the other members. It knows nothing of
+//! consensus. Other modules send the messages, and the module `handler` responds to them.
 
 pub mod client;
 pub mod dial;
 pub mod frame;
-pub mod listen;
+pub mod fuzzing;
+pub mod links;
+pub mod peers;
 pub mod protocol;
 pub mod reachability;
-pub mod serve;
 
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::health::links::Link;
+use self::links::Link;
 
 /// Why a request to another member failed.
 #[derive(Debug, thiserror::Error)]

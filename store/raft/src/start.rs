@@ -1,5 +1,10 @@
 //! Starts a member: creates its parts and waits until it takes part in its cluster.
 
+pub mod bootstrap;
+mod consensus;
+pub mod join;
+pub mod stored_data;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -10,21 +15,20 @@ use mainstay_mvcc::Store;
 use mainstay_wal::Wal;
 use tokio_util::sync::CancellationToken;
 
-use crate::bootstrap::{Bootstrap, BootstrapError, BootstrapState};
-use crate::consensus::Consensus;
-use crate::force_new;
-use crate::identity::{Identity, InitialCluster};
-use crate::log_compaction;
+use self::bootstrap::{Bootstrap, BootstrapError, BootstrapState};
+use self::consensus::Consensus;
+use crate::handler::listen::{PeerListener, accept};
+use crate::handler::serve::PeerServer;
 use crate::membership::change::MembershipPolicy;
-use crate::membership::removal::Removal;
+use crate::membership::identity::{Identity, InitialCluster};
 use crate::node::Node;
-use crate::observer::Observer;
+use crate::offline::force_new;
 use crate::peer::dial::Dialler;
-use crate::peer::listen::{PeerListener, accept};
-use crate::peer::serve::PeerServer;
-use crate::snapshot::receive::Receiver;
-use crate::stored_data;
-use crate::tasks::Tasks;
+use crate::process::observer::Observer;
+use crate::process::removal::Removal;
+use crate::process::tasks::Tasks;
+use crate::storage::log_compaction;
+use crate::storage::snapshot::receive::Receiver;
 
 pub struct Settings {
     pub identity: Identity,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use openraft::impls::leader_id_std;
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
 
-use crate::state_machine::StateMachine;
+use crate::storage::state_machine::StateMachine;
 
 /// An encoded `mainstay_proto::entry::Command`. The member that received the request encodes it once;
 /// the same bytes go into the log, to the followers, and to the applier.
@@ -56,7 +56,7 @@ pub type Membership = openraft::Membership<u64, Peer>;
 pub type StoredMembership = StoredMembershipOf<TypeConfig>;
 pub type SnapshotMeta = SnapshotMetaOf<TypeConfig>;
 pub type Snapshot =
-    openraft::type_config::alias::SnapshotOf<TypeConfig, crate::snapshot::SnapshotData>;
+    openraft::type_config::alias::SnapshotOf<TypeConfig, crate::storage::snapshot::SnapshotData>;
 pub type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
 pub type AppendResponse = openraft::raft::AppendEntriesResponse<TypeConfig>;
 

@@ -23,14 +23,14 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::encoding::{decode_outcome, decode_request, encode_outcome, encode_request};
 use super::connectivity::Connectivity;
-use super::removal::Removal;
 use super::rules::{self, MembershipChange, MembershipRefusal};
 use super::{Members, list_members};
-use crate::identity::id_from_hash;
 use crate::leadership::Leadership;
+use crate::leadership::transfer::LeadershipTransfer;
+use crate::membership::identity::id_from_hash;
 use crate::peer::frame::MessageKind;
-use crate::peers::Peers;
-use crate::transfer::LeadershipTransfer;
+use crate::peer::peers::Peers;
+use crate::process::removal::Removal;
 use crate::types::{Membership, Peer, Raft, StoredMembership};
 
 /// Pause before the next attempt if there was no leader or it was not ready.

@@ -15,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use super::Members;
 use crate::peer::client::PeerClient;
 use crate::peer::frame::MessageKind;
-use crate::peers::Peers;
+use crate::peer::peers::Peers;
 
 /// Longest interval of the requests to one member.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

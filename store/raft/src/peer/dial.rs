@@ -20,7 +20,7 @@ use super::PeerError;
 use super::frame::{self, ConnectionKind, MessageKind, Preamble};
 use super::protocol::{PROTOCOLS, Protocols};
 use super::reachability::Reachability;
-use crate::membership::removal::Removal;
+use crate::process::removal::Removal;
 
 /// Timeout for one URL, including all addresses of its host.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

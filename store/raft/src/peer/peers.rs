@@ -1,0 +1,159 @@
+//! The connections to the other members: one control connection each, shared by elections,
+//! heartbeats, read index and forwarded requests.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+
+use crate::node::status::PeerMetrics;
+use crate::peer::client::PeerClient;
+use crate::peer::dial::{Dialler, Target, Urls};
+use crate::peer::links::Link;
+use crate::peer::reachability::{OtherClusters, Reachability};
+use crate::peer::{SharedTraffic, Traffic};
+use crate::process::removal::Removal;
+use crate::types::Peer;
+
+pub struct Peers {
+    dialler: Dialler,
+    other_clusters: OtherClusters,
+    cluster: u64,
+    own_id: u64,
+    removal: Removal,
+    runtime: Handle,
+    clients: Mutex<HashMap<u64, PeerClient>>,
+    /// The link to each member. An entry stays when the member's client is removed from `clients`.
+    /// The reason is that openraft may still use the old client, which records its acks in that entry. The
+    /// entries of removed members do no harm, because ids are never reused.
+    links: Mutex<HashMap<u64, Arc<Link>>>,
+}
+
+impl Peers {
+    /// All connections will run on the runtime of the caller.
+    pub fn new(dialler: Dialler, cluster: u64, own_id: u64, removal: Removal) -> Peers {
+        Peers {
+            dialler,
+            other_clusters: OtherClusters::default(),
+            cluster,
+            own_id,
+            removal,
+            runtime: Handle::current(),
+            clients: Mutex::new(HashMap::new()),
+            links: Mutex::new(HashMap::new()),
+        }
+    }
+
+    /// Returns the client of a member and sets the URLs that it connects to.
+    pub fn client(&self, id: u64, node: &Peer) -> PeerClient {
+        let mut clients = self.clients.lock();
+        if let Some(client) = clients.get(&id) {
+            client.target().urls.set(&node.peer_urls);
+            return client.clone();
+        }
+        let urls = Urls::default();
+        urls.set(&node.peer_urls);
+        let target = Target {
+            dialler: self.dialler.clone(),
+            cluster: self.cluster,
+            from: self.own_id,
+            to: id,
+            urls,
+            removal: self.removal.clone(),
+            reachability: Reachability::new(self.other_clusters.clone()),
+        };
+        let traffic = SharedTraffic::new(Traffic {
+            link: self.link(id),
+            ..Traffic::default()
+        });
+        let client = PeerClient::new(target, traffic, self.runtime.clone());
+        clients.insert(id, client.clone());
+        client
+    }
+
+    /// Whether a member of another cluster answers at the URL of one of our members.
+    pub fn reaches_other_cluster(&self) -> bool {
+        self.other_clusters.any()
+    }
+
+    /// Updates the addresses of the members and drops the clients of removed ones.
+    pub fn update(&self, members: &[(u64, Peer)]) {
+        // `members` does not contain this member.
+        self.other_clusters.set_member_count(members.len() + 1);
+        for (id, node) in members {
+            self.client(*id, node);
+        }
+        let mut clients = self.clients.lock();
+        clients.retain(|id, _| members.iter().any(|(member, _)| member == id));
+    }
+
+    /// Call this only with the id of a member, because the entry stays.
+    pub fn link(&self, id: u64) -> Arc<Link> {
+        self.links.lock().entry(id).or_default().clone()
+    }
+
+    /// Records that a request has arrived. `id` may be any number.
+    pub fn record_request(&self, id: u64) {
+        if let Some(link) = self.links.lock().get(&id) {
+            link.record_request();
+        }
+    }
+
+    /// Metrics of each member.
+    pub fn metrics(&self) -> Vec<PeerMetrics> {
+        let clients = self.clients.lock();
+        let mut metrics: Vec<_> = clients
+            .iter()
+            .map(|(id, client)| PeerMetrics {
+                id: *id,
+                traffic: client.traffic().clone(),
+                is_unreachable: client.target().reachability.is_unreachable(),
+                outages: client.target().reachability.outages(),
+            })
+            .collect();
+        metrics.sort_by_key(|peer| peer.id);
+        metrics
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use mainstay_transport::Resolver;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    fn peer(port: u16) -> Peer {
+        Peer {
+            name: "other".into(),
+            peer_urls: vec![format!("http://127.0.0.1:{port}")],
+            joining: false,
+        }
+    }
+
+    #[tokio::test]
+    async fn acks_are_kept_when_a_client_is_dropped() {
+        let dialler = Dialler {
+            resolver: Resolver::system().unwrap(),
+            tls: None,
+        };
+        let peers = Peers::new(dialler, 1, 1, Removal::default());
+        let last_ack = |id| peers.link(id).contacts().ack;
+        assert_eq!(last_ack(2), None);
+        let old_client = peers.client(2, &peer(1));
+        peers.update(&[]);
+        let new_client = peers.client(2, &peer(1));
+
+        let early = Instant::now();
+        old_client.traffic().link.record_ack(early);
+        assert_eq!(last_ack(2), Some(early), "recorded by the old client");
+        let late = early + Duration::from_secs(1);
+        new_client.traffic().link.record_ack(late);
+        old_client.traffic().link.record_ack(early);
+        assert_eq!(last_ack(2), Some(late), "an older response changes nothing");
+        assert_eq!(last_ack(3), None);
+    }
+}

@@ -1,0 +1,7 @@
+//! What this crate shares with the process that runs it: tasks, measurements, the file system, and the signal to
+//! shut down after a removal.
+
+pub mod file_system;
+pub mod observer;
+pub mod removal;
+pub mod tasks;

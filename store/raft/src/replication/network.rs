@@ -1,0 +1,207 @@
+//! openraft's network, implemented with the peer connections: one `Network` per target member and
+//! purpose. For example, heartbeats have their own `Network`.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::Stream;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use mainstay_proto::peer;
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
+use openraft::raft::{
+    SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
+    VoteRequest, VoteResponse,
+};
+
+use crate::codec;
+use crate::health::Health;
+use crate::peer::PeerError;
+use crate::peer::client::PeerClient;
+use crate::peer::frame::MessageKind;
+use crate::peer::peers::Peers;
+use crate::replication::append_stream;
+use crate::replication::heartbeat::HeartbeatSender;
+use crate::storage::snapshot::SnapshotData;
+use crate::storage::snapshot::pins::LogPins;
+use crate::storage::snapshot::send::send_snapshot;
+use crate::types::{AppendRequest, AppendResponse, Peer, Snapshot, TypeConfig, Vote};
+
+/// Timeout of a request for a vote or a leadership transfer. If the election timeout is short, openraft
+/// gives up earlier.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub struct NetworkFactory {
+    pub peers: Arc<Peers>,
+    pub pins: Arc<LogPins>,
+    pub health: Arc<Health>,
+    pub pre_vote: bool,
+}
+
+/// The connection of one openraft task to one member.
+pub struct Network {
+    client: PeerClient,
+    pins: Arc<LogPins>,
+    health: Arc<Health>,
+    pre_vote: bool,
+    /// Heartbeats use the control connection, so that they need not wait behind many entries.
+    heartbeats: Option<HeartbeatSender>,
+}
+
+impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
+    type Network = Network;
+
+    async fn new_client(&mut self, target: u64, node: &Peer) -> Network {
+        Network {
+            client: self.peers.client(target, node),
+            pins: self.pins.clone(),
+            health: self.health.clone(),
+            pre_vote: self.pre_vote,
+            heartbeats: None,
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &Peer) -> Network {
+        Network {
+            heartbeats: Some(HeartbeatSender::default()),
+            ..self.new_client(target, node).await
+        }
+    }
+}
+
+type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
+
+impl RaftNetworkV2<TypeConfig> for Network {
+    type SnapshotData = SnapshotData;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendRequest,
+        option: RPCOption,
+    ) -> RpcResult<AppendResponse> {
+        let heartbeats = self.heartbeats.get_or_insert_default();
+        let wait = option.soft_ttl();
+        heartbeats
+            .send(&self.client, &self.health, request, wait)
+            .await
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    where
+        S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
+    {
+        if self.heartbeats.is_some() {
+            return stream_append_sequential(self, input, option);
+        }
+        let follower = append_stream::Follower {
+            target: self.client.target().clone(),
+            traffic: self.client.traffic().clone(),
+            pins: self.pins.clone(),
+            health: self.health.clone(),
+        };
+        Box::pin(append_stream::open(follower, input))
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        self.ask_vote(MessageKind::Vote, request).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        self.ask_vote(MessageKind::PreVote, request).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        tokio::select! {
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = send_snapshot(&self.client, &self.pins, vote, snapshot) => match sent {
+                Ok(vote) => Ok(SnapshotResponse::new(vote)),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot send the snapshot");
+                    Err(Unreachable::from_string(error).into())
+                }
+            },
+        }
+    }
+
+    /// openraft calls this for every voter, but this function sends the request only to the successor.
+    /// If the other voters got the request, they would forget their leader, and could start an election
+    /// before the successor does. They do not need the request to vote for the successor: its vote
+    /// request says that the leader has asked for the election.
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
+        if *request.to_node_id() != self.client.target().to {
+            return Ok(Ok(()));
+        }
+        let message = peer::TransferRequest {
+            from: Some(codec::encode_vote(request.from_leader())),
+            to: *request.to_node_id(),
+            last: request.last_log_id().map(codec::encode_log_id),
+        };
+        let _: peer::Empty = self
+            .client
+            .call(MessageKind::Transfer, &message, VOTE_TIMEOUT)
+            .await
+            .map_err(rpc_error)?;
+        Ok(Ok(()))
+    }
+}
+
+impl Network {
+    async fn ask_vote(
+        &mut self,
+        kind: MessageKind,
+        request: VoteRequest<TypeConfig>,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        let message = peer::VoteRequest {
+            vote: Some(codec::encode_vote(&request.vote)),
+            last: request.last_log_id.as_ref().map(codec::encode_log_id),
+            transfer: request.leadership_transfer,
+        };
+        let response: peer::VoteResponse = self
+            .client
+            .call(kind, &message, VOTE_TIMEOUT)
+            .await
+            .map_err(rpc_error)?;
+        if !response.reason.is_empty() {
+            return Err(Unreachable::from_string(response.reason).into());
+        }
+        let vote = codec::decode_vote(response.vote).map_err(|error| NetworkError::new(&error))?;
+        // A candidate that sees a longer log waits two election timeouts more. But the member with
+        // that log may reach no quorum. With pre-vote, an attempt that fails disturbs nobody.
+        let last = response.last.filter(|_| !self.pre_vote);
+        Ok(VoteResponse {
+            vote,
+            vote_granted: response.granted,
+            last_log_id: last.map(codec::decode_log_id),
+        })
+    }
+}
+
+/// Reports every connection error as "unreachable". openraft then waits before it tries again;
+/// after a "network" error it would retry without a pause.
+pub fn rpc_error(error: PeerError) -> RPCError<TypeConfig> {
+    Unreachable::new(&error).into()
+}

@@ -1,0 +1,5 @@
+//! The requests that a member brings to the leader: writes, linearizable reads and leases.
+
+pub mod lease;
+pub mod propose;
+pub mod read_index;

@@ -1,0 +1,177 @@
+//! Lease requests, which only the leader can answer, and the revocation of expired leases by the
+//! leader.
+
+pub mod local;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mainstay_apply::{AppliedState, Tenant};
+use mainstay_proto::entry::{self, command::Body};
+use mainstay_proto::peer;
+use mainstay_threads::run_in_own_task;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
+
+use crate::leadership::Leadership;
+use crate::membership::Members;
+use crate::peer::frame::MessageKind;
+use crate::peer::peers::Peers;
+use crate::requests::lease::local::LocalLeases;
+use crate::requests::propose::Proposer;
+
+/// How often the leader checks for expired leases (etcd: 500 ms).
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum number of leases to revoke in one check. With `EXPIRY_INTERVAL`, this is ten thousand per second.
+const REVOKES_MAX: usize = 1000;
+/// Pause before another request to the leader.
+const RETRY_PAUSE: Duration = Duration::from_millis(20);
+/// Timeout of one request to the leader.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum concurrent lease requests from this member to the leader. Each request needs some microseconds
+/// on the consensus threads of both members. So, at this limit, the requests delay a heartbeat by about a
+/// millisecond.
+pub const FORWARDS_MAX: usize = 256;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum LeaseError {
+    #[error("no leader answered the lease request")]
+    NoLeader,
+}
+
+/// Sends lease requests to the leader, which may be this member.
+pub struct LeaseCalls {
+    pub local: Arc<LocalLeases>,
+    pub members: Arc<Members>,
+    pub peers: Arc<Peers>,
+    /// Has [`FORWARDS_MAX`] permits.
+    pub forwards: Arc<Semaphore>,
+}
+
+impl LeaseCalls {
+    /// Renews a lease. Returns its new time to live in seconds; 0 if it does not exist.
+    pub async fn renew(&self, store: u64, id: i64, deadline: Instant) -> Result<i64, LeaseError> {
+        loop {
+            let local = self.local.renew(store, id).await;
+            let response = if local.leading {
+                local
+            } else {
+                let request = peer::LeaseRenewRequest { id, store };
+                self.ask_leader(MessageKind::LeaseRenew, request).await
+            };
+            match response {
+                response if response.leading && response.ttl >= 0 => return Ok(response.ttl),
+                _ if Instant::now() >= deadline => return Err(LeaseError::NoLeader),
+                _ => sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+
+    /// Returns the remaining seconds (-1 if there is no such lease) and the granted seconds.
+    pub async fn ttl(
+        &self,
+        store: u64,
+        id: i64,
+        deadline: Instant,
+    ) -> Result<(i64, i64), LeaseError> {
+        loop {
+            let local = self.local.ttl(store, id).await;
+            let response = if local.leading {
+                local
+            } else {
+                self.ask_leader(MessageKind::LeaseTtl, peer::LeaseTtlRequest { id, store })
+                    .await
+            };
+            match response {
+                response if response.leading => return Ok((response.ttl, response.granted_ttl)),
+                _ if Instant::now() >= deadline => return Err(LeaseError::NoLeader),
+                _ => sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+
+    /// Returns the lease ids, ordered by remaining time.
+    pub async fn list(&self, store: u64, deadline: Instant) -> Result<Vec<i64>, LeaseError> {
+        loop {
+            let local = self.local.list(store).await;
+            let response = if local.leading {
+                local
+            } else {
+                self.ask_leader(MessageKind::LeaseList, peer::LeaseListRequest { store })
+                    .await
+            };
+            match response {
+                response if response.leading => return Ok(response.ids),
+                _ if Instant::now() >= deadline => return Err(LeaseError::NoLeader),
+                _ => sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+
+    /// Returns the leader's response, or an empty one, which means "not leading".
+    async fn ask_leader<A: prost::Message + Default + 'static>(
+        &self,
+        kind: MessageKind,
+        request: impl prost::Message + 'static,
+    ) -> A {
+        let leadership = self.local.leadership.clone();
+        let Some(leader) = leadership.known_leader() else {
+            return A::default();
+        };
+        let Some(node) = self.members.peer(leader.id) else {
+            return A::default();
+        };
+        if leader.id == self.members.own_id() {
+            return A::default();
+        }
+        let client = self.peers.client(leader.id, &node);
+        let permit = self.forwards.clone().acquire_owned();
+        let response = run_in_own_task(async move {
+            let _permit = timeout(REQUEST_TIMEOUT, permit).await.ok()?.ok()?;
+            let leader_lost = leadership.wait_until_changed(leader);
+            let response = client.call_until(kind, &request, REQUEST_TIMEOUT, leader_lost);
+            response.await.ok()
+        });
+        response.await.ok().flatten().unwrap_or_default()
+    }
+}
+
+/// Revokes expired leases while this member leads. The log entry of each revocation contains the leader's term.
+/// So if a leader was suspended and replaced, it revokes nothing when it runs again (etcd issue 15247).
+pub async fn revoke_expired(
+    leadership: Arc<Leadership>,
+    applied_state: AppliedState,
+    proposer: Arc<Proposer>,
+) {
+    let mut ticks = interval(EXPIRY_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let Some(term) = leadership.leading_term() else {
+            continue;
+        };
+        let revokes = revokes(&applied_state, term);
+        if !revokes.is_empty() {
+            proposer.propose_as_leader(term, revokes).await;
+        }
+    }
+}
+
+/// The stores with expired leases share [`REVOKES_MAX`], so that none waits for another.
+fn revokes(applied_state: &AppliedState, term: u64) -> Vec<(u64, Body)> {
+    let tenants = applied_state.tenants();
+    let is_due = |tenant: &&Arc<Tenant>| tenant.leases.timers().has_due() && !tenant.is_loading();
+    let due: Vec<_> = tenants.all().filter(is_due).collect();
+    let share = REVOKES_MAX.div_ceil(due.len().max(1));
+    let mut revokes = Vec::new();
+    for tenant in due {
+        for id in tenant.leases.timers().expired(share) {
+            let revoke = entry::LeaseRevoke {
+                id,
+                expired_in_term: term,
+            };
+            revokes.push((tenant.id, Body::LeaseRevoke(revoke)));
+        }
+    }
+    revokes
+}

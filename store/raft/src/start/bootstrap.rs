@@ -1,0 +1,175 @@
+//! Forms a new cluster, exactly once.
+//!
+//! A member without data sends a probe to all other members of its initial cluster. It initialises raft
+//! only if a majority, including itself, is in no cluster yet. These members must also have the same
+//! initial cluster and token. (The cluster id is a hash of both, and members compare ids when they connect.)
+//!
+//! If another member already belongs to a running cluster, there are two cases. If this member has never
+//! started in that cluster, it joins. Otherwise its data was lost, and it refuses to start, as in etcd: a
+//! member that has forgotten its votes and entries could undo decisions of a quorum.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures::future::join_all;
+use mainstay_apply::AppliedState;
+use mainstay_proto::peer;
+use tokio::time::sleep;
+
+use crate::handler::{Handler, ProbeResponder};
+use crate::membership::identity::{Identity, InitialCluster};
+use crate::membership::versions::Versions;
+use crate::peer::frame::MessageKind;
+use crate::peer::peers::Peers;
+use crate::types::{Peer, Raft};
+
+/// Pause between two rounds. In each round, this member sends a probe to all other initial members.
+const ROUND_PAUSE: Duration = Duration::from_millis(200);
+/// Timeout of one request to one member.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Number of rounds between two log messages while this member waits for a majority.
+const ROUNDS_PER_LOG: u32 = 25;
+
+/// The member keeps waiting, because the other cluster may be about to stop.
+const OTHER_CLUSTER: &str = "this member has no data, and other members of --initial-cluster belong \
+    to another cluster. Stop this member and delete its data directory. To form a new cluster, give all \
+    members the same --initial-cluster and --initial-cluster-token. To join the running cluster, \
+    remove this member from it, add it again, and start it with --initial-cluster-state=existing";
+
+#[derive(Debug, thiserror::Error)]
+pub enum BootstrapError {
+    #[error(
+        "member {member:x} has already been bootstrapped, but its data directory is empty; \
+         remove it from the cluster and add it again"
+    )]
+    AlreadyBootstrapped { member: u64 },
+    #[error("cannot initialise raft: {0}")]
+    Raft(String),
+}
+
+/// What this member tells others about itself before a cluster exists.
+pub struct BootstrapState {
+    identity: Identity,
+    applied_state: AppliedState,
+    /// Whether this member belongs to a cluster.
+    has_cluster: AtomicBool,
+}
+
+impl BootstrapState {
+    pub fn new(
+        identity: Identity,
+        applied_state: AppliedState,
+        has_cluster: bool,
+    ) -> BootstrapState {
+        BootstrapState {
+            identity,
+            applied_state,
+            has_cluster: AtomicBool::new(has_cluster),
+        }
+    }
+}
+
+impl ProbeResponder for BootstrapState {
+    fn probe(&self, from: u64) -> peer::ProbeResponse {
+        peer::ProbeResponse {
+            member: self.identity.member,
+            cluster: self.identity.cluster,
+            formed: self.has_cluster.load(Ordering::Acquire),
+            bootstrapped: self.applied_state.attributes(from).is_some(),
+            versions: Some(Versions::OWN.encode()),
+            health: None,
+            resumes_snapshots: true,
+        }
+    }
+}
+
+pub struct Bootstrap {
+    pub identity: Identity,
+    pub initial: InitialCluster,
+    pub peers: Arc<Peers>,
+    pub raft: Raft,
+    pub handler: Arc<Handler>,
+    pub bootstrap_state: Arc<BootstrapState>,
+}
+
+impl Bootstrap {
+    /// Returns once this member may take part in its cluster.
+    pub async fn run(&self) -> Result<(), BootstrapError> {
+        let members = self.initial.by_id();
+        let mut rounds = 0_u32;
+        loop {
+            let responses = self.probe(&members).await;
+            let mut members_without_cluster = 1;
+            let mut cluster_exists = false;
+            for response in responses.iter().flatten() {
+                if response.formed && response.bootstrapped {
+                    let member = self.identity.member;
+                    return Err(BootstrapError::AlreadyBootstrapped { member });
+                }
+                cluster_exists |= response.formed;
+                members_without_cluster += usize::from(!response.formed);
+            }
+            if cluster_exists {
+                tracing::info!("the cluster exists already; waiting for its leader");
+                self.enable_raft();
+                return Ok(());
+            }
+            if members_without_cluster > members.len() / 2 {
+                return self.initialise(members).await;
+            }
+            if rounds.is_multiple_of(ROUNDS_PER_LOG) {
+                tracing::info!(
+                    answered = members_without_cluster,
+                    members = members.len(),
+                    "waiting for a majority of the initial cluster"
+                );
+                if self.peers.reaches_other_cluster() {
+                    tracing::warn!("{OTHER_CLUSTER}");
+                }
+            }
+            rounds = rounds.wrapping_add(1);
+            sleep(ROUND_PAUSE).await;
+        }
+    }
+
+    async fn probe(&self, members: &[(u64, Peer)]) -> Vec<Option<peer::ProbeResponse>> {
+        let request = peer::ProbeRequest {
+            member: self.identity.member,
+        };
+        let others = members.iter().filter(|(id, _)| *id != self.identity.member);
+        join_all(others.map(|(id, node)| {
+            let client = self.peers.client(*id, node);
+            async move {
+                client
+                    .call(MessageKind::Probe, &request, PROBE_TIMEOUT)
+                    .await
+                    .ok()
+            }
+        }))
+        .await
+    }
+
+    async fn initialise(&self, members: Vec<(u64, Peer)>) -> Result<(), BootstrapError> {
+        let members: BTreeMap<u64, Peer> = members.into_iter().collect();
+        self.enable_raft();
+        match self.raft.initialize(members).await {
+            Ok(()) => Ok(()),
+            // Another member has initialised the cluster first, and its entries have already
+            // arrived.
+            Err(openraft::errors::RaftError::APIError(
+                openraft::errors::InitializeError::NotAllowed(_),
+            )) => Ok(()),
+            Err(error) => Err(BootstrapError::Raft(error.to_string())),
+        }
+    }
+
+    /// From now on this member votes and accepts entries.
+    pub fn enable_raft(&self) {
+        self.bootstrap_state
+            .has_cluster
+            .store(true, Ordering::Release);
+        self.handler.raft_enabled.send_replace(true);
+    }
+}

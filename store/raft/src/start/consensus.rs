@@ -1,0 +1,391 @@
+//! Creates raft and all parts around it: proposals, reads, membership changes, leases and peers.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use mainstay_apply::{AppliedState, Waiters};
+use mainstay_wal::Wal;
+use openraft::{Config, SnapshotPolicy};
+use tokio::sync::Semaphore;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::codec::applied;
+use crate::corruption::{CorruptionChecker, KeyHasher};
+use crate::handler::Handler;
+use crate::health::Health;
+use crate::leadership::former_leader::FormerLeader;
+use crate::leadership::monitor::Monitor;
+use crate::leadership::pauses::Pauses;
+use crate::leadership::transfer::LeadershipTransfer;
+use crate::leadership::{Leadership, track_leader};
+use crate::membership::Members;
+use crate::membership::change::MembershipChanger;
+use crate::membership::connectivity::{self, Connectivity};
+use crate::membership::identity::Identity;
+use crate::membership::joining;
+use crate::node::{Inner, Node};
+use crate::peer::peers::Peers;
+use crate::process::removal::Removal;
+use crate::process::tasks::Tasks;
+use crate::replication::admission::Admission;
+use crate::replication::lost_entries::CommittedAtStart;
+use crate::replication::network::NetworkFactory;
+use crate::requests::lease::local::LocalLeases;
+use crate::requests::lease::{self, LeaseCalls};
+use crate::requests::propose::{self, Proposer};
+use crate::requests::read_index::ReadIndex;
+use crate::start::bootstrap::BootstrapState;
+use crate::start::{Parts, Settings, StartError};
+use crate::storage::apply_thread::ApplyThread;
+use crate::storage::log::Log;
+use crate::storage::log_compaction::LogCompaction;
+use crate::storage::snapshot::Source;
+use crate::storage::snapshot::pins::LogPins;
+use crate::storage::state_machine::StateMachine;
+use crate::types::{Raft, Vote};
+
+/// Maximum entries in one append. The module `log` limits the size of an append in bytes.
+const APPEND_ENTRIES_MAX: u64 = 4096;
+/// The size of openraft's queue for the state machine. When the queue is full, openraft's task blocks: it
+/// sends no heartbeats and does not vote. Applying entries can take very long, so we choose a size that is
+/// never reached. Instead, we limit the number of entries inside raft (`propose::raft_budget` on a leader).
+const STATE_MACHINE_COMMANDS_MAX: u64 = u32::MAX as u64;
+/// Long enough for a snapshot of any size. A lost connection ends the transfer sooner.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3600);
+
+pub(crate) struct Consensus {
+    pub raft: Raft,
+    pub peers: Arc<Peers>,
+    pub members: Arc<Members>,
+    pub applied_state: AppliedState,
+    apply_thread: Arc<ApplyThread>,
+    pins: Arc<LogPins>,
+    log_bytes_max: Arc<AtomicU64>,
+    leadership: Arc<Leadership>,
+    health: Arc<Health>,
+    read_index: Arc<ReadIndex>,
+    proposer: Arc<Proposer>,
+    changer: Arc<MembershipChanger>,
+    hasher: Arc<KeyHasher>,
+    wal: Wal,
+    local_leases: Arc<LocalLeases>,
+    removal: Removal,
+    /// The vote in the log when the member started.
+    former_vote: Option<Vote>,
+    committed_at_start: CommittedAtStart,
+    term: Arc<AtomicU64>,
+    pauses: Arc<Pauses>,
+}
+
+impl Consensus {
+    pub async fn open(settings: &Settings, parts: Parts) -> Result<Consensus, StartError> {
+        let Identity { member, cluster } = settings.identity;
+        let applied_state = parts.applied_state;
+        let peers = Peers::new(parts.dialler, cluster, member, parts.removal.clone());
+        let peers = Arc::new(peers);
+        let pins = Arc::new(LogPins::default());
+        let health = Arc::new(Health::new(settings.election_timeout));
+        let factory = NetworkFactory {
+            health: health.clone(),
+            pre_vote: settings.pre_vote,
+            peers: peers.clone(),
+            pins: pins.clone(),
+        };
+        let applied_log_id = parts.applier.applied().log.as_ref().map(applied::log_id);
+        let apply_thread =
+            ApplyThread::start(parts.applier, parts.observer.clone(), health.apply.clone());
+        let apply_thread = Arc::new(apply_thread.map_err(StartError::Apply)?);
+        let machine = StateMachine {
+            apply_thread: apply_thread.clone(),
+            source: Source {
+                store: parts.store,
+                scratch: settings.scratch_dir.clone(),
+                transfers: Arc::default(),
+            },
+            observer: parts.observer,
+        };
+        let log = Log::new(parts.wal.clone(), health.log.clone()).map_err(StartError::Log)?;
+        let former_vote = log.vote();
+        let committed_at_start = CommittedAtStart::read(&parts.wal, applied_log_id, former_vote);
+        let committed_at_start = committed_at_start.map_err(StartError::Log)?;
+        let raft = open_raft(settings, log, machine, factory).await?;
+        let leadership = Leadership::new(member, &raft, peers.clone(), health.clone());
+        let shared = Shared {
+            leadership: Arc::new(leadership),
+            members: Arc::new(Members::new(member, &raft)),
+            raft,
+            peers,
+            health,
+            applied_state,
+        };
+        let changer = shared.membership_changer(settings, parts.removal.clone());
+        Ok(Consensus {
+            proposer: Arc::new(shared.proposer(settings, parts.waiters)),
+            read_index: Arc::new(shared.read_index()),
+            local_leases: Arc::new(shared.local_leases()),
+            hasher: Arc::new(KeyHasher::new(shared.applied_state.clone())),
+            changer: Arc::new(changer),
+            wal: parts.wal,
+            removal: parts.removal,
+            former_vote,
+            committed_at_start,
+            term: parts.term,
+            pauses: Arc::default(),
+            apply_thread,
+            pins,
+            log_bytes_max: Arc::new(settings.log_compaction.log_bytes_max.into()),
+            raft: shared.raft,
+            peers: shared.peers,
+            leadership: shared.leadership,
+            health: shared.health,
+            members: shared.members,
+            applied_state: shared.applied_state,
+        })
+    }
+
+    /// Creates the handler of requests from other members.
+    pub fn handler(
+        &self,
+        settings: &Settings,
+        probe_responder: Arc<BootstrapState>,
+        has_cluster: bool,
+        tasks: &Tasks,
+    ) -> Handler {
+        let own_id = settings.identity.member;
+        let leader_lease = settings.election_timeout;
+        Handler {
+            former_leader: FormerLeader::new(self.former_vote.as_ref(), own_id, leader_lease),
+            committed_at_start: self.committed_at_start,
+            tasks: tasks.clone(),
+            raft: self.raft.clone(),
+            leadership: self.leadership.clone(),
+            health: self.health.clone(),
+            peers: self.peers.clone(),
+            admission: Admission {
+                raft: self.raft.clone(),
+                wal: self.wal.clone(),
+                health: self.health.clone(),
+                log_bytes_max: self.log_bytes_max.clone(),
+            },
+            read_index: self.read_index.clone(),
+            proposer: self.proposer.clone(),
+            leases: self.local_leases.clone(),
+            applied_state: self.applied_state.clone(),
+            probe_responder,
+            hasher: self.hasher.clone(),
+            changer: self.changer.clone(),
+            raft_enabled: watch::Sender::new(has_cluster),
+        }
+    }
+
+    /// Starts the background tasks.
+    pub fn spawn(&self, settings: &Settings, tasks: &Tasks) {
+        let (leadership, proposer) = (self.leadership.clone(), self.proposer.clone());
+        let state = &self.applied_state;
+        let track_leader = track_leader(leadership.clone(), state.clone(), self.term.clone());
+        let revoke_expired = lease::revoke_expired(leadership, state.clone(), proposer.clone());
+        let log_compaction = LogCompaction {
+            raft: self.raft.clone(),
+            applied_state: self.applied_state.clone(),
+            wal: self.wal.clone(),
+            pins: self.pins.clone(),
+            peers: self.peers.clone(),
+            limits: settings.log_compaction,
+            log_bytes_max: self.log_bytes_max.clone(),
+        };
+        let monitor = Monitor {
+            own_id: settings.identity.member,
+            health: self.health.clone(),
+            raft: self.raft.clone(),
+            leadership: self.leadership.clone(),
+            peers: self.peers.clone(),
+            transfer: self.changer.transfer.clone(),
+        };
+        let connectivity = self.changer.connectivity.clone();
+        let check_connections = connectivity::run(
+            connectivity,
+            self.members.clone(),
+            self.peers.clone(),
+            settings.election_timeout,
+        );
+        let own_id = settings.identity.member;
+        let watch_removal = self
+            .removal
+            .clone()
+            .watch_applied(self.applied_state.clone(), own_id);
+        let promote = joining::promote_when_ready(self.changer.clone(), settings.election_timeout);
+        let pauses = self.pauses.clone();
+        let measure_pauses = pauses.measure(self.raft.clone(), own_id, settings.heartbeat);
+        tasks.spawn("measure pauses", measure_pauses);
+        tasks.spawn("confirm reads", self.read_index.clone().run());
+        tasks.spawn("propose", proposer.run());
+        tasks.spawn("follow the leader", track_leader);
+        tasks.spawn("revoke expired leases", revoke_expired);
+        tasks.spawn("compact the log", log_compaction.run());
+        tasks.spawn("monitor health", monitor.run());
+        tasks.spawn("check connections", check_connections);
+        tasks.spawn_until_done("wait for the removal of this member", watch_removal);
+        tasks.spawn("promote joining members", promote);
+    }
+
+    /// Creates the handle for the rest of the server. [`Node::stop`] ends the `tasks`.
+    pub fn into_node(self, settings: &Settings, tasks: Tasks, stop: CancellationToken) -> Node {
+        Node(Arc::new(Inner {
+            own_id: settings.identity.member,
+            cluster: settings.identity.cluster,
+            term: self.term,
+            lease_calls: LeaseCalls {
+                local: self.local_leases,
+                members: self.members.clone(),
+                peers: self.peers.clone(),
+                forwards: Arc::new(Semaphore::new(lease::FORWARDS_MAX)),
+            },
+            corruption: CorruptionChecker {
+                members: self.members,
+                peers: self.peers.clone(),
+                hasher: self.hasher,
+                counts: Default::default(),
+                checked_compaction: Default::default(),
+                applied_state: self.applied_state.clone(),
+            },
+            raft: self.raft,
+            apply_thread: self.apply_thread,
+            leadership: self.leadership,
+            health: self.health,
+            peers: self.peers,
+            proposer: self.proposer,
+            read_index: self.read_index,
+            transfer: self.changer.transfer.clone(),
+            changer: self.changer,
+            removal: self.removal,
+            applied_state: self.applied_state,
+            pauses: self.pauses,
+            election_timeout: settings.election_timeout,
+            #[cfg(feature = "planted-faults")]
+            skip_read_index: settings.skip_read_index,
+            tasks,
+            stop,
+        }))
+    }
+}
+
+/// The handles that most components around raft need, such as the proposer and the read index.
+struct Shared {
+    raft: Raft,
+    leadership: Arc<Leadership>,
+    health: Arc<Health>,
+    members: Arc<Members>,
+    peers: Arc<Peers>,
+    applied_state: AppliedState,
+}
+
+impl Shared {
+    fn proposer(&self, settings: &Settings, waiters: Waiters) -> Proposer {
+        Proposer::new(propose::Parts {
+            own_id: settings.identity.member,
+            request_bytes_max: settings.request_bytes_max,
+            quota_bytes: settings.quota_bytes,
+            health: self.health.clone(),
+            raft: self.raft.clone(),
+            leadership: self.leadership.clone(),
+            members: self.members.clone(),
+            peers: self.peers.clone(),
+            waiters,
+            applied_state: self.applied_state.clone(),
+        })
+    }
+
+    fn read_index(&self) -> ReadIndex {
+        ReadIndex::new(
+            self.raft.clone(),
+            self.leadership.clone(),
+            self.members.clone(),
+            self.peers.clone(),
+        )
+    }
+
+    fn local_leases(&self) -> LocalLeases {
+        LocalLeases {
+            raft: self.raft.clone(),
+            leadership: self.leadership.clone(),
+            list_lock: Arc::default(),
+            applied_state: self.applied_state.clone(),
+        }
+    }
+
+    fn membership_changer(&self, settings: &Settings, removal: Removal) -> MembershipChanger {
+        let transfer = LeadershipTransfer {
+            raft: self.raft.clone(),
+            leadership: self.leadership.clone(),
+            members: self.members.clone(),
+            election_timeout: settings.election_timeout,
+        };
+        MembershipChanger {
+            policy: settings.members,
+            transfer: Arc::new(transfer),
+            raft: self.raft.clone(),
+            leadership: self.leadership.clone(),
+            members: self.members.clone(),
+            peers: self.peers.clone(),
+            applied_state: self.applied_state.clone(),
+            connectivity: Arc::new(Connectivity::default()),
+            removal,
+            change_lock: tokio::sync::Mutex::new(()),
+        }
+    }
+}
+
+async fn open_raft(
+    settings: &Settings,
+    log: Log,
+    machine: StateMachine,
+    factory: NetworkFactory,
+) -> Result<Raft, StartError> {
+    let config = Arc::new(raft_config(settings)?);
+    let apply_thread = machine.apply_thread.clone();
+    let raft = Raft::new(settings.identity.member, config, factory, log, machine).await;
+    let raft = raft.map_err(|error| StartError::Raft(error.to_string()))?;
+    // `Raft::new` has queued the committed entries that the store lacks. They may change the membership, so
+    // wait until they are applied.
+    let applied = apply_thread.wait_until_applied().await;
+    applied.map_err(StartError::Apply)?;
+    Ok(raft)
+}
+
+fn raft_config(settings: &Settings) -> Result<Config, StartError> {
+    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let election = millis(settings.election_timeout);
+    let heartbeat = millis(settings.heartbeat);
+    let config = Config {
+        cluster_name: format!("{:x}", settings.identity.cluster),
+        heartbeat_interval: heartbeat,
+        // Without a leader, a follower waits for `election_timeout_max`, and then for a random time between
+        // `election_timeout_min` and `election_timeout_max`. So it starts an election after 1.5 to 2 times
+        // `settings.election_timeout`. In etcd, the factor is 1 to 2.
+        election_timeout_min: (election / 2).max(heartbeat.saturating_add(1)),
+        election_timeout_max: election,
+        max_payload_entries: APPEND_ENTRIES_MAX,
+        // Send entries from the log to a lagging member for as long as the log has them.
+        replication_lag_threshold: u64::MAX / 2,
+        state_machine_channel_size: Some(STATE_MACHINE_COMMANDS_MAX),
+        snapshot_policy: SnapshotPolicy::Never,
+        // Only `log_compaction` removes entries. openraft does not know about snapshots that are
+        // being sent, so it could remove the entries that their receivers need next.
+        max_in_snapshot_log_to_keep: u64::MAX,
+        install_snapshot_timeout: millis(SNAPSHOT_TIMEOUT),
+        enable_pre_vote: Some(settings.pre_vote),
+        // A leader sends entries before it has synced them itself. After a power cut it may lack
+        // entries that its followers have. If it continued to lead in the same term, it would write
+        // different entries at the same positions.
+        enable_leader_restore: Some(false),
+        // A follower whose disk was restored from an older copy gets its entries again. Without this
+        // setting, the leader would go on counting the entries that the follower has lost.
+        allow_log_reversion: Some(true),
+        ..Config::default()
+    };
+    config
+        .validate()
+        .map_err(|error| StartError::Settings(error.to_string()))
+}

@@ -1,0 +1,200 @@
+//! Removes old entries from the raft log. An entry can be removed once RocksDB has flushed the entry's
+//! effects to disk. The newest entries are kept longer, because slow followers may still need them.
+//! But no follower keeps the log above its size limit: such a follower gets a snapshot.
+
+mod limits;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use mainstay_apply::AppliedState;
+use mainstay_mvcc::Store;
+use mainstay_wal::Wal;
+use openraft::async_runtime::WatchReceiver;
+use tokio::time::{Instant, sleep};
+
+pub use self::limits::Limits;
+use self::limits::LogSize;
+use crate::codec::applied;
+use crate::peer::peers::Peers;
+use crate::process::file_system::FileSystem;
+use crate::storage::snapshot::pins::LogPins;
+use crate::types::{LogId, Raft};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The size of the log is checked more often, because a fast disk writes a segment in this time.
+const SIZE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Timeout of the first step in `request_purge`. After a timeout, the next check tries again.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// The log keeps the entries for a follower that has answered within this time.
+const FOLLOWER_SILENCE_MAX: Duration = Duration::from_secs(2);
+
+pub struct LogCompaction {
+    pub raft: Raft,
+    pub applied_state: AppliedState,
+    pub wal: Wal,
+    pub pins: Arc<LogPins>,
+    pub peers: Arc<Peers>,
+    pub limits: Limits,
+    /// Tells `admission` the current limit of the log.
+    pub log_bytes_max: Arc<AtomicU64>,
+}
+
+/// Raft has stopped.
+struct Stopped;
+
+impl LogCompaction {
+    pub async fn run(self) {
+        let (mut requested, mut logged) = (0, self.purged());
+        let (mut checked_at, mut size) = (Instant::now(), self.size().await);
+        loop {
+            sleep(SIZE_CHECK_INTERVAL).await;
+            // openraft postpones a purge while it is sending one of the entries.
+            let purged = self.purged();
+            if purged > logged {
+                tracing::info!(upto = purged, "compacted the raft log");
+                logged = purged;
+            }
+            let must_purge_upto = self.must_purge_upto(size);
+            if must_purge_upto > requested || checked_at.elapsed() >= CHECK_INTERVAL {
+                checked_at = Instant::now();
+                match self.compact(must_purge_upto, requested, size).await {
+                    Ok(upto) => requested = upto,
+                    Err(Stopped) => return,
+                }
+                size = self.size().await;
+            }
+            self.pins.end_streams_before(must_purge_upto.min(requested));
+        }
+    }
+
+    async fn size(&self) -> LogSize {
+        let (store, wal) = (self.applied_state.store(), self.wal.clone());
+        let measure = move || {
+            let store_bytes = u64::try_from(store.size().files_bytes).unwrap_or(0);
+            (store_bytes, FileSystem::of(wal.dir()).ok())
+        };
+        let measured = tokio::task::spawn_blocking(measure).await;
+        let (store_bytes, disk) = measured.unwrap_or_default();
+        let size = self.limits.log_size(store_bytes, disk);
+        self.log_bytes_max.store(size.bytes_max, Relaxed);
+        size
+    }
+
+    /// Entries up to this index must be removed, because the log is too large.
+    fn must_purge_upto(&self, size: LogSize) -> u64 {
+        let limit = size.bytes_max;
+        let upto = |bytes| self.wal.purge_point_for_size(bytes).unwrap_or(0);
+        let for_snapshots = self.pins.lowest(|bytes| upto(size.for_snapshot(bytes)));
+        let upto = upto(limit).min(for_snapshots.unwrap_or(u64::MAX));
+        upto.min(self.applied_state.applied_index())
+    }
+
+    /// Asks raft to remove what is no longer needed. `requested` and the result are the last index
+    /// that raft was asked to remove.
+    async fn compact(
+        &self,
+        must_purge_upto: u64,
+        requested: u64,
+        size: LogSize,
+    ) -> Result<u64, Stopped> {
+        // A snapshot from the leader may have replaced the store.
+        let store = self.applied_state.store();
+        let applied = self.applied_state.applied_index();
+        let Some(mut flushed) = flushed_index(&store).await else {
+            sleep(CHECK_INTERVAL).await;
+            return Ok(requested);
+        };
+        if applied.saturating_sub(flushed) > self.limits.unflushed_entries_max
+            || must_purge_upto > flushed
+        {
+            let store_to_flush = store.clone();
+            let result = tokio::task::spawn_blocking(move || store_to_flush.flush()).await;
+            if let Ok(Err(error)) = result {
+                tracing::error!(%error, "cannot flush the store");
+                sleep(CHECK_INTERVAL).await;
+                return Ok(requested);
+            }
+            flushed = flushed_index(&store).await.unwrap_or(flushed);
+        }
+        let needed = [
+            self.pins.lowest(|_| 0),
+            self.slowest_follower(size.waits_for_absent),
+        ];
+        let unneeded = applied.saturating_sub(self.limits.catchup_entries);
+        let unneeded = needed.into_iter().flatten().fold(unneeded, u64::min);
+        let upto = unneeded.max(must_purge_upto).min(flushed);
+        // Each purge writes a record to the log. So purge only when enough entries can be removed, or
+        // when the log is too large.
+        let entries_min = if must_purge_upto > requested {
+            0
+        } else {
+            self.limits.catchup_entries / 10
+        };
+        if upto > requested.saturating_add(entries_min) && self.request_purge(upto).await? {
+            return Ok(upto);
+        }
+        Ok(requested)
+    }
+
+    /// The last entry of the slowest follower that can catch up from the log. A follower that does not answer counts
+    /// only with `include_absent`.
+    fn slowest_follower(&self, include_absent: bool) -> Option<u64> {
+        let (now, metrics) = (Instant::now(), self.raft.data_metrics());
+        let metrics = metrics.borrow_watched();
+        let followers = metrics.replication.iter().flatten();
+        let positions = followers.filter_map(|(id, matched)| {
+            // A new leader does not know the position of a member that has stopped, such as the previous leader.
+            if include_absent && matched.is_none() {
+                return Some(index(&metrics.purged));
+            }
+            let contacts = self.peers.link(*id).contacts();
+            let counts = include_absent || contacts.has_answered_within(FOLLOWER_SILENCE_MAX, now);
+            (counts && *matched >= metrics.purged).then(|| index(matched))
+        });
+        positions.min()
+    }
+
+    /// openraft removes entries only up to its last snapshot. In this crate, that snapshot is just a
+    /// log position. openraft updates the position asynchronously, so this function first waits until
+    /// the position is at or after `upto`. Returns false if that takes too long, because a snapshot
+    /// is being installed or the disk is slow.
+    async fn request_purge(&self, upto: u64) -> Result<bool, Stopped> {
+        let trigger = self.raft.trigger();
+        trigger.snapshot().await.map_err(|_| Stopped)?;
+        let wait = self.raft.wait(Some(STEP_TIMEOUT));
+        let wait = wait.metrics(|now| index(&now.snapshot) >= upto, "the snapshot position");
+        if wait.await.is_err() {
+            return Ok(false);
+        }
+        trigger.purge_log(upto).await.map_err(|_| Stopped)?;
+        Ok(true)
+    }
+
+    fn purged(&self) -> u64 {
+        index(&self.raft.data_metrics().borrow_watched().purged)
+    }
+}
+
+fn index(id: &Option<LogId>) -> u64 {
+    id.as_ref().map_or(0, |id| id.index)
+}
+
+async fn flushed_index(store: &Store) -> Option<u64> {
+    let store = store.clone();
+    let blob = tokio::task::spawn_blocking(move || store.flushed_applied())
+        .await
+        .ok()?;
+    match blob {
+        Ok(Some(blob)) => applied::decode_id_and_membership(&blob)
+            .ok()?
+            .0
+            .map(|id| id.index),
+        Ok(None) => Some(0),
+        Err(error) => {
+            tracing::error!(%error, "cannot read the flushed position");
+            None
+        }
+    }
+}

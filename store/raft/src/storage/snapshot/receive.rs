@@ -1,0 +1,240 @@
+//! Receives a snapshot into a temporary directory. Raft gets the snapshot only after it was
+//! received completely, verified and opened as a store. If one of these steps fails, the sender gets
+//! the error, and this member continues with its current store.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use mainstay_mvcc::{Options, ReceivedSnapshot};
+use mainstay_proto::peer;
+use prost::Message;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{Mutex, watch};
+
+use super::SnapshotData;
+use super::frames::{self, OLD_SILENCE_MAX, with_signs_of_life};
+use super::received_files::ReceivedFiles;
+use super::transfers::KEEP_TIME;
+use crate::codec::{self, DecodeError};
+use crate::peer::frame::MessageKind;
+use crate::process::observer::Observer;
+use crate::types::{Raft, Snapshot, SnapshotMeta, Vote, term_of};
+
+/// Lets raft install only one snapshot at a time. While openraft installs one, it queues further
+/// requests. Without this lock, a second snapshot would remove log entries that openraft still has to
+/// apply, and openraft would panic (<https://github.com/databendlabs/openraft/issues/2116>, open as of openraft
+/// alpha.37). A static is enough, because a process has only one member.
+static INSTALLING: Mutex<()> = Mutex::const_new(());
+
+/// Receives the snapshots of one member.
+pub struct Receiver {
+    /// Directory for received files. They are copied if the store is on another file system.
+    scratch: PathBuf,
+    /// Options of the store that replaces the current one.
+    store: Options,
+    observer: Arc<dyn Observer>,
+    /// The connection that is being served has this lock.
+    last: Mutex<LastTransfer>,
+    /// Counts the connections. A new one ends the transfer of the previous one, which may have broken unnoticed.
+    connections: watch::Sender<u64>,
+}
+
+/// What is left of the last transfer.
+#[derive(Default)]
+struct LastTransfer {
+    interrupted: Option<ReceivedFiles>,
+    /// The id of an installed transfer, and the response, which the sender may not have got.
+    installed: Option<(u64, Vote)>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ReceiveError {
+    #[error("snapshot connection: {0}")]
+    Io(#[from] std::io::Error),
+    #[error("snapshot message: {0}")]
+    Decode(#[from] DecodeError),
+    #[error("snapshot message: {0}")]
+    Prost(#[from] prost::DecodeError),
+    #[error("a newer connection sends a snapshot")]
+    Replaced,
+    #[error("the snapshot needs {needed} bytes of disk space, but only {free} are free")]
+    NoSpace { needed: u64, free: u64 },
+    #[error("the file {0:?} of the snapshot has a wrong checksum")]
+    Checksum(String),
+    #[error("invalid snapshot message: {0}")]
+    Protocol(&'static str),
+    #[error("the snapshot contains an invalid file name: {0:?}")]
+    Name(String),
+    #[error("cannot use the snapshot: {0}")]
+    Store(#[from] mainstay_mvcc::Error),
+    #[error("opening the snapshot was interrupted")]
+    Interrupted,
+    #[error("raft did not accept the snapshot: {0}")]
+    Raft(String),
+}
+
+impl Receiver {
+    pub fn new(scratch: PathBuf, store: Options, observer: Arc<dyn Observer>) -> Arc<Receiver> {
+        Arc::new(Receiver {
+            scratch,
+            store,
+            observer,
+            last: Mutex::default(),
+            connections: watch::Sender::new(0),
+        })
+    }
+
+    /// Serves one snapshot connection: receives the snapshot, passes it to `install`, and responds with the vote
+    /// that `install` returns.
+    pub async fn serve<R, W, F>(
+        self: &Arc<Self>,
+        reader: &mut R,
+        writer: &mut W,
+        install: impl FnOnce(Vote, Snapshot) -> F,
+    ) -> Result<(), ReceiveError>
+    where
+        R: AsyncRead + Unpin,
+        W: AsyncWrite + Unpin,
+        F: Future<Output = Result<Vote, ReceiveError>>,
+    {
+        let result = self.receive(reader, writer, install).await;
+        let mut end = peer::SnapshotEnd::default();
+        match &result {
+            Ok(vote) => end.vote = Some(codec::encode_vote(vote)),
+            Err(error) => {
+                end.error = error.to_string();
+                end.damaged = matches!(
+                    error,
+                    ReceiveError::Store(mainstay_mvcc::Error::Corrupt { .. })
+                );
+            }
+        }
+        let responded = frames::write(writer, MessageKind::SnapshotEnd, &end).await;
+        result?;
+        Ok(responded.map(drop)?)
+    }
+
+    async fn receive<R, W, F>(
+        self: &Arc<Self>,
+        reader: &mut R,
+        writer: &mut W,
+        install: impl FnOnce(Vote, Snapshot) -> F,
+    ) -> Result<Vote, ReceiveError>
+    where
+        R: AsyncRead + Unpin,
+        W: AsyncWrite + Unpin,
+        F: Future<Output = Result<Vote, ReceiveError>>,
+    {
+        let first = frames::read(reader, OLD_SILENCE_MAX).await?;
+        if first.kind != MessageKind::SnapshotBegin {
+            return Err(ReceiveError::Protocol(
+                "the first message is not SnapshotBegin",
+            ));
+        }
+        let begin = peer::SnapshotBegin::decode(first.payload)?;
+        let mut files = ReceivedFiles::new(&self.scratch, &begin)?;
+        let (transfer, began) = (begin.transfer, Instant::now());
+        let (vote, meta) = decode(begin)?;
+        let resumes = transfer != 0;
+        self.connections.send_modify(|count| *count += 1);
+        let mut newer_connection = self.connections.subscribe();
+        let mut last = with_signs_of_life(resumes.then_some(&mut *writer), self.last.lock()).await;
+        if let Some((_, response)) = last.installed.filter(|(id, _)| resumes && *id == transfer) {
+            return Ok(response);
+        }
+        let is_same = |kept: &ReceivedFiles| kept.transfer == transfer && kept.info == files.info;
+        if let Some(kept) = last.interrupted.take().filter(is_same) {
+            files = kept;
+        }
+        let received = tokio::select! {
+            received = receive_files(&mut files, reader, writer) => received,
+            _ = newer_connection.changed() => Err(ReceiveError::Replaced),
+        };
+        if let Err(error) = received {
+            if resumes && files.complete > 0 {
+                last.interrupted = Some(files);
+                tokio::spawn(self.clone().delete_unless_resumed(newer_connection));
+            }
+            return Err(error);
+        }
+        let open_and_install = async {
+            let snapshot = SnapshotData::Received(self.open(files, began).await?);
+            install(vote, Snapshot { meta, snapshot }).await
+        };
+        let response = with_signs_of_life(resumes.then_some(writer), open_and_install).await?;
+        last.installed = Some((transfer, response));
+        Ok(response)
+    }
+
+    /// Verifies and opens the files, which takes a while for a large store.
+    async fn open(
+        &self,
+        files: ReceivedFiles,
+        began: Instant,
+    ) -> Result<ReceivedSnapshot, ReceiveError> {
+        let (options, open_began) = (self.store.clone(), Instant::now());
+        // This thread owns `files`, so they are not deleted while they are in use.
+        let open = move || {
+            let files = files;
+            ReceivedSnapshot::open(options, &files.dir.dir, &files.info)
+        };
+        let opened = tokio::task::spawn_blocking(open).await;
+        let received = opened.map_err(|_| ReceiveError::Interrupted)??;
+        self.observer
+            .snapshot_received(began.elapsed(), open_began.elapsed());
+        Ok(received)
+    }
+
+    async fn delete_unless_resumed(self: Arc<Self>, mut newer_connection: watch::Receiver<u64>) {
+        if tokio::time::timeout(KEEP_TIME, newer_connection.changed())
+            .await
+            .is_err()
+        {
+            self.last.lock().await.interrupted = None;
+        }
+    }
+}
+
+async fn receive_files<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    files: &mut ReceivedFiles,
+    reader: &mut R,
+    writer: &mut W,
+) -> Result<(), ReceiveError> {
+    files.prepare().await?;
+    if files.transfer != 0 {
+        let next = peer::SnapshotChunk {
+            file: u32::try_from(files.complete).unwrap_or(u32::MAX),
+            ..peer::SnapshotChunk::default()
+        };
+        frames::write(writer, MessageKind::SnapshotChunk, &next).await?;
+    }
+    files.receive(reader).await
+}
+
+/// The sender's vote, and the position of the snapshot.
+fn decode(begin: peer::SnapshotBegin) -> Result<(Vote, SnapshotMeta), DecodeError> {
+    let vote = codec::decode_vote(begin.vote)?;
+    let meta = begin.meta.ok_or(DecodeError::Missing("meta"))?;
+    let membership = meta.membership.ok_or(DecodeError::Missing("membership"))?;
+    let last = meta.last.map(codec::decode_log_id);
+    if last.is_some_and(|last| term_of(&last) > vote.leader_id.term) {
+        return Err(DecodeError::Order);
+    }
+    let meta = SnapshotMeta {
+        last_log_id: last,
+        last_membership: codec::decode_stored_membership(membership)?,
+    };
+    Ok((vote, meta))
+}
+
+/// Installs a snapshot. Returns this member's vote once the snapshot's store has replaced the
+/// current one.
+pub async fn install(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, ReceiveError> {
+    let _guard = INSTALLING.lock().await;
+    let response = raft
+        .install_full_snapshot(vote, snapshot)
+        .await
+        .map_err(|error| ReceiveError::Raft(error.to_string()))?;
+    Ok(response.vote)
+}

@@ -1,0 +1,206 @@
+//! Sends a snapshot (`frames.rs`). The sender reads each file once.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use mainstay_proto::peer;
+use prost::Message;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::frames::{self, OLD_SILENCE_MAX, SILENCE_MAX};
+use super::linked::{Chunks, LinkedSnapshot};
+use super::pins::LogPins;
+use super::progress::{Progress, total_bytes};
+use super::transfers::{Attempt, Transfer};
+use super::{SnapshotData, Source};
+use crate::codec;
+use crate::codec::applied;
+use crate::peer::client::PeerClient;
+use crate::peer::dial::dial;
+use crate::peer::frame::{ConnectionKind, MessageKind};
+use crate::peer::{PeerError, SharedTraffic};
+use crate::types::{Snapshot, SnapshotMeta, Vote};
+
+const PROBE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+
+#[derive(Debug, thiserror::Error)]
+pub enum SendError {
+    #[error(transparent)]
+    Peer(#[from] PeerError),
+    #[error("snapshot files or connection: {0}")]
+    Io(#[from] std::io::Error),
+    #[error("invalid response to the snapshot: {0}")]
+    Decode(#[from] prost::DecodeError),
+    #[error("cannot create the snapshot: {0}")]
+    Store(#[from] mainstay_mvcc::Error),
+    #[error("the receiver refused the snapshot: {0}")]
+    Refused(String),
+    #[error("the receiver found damage in the snapshot: {0}")]
+    Damaged(String),
+    #[error("a received snapshot cannot be sent")]
+    NotLocal,
+}
+
+/// While this value exists, the append stream to the receiver of the snapshot tolerates missing responses.
+/// The reason is that a member does not respond to appends while it installs a snapshot.
+struct SnapshotInProgress(SharedTraffic);
+
+impl SnapshotInProgress {
+    fn new(traffic: &SharedTraffic) -> SnapshotInProgress {
+        traffic.snapshots.fetch_add(1, Relaxed);
+        SnapshotInProgress(traffic.clone())
+    }
+}
+
+impl Drop for SnapshotInProgress {
+    fn drop(&mut self) {
+        self.0.snapshots.fetch_sub(1, Relaxed);
+        self.0.snapshot_remaining_bytes.store(0, Relaxed);
+    }
+}
+
+/// Sends the current store, or the rest of an interrupted snapshot, and returns the receiver's vote.
+pub async fn send_snapshot(
+    client: &PeerClient,
+    pins: &Arc<LogPins>,
+    vote: Vote,
+    snapshot: Snapshot,
+) -> Result<Vote, SendError> {
+    let SnapshotData::Local(source) = snapshot.snapshot else {
+        return Err(SendError::NotLocal);
+    };
+    let (target, traffic) = (client.target(), client.traffic());
+    let probe = peer::ProbeRequest {
+        member: target.from,
+    };
+    let receiver: peer::ProbeResponse = client
+        .call(MessageKind::Probe, &probe, PROBE_TIMEOUT)
+        .await?;
+    let _in_progress = SnapshotInProgress::new(traffic);
+    let attempt = match source.transfers.resume(target.to, &snapshot.meta) {
+        Some(attempt) => attempt,
+        None => begin_transfer(source, pins, target.to, snapshot.meta).await?,
+    };
+    let linked = &attempt.transfer.linked;
+    let begin = describe(linked, vote, receiver.resumes_snapshots).await?;
+    let mut connection = dial(target, ConnectionKind::Snapshot).await?;
+    let (reader, writer) = (&mut connection.reader, &mut connection.writer);
+    let result = exchange(reader, writer, traffic, linked, &begin).await;
+    if let Err(SendError::Damaged(_)) = result {
+        // This logs whether the damage is on this member.
+        drop(linked.verify().await);
+    }
+    if matches!(result, Ok(_) | Err(SendError::Damaged(_))) {
+        attempt.end_transfer();
+    }
+    result
+}
+
+async fn begin_transfer(
+    source: Source,
+    pins: &Arc<LogPins>,
+    member: u64,
+    meta: SnapshotMeta,
+) -> Result<Attempt, SendError> {
+    // After the snapshot, openraft sends the entries that follow `last_log_id`, even if the files already
+    // contain some of them. So these entries must stay in the log.
+    let pin = pins.pin(meta.last_log_id.map_or(0, |id| id.index));
+    let transfers = source.transfers.clone();
+    let linked = LinkedSnapshot::create(source).await?;
+    pin.set_snapshot_bytes(total_bytes(&linked.info.files));
+    tracing::info!(member = format!("{member:x}"), "a member needs a snapshot");
+    Ok(transfers.begin(member, Arc::new(Transfer { meta, linked, pin })))
+}
+
+/// The first message, for a receiver that can resume or for one of the first releases.
+pub(super) async fn describe(
+    linked: &LinkedSnapshot,
+    vote: Vote,
+    resumes: bool,
+) -> Result<peer::SnapshotBegin, SendError> {
+    let mut checksums = Vec::new();
+    if !resumes {
+        linked.verify().await?;
+        checksums = linked.checksums().await?;
+    }
+    let (last, membership) = applied::decode_id_and_membership(&linked.info.applied)?;
+    let files = linked.info.files.iter().enumerate();
+    let files = files.map(|(number, file)| peer::SnapshotFile {
+        name: file.name.clone(),
+        size: file.size,
+        crc32c: checksums.get(number).copied().unwrap_or(0),
+    });
+    Ok(peer::SnapshotBegin {
+        vote: Some(codec::encode_vote(&vote)),
+        meta: Some(peer::SnapshotMeta {
+            last: last.as_ref().map(codec::encode_log_id),
+            membership: Some(codec::encode_stored_membership(&membership)),
+            applied: linked.info.applied.clone(),
+            revision: linked.info.revision,
+        }),
+        files: files.collect(),
+        transfer: if resumes { linked.id } else { 0 },
+    })
+}
+
+/// Sends what the receiver lacks, and waits until it has installed the snapshot.
+pub(super) async fn exchange<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
+    reader: &mut R,
+    writer: &mut W,
+    traffic: &SharedTraffic,
+    linked: &LinkedSnapshot,
+    begin: &peer::SnapshotBegin,
+) -> Result<Vote, SendError> {
+    frames::write(writer, MessageKind::SnapshotBegin, begin).await?;
+    let (mut first, mut silence_max) = (0, OLD_SILENCE_MAX);
+    if begin.transfer != 0 {
+        silence_max = SILENCE_MAX;
+        let response = frames::read(reader, silence_max).await?;
+        if response.kind == MessageKind::SnapshotEnd {
+            return vote_of(peer::SnapshotEnd::decode(response.payload)?);
+        }
+        first = peer::SnapshotChunk::decode(response.payload)?.file as usize;
+    }
+    send_files(writer, traffic, linked, first).await?;
+    let response = frames::read(reader, silence_max).await?;
+    vote_of(peer::SnapshotEnd::decode(response.payload)?)
+}
+
+fn vote_of(end: peer::SnapshotEnd) -> Result<Vote, SendError> {
+    match (end.error.is_empty(), end.damaged) {
+        (true, _) => {
+            codec::decode_vote(end.vote).map_err(|error| SendError::Refused(error.to_string()))
+        }
+        (false, true) => Err(SendError::Damaged(end.error)),
+        (false, false) => Err(SendError::Refused(end.error)),
+    }
+}
+
+/// Sends the files from the number `first` on, and the end message.
+pub(super) async fn send_files<W: AsyncWrite + Unpin>(
+    writer: &mut W,
+    traffic: &SharedTraffic,
+    linked: &LinkedSnapshot,
+    first: usize,
+) -> Result<(), SendError> {
+    let mut progress = Progress::begin("sending", &linked.info.files, first);
+    for (number, file) in linked.info.files.iter().enumerate().skip(first) {
+        let mut chunks = Chunks::open(&linked.links.dir.join(&file.name), file.size).await?;
+        while let Some((offset, data)) = chunks.next().await? {
+            let remaining_bytes = &traffic.snapshot_remaining_bytes;
+            remaining_bytes.store(progress.remaining_bytes, Relaxed);
+            progress.advance(data.len());
+            let chunk = peer::SnapshotChunk {
+                file: u32::try_from(number).unwrap_or(u32::MAX),
+                offset,
+                data,
+                crc32c: chunks.crc32c,
+            };
+            traffic.count_sent(frames::write(writer, MessageKind::SnapshotChunk, &chunk).await?);
+        }
+    }
+    traffic.snapshot_remaining_bytes.store(0, Relaxed);
+    let end = peer::SnapshotEnd::default();
+    frames::write(writer, MessageKind::SnapshotEnd, &end).await?;
+    Ok(())
+}
