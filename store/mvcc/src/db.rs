@@ -42,7 +42,7 @@ const TABLE_NEW: &str = "table.new";
 /// Key and value. The key is without the prefix of its store.
 pub(crate) type Row = (Bytes, Bytes);
 
-/// The rows of one store. Keys are those of `schema.rs`.
+/// The rows of one store. Keys are those of `format/schema.rs`.
 #[derive(Clone)]
 pub(crate) struct Db {
     rocks: Arc<DB>,

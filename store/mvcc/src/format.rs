@@ -2,6 +2,7 @@
 
 pub(crate) mod accounting;
 pub(crate) mod backend_row;
+pub(crate) mod progress;
 pub(crate) mod record;
 pub(crate) mod revision;
 pub(crate) mod schema;

@@ -4,11 +4,11 @@
 //! Deleted keys stay in the index until compaction removes their tombstone, because a read at a
 //! revision before the deletion starts from the tombstone.
 
-pub(crate) mod checkpoint;
+pub(crate) mod bounds;
 mod keys;
 pub(crate) mod leaf;
 pub(crate) mod tree;
-mod version_list;
+pub(crate) mod version_list;
 pub(crate) mod versions;
 
 use std::ops::ControlFlow;
@@ -21,7 +21,7 @@ use versions::{ReadStart, Versions};
 
 use crate::{
     format::{record::Record, revision::Revision},
-    read::range::Bounds,
+    index::bounds::Bounds,
 };
 
 /// The memory of a key in addition to its text: its state and its position in the leaf.
@@ -38,6 +38,16 @@ pub(crate) struct Index {
 }
 
 impl Index {
+    /// `key_bytes` is the sum of the lengths of the keys in `tree`.
+    pub fn new(tree: Tree, versions: Versions, key_bytes: u64) -> Index {
+        Index {
+            key_bytes,
+            leftovers: 0,
+            tree,
+            versions,
+        }
+    }
+
     pub fn get(&self, key: &[u8]) -> Option<&Latest> {
         self.tree.get(key)
     }

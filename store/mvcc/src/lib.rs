@@ -20,7 +20,6 @@ mod options;
 mod read;
 mod shared;
 mod store;
-mod stores;
 mod upkeep;
 mod write;
 
@@ -29,20 +28,19 @@ pub use copy::load::{LoadSummary, LoadedRows, Loader, Write};
 pub use copy::snapshot::{ReceivedSnapshot, SnapshotFile, SnapshotInfo, verify_snapshot};
 pub use db::directory::POINTER as POINTER_FILE;
 pub use error::Error;
+pub use format::schema::DEFAULT_STORE;
 pub use open::check::{CheckedStore, check};
 pub use open::inspect::{Inspector, RecordInfo};
 pub use options::{BlockCache, CACHE_BYTES, CompactionObserver, Options, WRITE_BUFFER_BYTES};
-pub use read::hash::HashKv;
 pub use read::history::Change;
+pub use read::keys::KeyMeta;
 pub use read::pinned_read::PinnedRead;
 pub use read::previous::{KeyFilter, PrevReader};
 pub use read::range::RangeResult;
 pub use read::survey::KeyUsage;
+pub use shared::compactor::HashKv;
 pub use shared::stats::{Size, Stats};
-pub use store::{KeyMeta, Store};
+pub use store::Store;
 pub use write::batch::{Batch, Writer};
 pub use write::long_delete::{LongDelete, LongDeleteResult};
 pub use write::mutation::Mutation;
-
-/// The id of the store that [`Store::open`] returns. [`Store::open_other`] opens the others.
-pub const DEFAULT_STORE: u64 = 0;

@@ -5,7 +5,6 @@ pub(crate) mod inspect;
 mod replay;
 
 use std::{
-    fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -14,39 +13,53 @@ use crate::{
     db::{Db, directory},
     error::Error,
     format::{
+        progress::Progress,
         revision::{EMPTY_STORE, Revision},
         schema,
         state::State,
     },
-    index::{
-        Index,
-        checkpoint::{self, Checkpoint},
-    },
+    index::Index,
     options::Options,
-    store::{Handle, Inner, Shared, Store},
-    stores::checkpoint_stem,
+    shared::{
+        compactor::Compactor,
+        database::Background,
+        inner::{Inner, Shared},
+    },
+    store::{Handle, Store},
     upkeep::{
-        background::Background,
-        compaction::Compactor,
-        removal::{self, Progress},
+        background,
+        checkpoint::{self, Checkpoint, checkpoint_stem, remove_checkpoint},
+        removal,
     },
     write::{batch::Writer, long_delete},
 };
 
-pub(crate) fn open(options: Options) -> Result<(Store, Writer), Error> {
-    check::check(&options.dir)?;
-    let database = directory::open_current(&options.dir)?;
-    open_database(options, database)
+impl Store {
+    /// Opens or creates the default store in `options.dir`. Removes replaced databases and snapshots that
+    /// were not installed. The store must not be open elsewhere.
+    pub fn open(options: Options) -> Result<(Store, Writer), Error> {
+        check::check(&options.dir)?;
+        let database = directory::open_current(&options.dir)?;
+        open_database(options, database)
+    }
+
+    /// Opens another store of this database. It is empty if it has no rows. No other writer of it may be in use.
+    ///
+    /// A store that `is_loading` gets its rows from [`Writer::load`], until [`Writer::finish_loading`].
+    pub fn open_other(&self, id: u64, is_loading: bool) -> Result<(Store, Writer), Error> {
+        let background = &self.0.registration.background;
+        open_store(background, self.inner().db.of_store(id), is_loading)
+    }
 }
 
 /// Opens one of the databases in the store's directory. It need not be the current database.
 pub(crate) fn open_database(options: Options, database: PathBuf) -> Result<(Store, Writer), Error> {
     let db = Db::open(&database, &options)?;
-    let background = Background::start(db.clone(), database, options)?;
+    let background = Background::start(db.clone(), database, options, background::run)?;
     open_store(&background, db, false)
 }
 
-pub(crate) fn open_store(
+fn open_store(
     background: &Arc<Background>,
     db: Db,
     is_loading: bool,
@@ -139,17 +152,6 @@ fn read_checkpoint(
             Ok(None)
         }
         Err(error) => Err(error),
-    }
-}
-
-pub(crate) fn remove_checkpoint(database: &Path) -> Result<(), Error> {
-    match fs::remove_file(checkpoint::path(database)) {
-        Ok(()) => match database.parent() {
-            Some(dir) => directory::sync_dir(dir),
-            None => Ok(()),
-        },
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error.into()),
     }
 }
 

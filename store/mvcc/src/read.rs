@@ -2,6 +2,7 @@
 
 pub(crate) mod hash;
 pub(crate) mod history;
+pub(crate) mod keys;
 pub(crate) mod pinned_read;
 pub(crate) mod previous;
 pub(crate) mod range;

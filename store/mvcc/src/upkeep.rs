@@ -1,8 +1,10 @@
 //! The work of the background thread: it frees space and writes checkpoints of the index.
 
 pub(crate) mod background;
-pub(crate) mod compaction;
+pub(crate) mod checkpoint;
+mod compaction;
 #[cfg(test)]
 mod compaction_tests;
-pub(crate) mod reclaim;
+mod deleted_stores;
+mod reclaim;
 pub(crate) mod removal;

@@ -12,13 +12,13 @@ use crate::{
     error::Error,
     format::{
         backend_row::BackendRow,
+        progress::Progress,
         record::Record,
         revision::Revision,
         schema::{self, record_key, record_revision},
         state::State,
     },
     store::Store,
-    upkeep::removal::Progress,
 };
 
 /// All rows of the store at one commit. RocksDB cannot free overwritten data while a `FrozenStore`

@@ -4,19 +4,18 @@ use bytes::Bytes;
 use mainstay_proto::mvccpb::KeyValue;
 
 use crate::{
-    DEFAULT_STORE,
     db::{Db, directory},
     error::Error,
     format::{
         accounting::Accounting,
+        progress::Progress,
         record::Record,
         revision::{EMPTY_STORE, NEVER_COMPACTED, Revision},
-        schema,
+        schema::{self, DEFAULT_STORE},
         state::State,
     },
     index::{Latest, tree::Tree},
     options::Options,
-    upkeep::removal::Progress,
 };
 
 /// Rows are passed on in groups of at most this many bytes, or alone if they are larger.

@@ -20,7 +20,8 @@ use crate::{
         open_database,
     },
     options::Options,
-    store::{Inner, Store},
+    shared::inner::Inner,
+    store::Store,
     write::batch::Writer,
 };
 
@@ -40,11 +41,18 @@ pub struct SnapshotInfo {
     pub files: Vec<SnapshotFile>,
 }
 
+impl Store {
+    /// Flushes, and copies the files into `dir`, which must not exist. Uses hard links if possible.
+    pub fn snapshot_to(&self, dir: &Path) -> Result<SnapshotInfo, Error> {
+        snapshot_to(self.inner(), dir)
+    }
+}
+
 /// Flushes the store and links or copies its files into `dir`. It does not read the records: the receiver
 /// finds their damage. Do not call this function on a thread that other tasks need.
 ///
 /// Errors: `Corrupt` if the copy cannot be opened.
-pub(crate) fn snapshot_to(inner: &Inner, dir: &Path) -> Result<SnapshotInfo, Error> {
+fn snapshot_to(inner: &Inner, dir: &Path) -> Result<SnapshotInfo, Error> {
     inner.db.copy_to(dir)?;
     let copy = Db::open_read_only(dir).map_err(damaged)?;
     copy.remove_unused_tables()?;

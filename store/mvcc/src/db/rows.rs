@@ -7,9 +7,11 @@ use mainstay_rocksdb::WriteBatch;
 
 use super::{Db, Row, after_prefix};
 use crate::{
-    DEFAULT_STORE,
     error::Error,
-    format::{revision::Revision, schema},
+    format::{
+        revision::Revision,
+        schema::{self, DEFAULT_STORE},
+    },
 };
 
 const PREFIX_BYTES: usize = 9;
@@ -33,7 +35,7 @@ impl Prefix {
         self.0.as_ref().map_or(&[], |bytes| bytes.as_slice())
     }
 
-    /// The key in RocksDB for a key of `schema.rs`.
+    /// The key in RocksDB for a key of `format/schema.rs`.
     pub fn add<'k>(&self, key: &'k [u8]) -> Cow<'k, [u8]> {
         match &self.0 {
             None => Cow::Borrowed(key),

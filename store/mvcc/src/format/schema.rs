@@ -5,6 +5,9 @@ use bytes::Bytes;
 
 use crate::{error::Error, format::revision::Revision};
 
+/// The id of the store that [`crate::Store::open`] returns. [`crate::Store::open_other`] opens the others.
+pub const DEFAULT_STORE: u64 = 0;
+
 /// Records by revision: `r`, main revision (8 bytes, big-endian), sub revision (4 bytes).
 pub(crate) const RECORDS: u8 = b'r';
 /// Metadata rows of other crates (leases, alarms, ...): `m`, then the key that the other crate has chosen.

@@ -15,24 +15,45 @@ use crate::{
         backend_row::BackendRow,
         revision::{EMPTY_STORE, Revision},
     },
-    read::{range::Bounds, reader::Reader},
-    store::Inner,
+    index::bounds::Bounds,
+    read::reader::Reader,
+    shared::{compactor::HashKv, inner::Inner},
+    store::Store,
 };
 
 /// The name of etcd's bucket. The hash begins with it.
 const SEED: &[u8] = b"key";
 
-/// Response to HashKV.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HashKv {
-    pub hash: u32,
-    /// -1 when the store was never compacted.
-    pub compact_revision: i64,
-    /// The revision that was hashed.
-    pub hash_revision: i64,
+impl Store {
+    /// etcd's HashKV. A `revision` of 0 means the latest revision.
+    pub fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
+        hash_kv(self.inner(), revision)
+    }
+
+    /// HashKV of a revision while the store is compacted to `compact_revision`. Only such hashes can
+    /// be compared between members. Errors: `Compacted` if the store has another compact revision
+    /// and has not kept this hash; `FutureRevision`.
+    pub fn hash_kv_at(&self, revision: i64, compact_revision: i64) -> Result<HashKv, Error> {
+        hash_kv_at(self.inner(), revision, compact_revision)
+    }
+
+    /// The HashKV that the compaction to this revision has computed, if the store still has it.
+    pub fn compaction_hash(&self, revision: i64) -> Option<HashKv> {
+        self.inner().compactor.hash_of(revision)
+    }
+
+    /// A number that grows as long as a HashKV is being computed.
+    pub fn hash_progress(&self) -> u64 {
+        self.inner().hash_progress.load(Relaxed)
+    }
+
+    /// CRC-32C of all rows of the store. Members with the same keys can have different hashes.
+    pub fn hash(&self) -> Result<u32, Error> {
+        hash(self.inner())
+    }
 }
 
-pub(crate) fn hash_kv(inner: &Inner, revision: i64) -> Result<HashKv, Error> {
+fn hash_kv(inner: &Inner, revision: i64) -> Result<HashKv, Error> {
     // Compactions store their hashes. Such a hash is returned even if its revision is compacted by now, as in etcd.
     if let Some(hash) = inner.compactor.hash_of(revision) {
         return Ok(hash);
@@ -40,7 +61,7 @@ pub(crate) fn hash_kv(inner: &Inner, revision: i64) -> Result<HashKv, Error> {
     compute(inner, revision, None)
 }
 
-pub(crate) fn hash_kv_at(inner: &Inner, revision: i64, compact: i64) -> Result<HashKv, Error> {
+fn hash_kv_at(inner: &Inner, revision: i64, compact: i64) -> Result<HashKv, Error> {
     match inner.compactor.hash_of(revision) {
         Some(hash) if hash.compact_revision == compact => Ok(hash),
         _ => compute(inner, revision, Some(compact)),
@@ -145,7 +166,7 @@ fn find_survivors(inner: &Inner, main: i64, compact: i64) -> Result<Option<Vec<R
 }
 
 /// Hashes all rows of the store, metadata included.
-pub(crate) fn hash(inner: &Inner) -> Result<u32, Error> {
+fn hash(inner: &Inner) -> Result<u32, Error> {
     let mut crc = 0;
     for row in inner.db.rows(&[]) {
         let (key, value) = row?;

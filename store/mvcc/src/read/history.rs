@@ -7,7 +7,8 @@ use mainstay_proto::mvccpb::KeyValue;
 use crate::{
     error::Error,
     format::{record::Record, revision::Revision},
-    store::Inner,
+    shared::inner::Inner,
+    store::Store,
 };
 
 /// One change of one key.
@@ -34,7 +35,36 @@ impl Change {
     }
 }
 
-pub(crate) fn history(
+impl Store {
+    /// Returns the changes whose main revision is in `from..=to`, in order. `to` may be above the latest
+    /// revision. The result has only whole revisions. Once the total size of keys and values exceeds
+    /// `bytes_max`, no further revision is added. So the result has at least one change if any exists.
+    ///
+    /// `want_prev` adds the previous record of each change, at the cost of one read per change. Errors:
+    /// `Compacted` if `from` is below the compact revision.
+    pub fn history(
+        &self,
+        from: i64,
+        to: i64,
+        bytes_max: usize,
+        want_prev: bool,
+    ) -> Result<Vec<Change>, Error> {
+        history(self.inner(), from, to, bytes_max, want_prev)
+    }
+
+    /// Like [`Store::history`] without previous records, but passes the changes to `visit` one by
+    /// one and keeps none. After the error `Compacted`, some changes may have been left out.
+    pub fn visit_history(
+        &self,
+        from: i64,
+        to: i64,
+        visit: impl FnMut(Change) -> ControlFlow<()>,
+    ) -> Result<(), Error> {
+        self::visit(self.inner(), from, to, visit)
+    }
+}
+
+fn history(
     inner: &Inner,
     from: i64,
     to: i64,
@@ -61,7 +91,7 @@ pub(crate) fn history(
     Ok(changes)
 }
 
-pub(crate) fn visit(
+fn visit(
     inner: &Inner,
     from: i64,
     to: i64,

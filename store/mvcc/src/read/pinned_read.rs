@@ -5,10 +5,8 @@ use mainstay_proto::mvccpb::KeyValue;
 
 use crate::{
     error::Error,
-    read::{
-        range::Bounds,
-        reader::{Hit, ReadRevision},
-    },
+    index::bounds::Bounds,
+    read::reader::{Hit, ReadRevision},
     store::Store,
 };
 
@@ -20,8 +18,16 @@ pub struct PinnedRead {
     read_revision: ReadRevision,
 }
 
+impl Store {
+    /// Returns a reader that reads one revision in chunks. A `revision` of 0 or less means the latest revision.
+    pub fn pin(&self, revision: i64) -> Result<PinnedRead, Error> {
+        let read_revision = self.reader().read_revision(revision)?;
+        Ok(PinnedRead::new(self.clone(), read_revision))
+    }
+}
+
 impl PinnedRead {
-    pub(crate) fn new(store: Store, read_revision: ReadRevision) -> PinnedRead {
+    fn new(store: Store, read_revision: ReadRevision) -> PinnedRead {
         PinnedRead {
             store,
             read_revision,

@@ -11,7 +11,8 @@ use crate::{
     db::RecordReader,
     error::Error,
     format::{record::Record, revision::Revision},
-    store::{Inner, Store},
+    shared::inner::Inner,
+    store::Store,
 };
 
 /// Maximum size of the previous records that one commit reads for watchers, in bytes.

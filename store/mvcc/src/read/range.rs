@@ -10,8 +10,15 @@ use mainstay_proto::{
 
 use crate::{
     error::Error,
+    index::bounds::Bounds,
     read::reader::{Hit, ReadRevision, Reader},
+    store::Store,
 };
+
+/// Maximum attempts to read at the latest revision. The read is retried if that revision was compacted
+/// during the read. That happens only if new writes and a compaction are committed within one read, so a
+/// second retry is rare.
+const RETRIES_MAX: usize = 16;
 
 /// Response to a range request.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -25,42 +32,19 @@ pub struct RangeResult {
     pub revision: i64,
 }
 
-/// The keys that a request covers, by etcd's rules.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Bounds<'a> {
-    Empty,
-    One(&'a [u8]),
-    /// The keys in `from..end`, or in `from..` without an `end`.
-    Span {
-        from: &'a [u8],
-        end: Option<&'a [u8]>,
-    },
-}
-
-impl<'a> Bounds<'a> {
-    /// If `range_end` is empty, the range has only `key`. If it is a single zero byte, the range has no
-    /// end. Any other `range_end` at or before `key` gives an empty range.
-    pub fn new(key: &'a [u8], range_end: &'a [u8]) -> Bounds<'a> {
-        match range_end {
-            [] => Bounds::One(key),
-            [0] => Bounds::Span {
-                from: key,
-                end: None,
-            },
-            end if end <= key => Bounds::Empty,
-            end => Bounds::Span {
-                from: key,
-                end: Some(end),
-            },
+impl Store {
+    /// Executes a range request. Supports every field except `serializable`.
+    ///
+    /// Errors: `Compacted`, `FutureRevision`, and failures of the store.
+    pub fn range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
+        self.inner().counters.count_range();
+        for _ in 0..RETRIES_MAX {
+            match range(&self.reader(), request) {
+                Err(Error::Compacted) if request.revision <= 0 => {}
+                result => return result,
+            }
         }
-    }
-
-    pub fn contains(&self, key: &[u8]) -> bool {
-        match self {
-            Bounds::Empty => false,
-            Bounds::One(only) => key == *only,
-            Bounds::Span { from, end } => key >= *from && end.is_none_or(|end| key < end),
-        }
+        Err(Error::Compacted)
     }
 }
 

@@ -15,10 +15,12 @@ use mainstay_proto::mvccpb::KeyValue;
 use crate::{
     error::Error,
     format::{record::Record, revision::Revision},
-    index::{Latest, versions::ReadStart},
-    read::range::Bounds,
-    shared::pending::{Pending, PendingWrite},
-    store::Inner,
+    index::{Latest, bounds::Bounds, versions::ReadStart},
+    shared::{
+        inner::Inner,
+        pending::{Pending, PendingWrite},
+    },
+    store::Store,
 };
 
 /// Maximum number of keys that are read each time the index lock is taken.
@@ -66,6 +68,15 @@ struct IndexEntry {
     latest: Latest,
     /// Where to start the search for the older record. Set if the newest record is after the revision of the read.
     start: Option<ReadStart>,
+}
+
+impl Store {
+    pub(crate) fn reader(&self) -> Reader<'_> {
+        Reader {
+            inner: self.inner(),
+            batch: None,
+        }
+    }
 }
 
 impl Reader<'_> {

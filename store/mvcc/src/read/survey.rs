@@ -3,7 +3,9 @@
 use std::ops::ControlFlow;
 
 use crate::{
-    db::after_prefix, format::record::logical_bytes, index::Latest, read::range::Bounds,
+    db::after_prefix,
+    format::record::logical_bytes,
+    index::{Latest, bounds::Bounds},
     store::Store,
 };
 

@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-use crate::DEFAULT_STORE;
+use crate::format::schema::DEFAULT_STORE;
 
 /// Replaying a record costs as much as reading this many bytes more.
 const RECORD_COST: u64 = 512;

@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, ops::Bound};
 use bytes::Bytes;
 use mainstay_proto::mvccpb::KeyValue;
 
-use crate::{format::record::Record, index::Latest, read::range::Bounds};
+use crate::{
+    format::record::Record,
+    index::{Latest, bounds::Bounds},
+};
 
 #[derive(Debug)]
 pub(crate) struct PendingWrite {

@@ -4,17 +4,10 @@
 //! steady writes, that keeps the removed rows at a small part of the files. This module handles the other
 //! case: a compaction removes much, and few writes follow.
 
-use crate::db::RowCounts;
+use crate::{db::RowCounts, shared::compactor::Removed};
 
 /// Less garbage than this is not worth a rewrite.
 const GARBAGE_BYTES_MIN: u64 = 16 << 20;
-
-/// What compactions have removed since the last rewrite.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Removed {
-    pub records: u64,
-    pub bytes: u64,
-}
 
 impl Removed {
     pub fn is_worth_a_rewrite(self) -> bool {

@@ -17,11 +17,12 @@ use crate::{
     db::Db,
     error::Error,
     format::{
+        progress::Progress,
         record::Record,
-        revision::{NEVER_COMPACTED, Revision},
+        revision::Revision,
         schema::{self, record_key},
     },
-    store::Inner,
+    shared::inner::Inner,
 };
 
 /// Number of records that one step reads. A step removes at most twice as many. A writer waits for at
@@ -29,15 +30,6 @@ use crate::{
 const STEP_RECORDS: usize = 512;
 /// Index entries that are changed each time the index lock is taken.
 const INDEX_CHANGES_PER_LOCK: usize = 64;
-
-/// How far removal has progressed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Progress {
-    /// Records that were superseded up to this main revision are removed.
-    pub superseded_through: i64,
-    /// Tombstones below this main revision are removed.
-    pub tombstones_below: i64,
-}
 
 /// Removes the records that a compaction to `target` frees. Keeps the tombstones that are newer than
 /// the index checkpoint. Returns false if the store is closing.
@@ -130,34 +122,6 @@ fn step(
     }
     *progress = new_progress;
     Ok(next)
-}
-
-impl Progress {
-    pub fn encode(&self) -> Vec<u8> {
-        [
-            self.superseded_through.to_le_bytes(),
-            self.tombstones_below.to_le_bytes(),
-        ]
-        .concat()
-    }
-
-    /// A store that was never compacted has no row.
-    pub fn decode(row: Option<&[u8]>) -> Result<Progress, Error> {
-        let Some(row) = row else {
-            return Ok(Progress {
-                superseded_through: NEVER_COMPACTED,
-                tombstones_below: NEVER_COMPACTED,
-            });
-        };
-        let wrong_length = || Error::corrupt("the progress row has the wrong length");
-        let (superseded_through, tombstones_below) =
-            row.split_first_chunk::<8>().ok_or_else(wrong_length)?;
-        let tombstones_below = <[u8; 8]>::try_from(tombstones_below).map_err(|_| wrong_length())?;
-        Ok(Progress {
-            superseded_through: i64::from_le_bytes(*superseded_through),
-            tombstones_below: i64::from_le_bytes(tombstones_below),
-        })
-    }
 }
 
 /// Reads the progress row.

@@ -9,15 +9,18 @@ use crate::{
     db::{RowChanges, after_prefix},
     error::Error,
     format::{schema, state::State},
-    index::Latest,
     read::{
         history::Change,
+        keys::KeyMeta,
         previous::{KeyFilter, PrevBudget},
         range::{self, RangeResult},
         reader::{BatchState, Reader},
     },
-    shared::pending::{Pending, PendingWrite},
-    store::{Handle, Inner, KeyMeta},
+    shared::{
+        inner::Inner,
+        pending::{Pending, PendingWrite},
+    },
+    store::Handle,
     write::mutation::Mutation,
 };
 
@@ -179,7 +182,7 @@ impl Batch<'_> {
     }
 
     /// The total bytes that are freed by a compaction to the revision `main` and by all earlier
-    /// compactions. The last record of this revision stores that number (`accounting.rs`).
+    /// compactions. The last record of this revision stores that number (`format/accounting.rs`).
     fn compactable_bytes_at(&self, main: i64) -> Result<Option<u64>, Error> {
         let inner = self.writer.inner();
         if main > inner.revision() {
@@ -364,17 +367,6 @@ impl Writer {
         let mut second_batch = self.inner().db.begin();
         second_batch.put_shared(schema::APPLIED, applied);
         self.inner().db.write(second_batch)
-    }
-}
-
-impl Latest {
-    pub fn key_meta(&self) -> Option<KeyMeta> {
-        (!self.is_tombstone()).then_some(KeyMeta {
-            create_revision: self.create,
-            mod_revision: self.main,
-            version: self.version,
-            lease: self.lease,
-        })
     }
 }
 

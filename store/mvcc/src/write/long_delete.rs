@@ -21,9 +21,8 @@ use crate::{
         schema::{self, record_key},
         state::State,
     },
-    index::Latest,
-    read::range::Bounds,
-    store::{Inner, PUBLISH_RECORDS},
+    index::{Latest, bounds::Bounds},
+    shared::inner::{Inner, PUBLISH_RECORDS},
     write::batch::Writer,
 };
 

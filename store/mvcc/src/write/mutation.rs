@@ -6,11 +6,13 @@ use mainstay_proto::{etcdserverpb::RangeRequest, mvccpb::KeyValue};
 use crate::{
     error::Error,
     format::{accounting::Accounting, record::Record, revision::Revision},
+    index::bounds::Bounds,
     read::{
-        range::{self, Bounds, RangeResult},
+        keys::KeyMeta,
+        range::{self, RangeResult},
         reader::{Hit, ReadRevision, Reader},
     },
-    store::{Inner, KeyMeta},
+    shared::inner::Inner,
     write::batch::Core,
 };
 

@@ -14,19 +14,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{
-    Index, Latest,
-    tree::TreeBuilder,
-    version_list::{Version, VersionList},
-    versions::Versions,
-};
 use crate::{
-    DEFAULT_STORE,
     db::directory,
     error::Error,
-    format::{revision::Revision, varint},
-    read::range::Bounds,
-    store::Inner,
+    format::{revision::Revision, schema::DEFAULT_STORE, varint},
+    index::{
+        Index, Latest,
+        bounds::Bounds,
+        tree::TreeBuilder,
+        version_list::{Version, VersionList},
+        versions::Versions,
+    },
+    shared::inner::Inner,
 };
 
 /// First bytes of the file. The last two are the version of the format.
@@ -46,8 +45,27 @@ pub(crate) struct Checkpoint {
     pub to: i64,
 }
 
-pub(crate) fn path(database: &Path) -> PathBuf {
+fn path(database: &Path) -> PathBuf {
     database.with_extension(directory::INDEX)
+}
+
+/// The path of a store's index checkpoint, without its extension.
+pub(crate) fn checkpoint_stem(database: &Path, id: u64) -> PathBuf {
+    match id {
+        DEFAULT_STORE => database.to_owned(),
+        _ => database.join(format!("store-{id}")),
+    }
+}
+
+pub(crate) fn remove_checkpoint(database: &Path) -> Result<(), Error> {
+    match fs::remove_file(path(database)) {
+        Ok(()) => match database.parent() {
+            Some(dir) => directory::sync_dir(dir),
+            None => Ok(()),
+        },
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Writes a checkpoint. Returns the revision of the checkpoint.
@@ -225,12 +243,7 @@ pub(crate) fn read(
     }
     let to = take_fixed_i64(&mut take_block(&mut file)?.as_slice())?;
     Ok(Some(Checkpoint {
-        index: Index {
-            key_bytes,
-            leftovers: 0,
-            tree: tree.finish(),
-            versions,
-        },
+        index: Index::new(tree.finish(), versions, key_bytes),
         from,
         to,
     }))

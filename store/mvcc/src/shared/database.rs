@@ -1,0 +1,170 @@
+//! What the stores of one database share, and the queue in which they wait for the background thread.
+
+use std::{
+    collections::{HashMap, VecDeque},
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    thread::{self, JoinHandle},
+};
+
+use parking_lot::{Condvar, Mutex};
+
+use crate::{
+    db::Db,
+    error::Error,
+    options::Options,
+    shared::{inner::Inner, parallel::Helpers},
+};
+
+/// What the stores of one database share.
+pub(crate) struct Database {
+    pub path: PathBuf,
+    pub options: Options,
+    pub helpers: Helpers,
+    /// Set when another database has replaced this one. Its files are removed when the last reader is gone.
+    retired: AtomicBool,
+    next_number: AtomicU64,
+    turns: Mutex<Turns>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct Turns {
+    /// The open stores, by the number of their [`Registration`].
+    stores: HashMap<u64, Arc<Inner>>,
+    waiting: VecDeque<Turn>,
+    closed: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Turn {
+    Work(u64),
+    Close(u64),
+}
+
+/// Dropping this value ends the thread. It waits until the database is closed, unless the database is retired.
+pub(crate) struct Background {
+    pub database: Arc<Database>,
+    thread: Option<JoinHandle<()>>,
+}
+
+/// Keeps the thread running for a store. Drop it after the store's `Inner`, so that the thread has the last reference.
+pub(crate) struct Registration {
+    pub background: Arc<Background>,
+    number: u64,
+}
+
+/// Tells the thread that a store has work.
+pub(crate) struct Doorbell {
+    pub database: Arc<Database>,
+    number: u64,
+}
+
+impl Background {
+    /// Starts the thread, which calls `run`.
+    pub fn start(
+        db: Db,
+        path: PathBuf,
+        options: Options,
+        run: fn(&Database, Db),
+    ) -> Result<Arc<Background>, Error> {
+        let database = Arc::new(Database {
+            path,
+            options,
+            helpers: Helpers::default(),
+            retired: AtomicBool::new(false),
+            next_number: AtomicU64::new(0),
+            turns: Mutex::default(),
+            changed: Condvar::new(),
+        });
+        let shared = database.clone();
+        let builder = thread::Builder::new().name("mvcc-background".into());
+        let thread = Some(builder.spawn(move || run(&shared, db))?);
+        Ok(Arc::new(Background { database, thread }))
+    }
+
+    /// Adds the store that `build` creates.
+    pub fn register(
+        self: &Arc<Self>,
+        build: impl FnOnce(Doorbell) -> Inner,
+    ) -> (Arc<Inner>, Registration) {
+        let database = self.database.clone();
+        let number = database.next_number.fetch_add(1, Ordering::Relaxed);
+        let inner = Arc::new(build(Doorbell { database, number }));
+        let mut turns = self.database.turns.lock();
+        turns.stores.insert(number, inner.clone());
+        let background = self.clone();
+        (inner, Registration { background, number })
+    }
+}
+
+impl Drop for Background {
+    fn drop(&mut self) {
+        self.database.turns.lock().closed = true;
+        self.database.changed.notify_one();
+        if !self.database.is_retired()
+            && let Some(thread) = self.thread.take()
+            && thread.join().is_err()
+        {
+            tracing::error!("the store's background thread has panicked");
+        }
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.background.database.add(Turn::Close(self.number));
+    }
+}
+
+impl Doorbell {
+    pub fn ring(&self) {
+        self.database.add(Turn::Work(self.number));
+    }
+}
+
+impl Database {
+    pub fn stores(&self) -> Vec<Arc<Inner>> {
+        self.turns.lock().stores.values().cloned().collect()
+    }
+
+    pub fn retire(&self) {
+        self.retired.store(true, Ordering::Release);
+        for store in self.stores() {
+            store.compactor.stop();
+        }
+    }
+
+    pub fn is_retired(&self) -> bool {
+        self.retired.load(Ordering::Acquire)
+    }
+
+    pub fn add(&self, turn: Turn) {
+        let mut turns = self.turns.lock();
+        if !turns.waiting.contains(&turn) {
+            turns.waiting.push_back(turn);
+            self.changed.notify_one();
+        }
+    }
+
+    /// `None` after the last turn of a closed database.
+    pub fn next_turn(&self) -> Option<Turn> {
+        let mut turns = self.turns.lock();
+        while turns.waiting.is_empty() && !turns.closed {
+            self.changed.wait(&mut turns);
+        }
+        turns.waiting.pop_front()
+    }
+
+    /// The open store with the number of a turn.
+    pub fn store(&self, number: u64) -> Option<Arc<Inner>> {
+        self.turns.lock().stores.get(&number).cloned()
+    }
+
+    pub fn remove_store(&self, number: u64) -> Option<Arc<Inner>> {
+        self.turns.lock().stores.remove(&number)
+    }
+}

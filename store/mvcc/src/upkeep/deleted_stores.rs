@@ -1,0 +1,58 @@
+//! Removes the rows of deleted stores. Further stores share the database of the default store, each with its own rows,
+//! index and revisions. The caller keeps the list of their ids.
+
+use std::{fs, path::Path, sync::atomic::Ordering};
+
+use crate::{
+    db::{Db, directory},
+    error::Error,
+    format::schema::DEFAULT_STORE,
+    shared::inner::Inner,
+    store::Store,
+    upkeep::checkpoint::{checkpoint_stem, remove_checkpoint},
+};
+
+impl Store {
+    /// Removes the rows of this store when its last handle is dropped. Does nothing for the default store.
+    pub fn delete(&self) {
+        let is_other = self.id() != DEFAULT_STORE;
+        self.inner().deleted.store(is_other, Ordering::Release);
+        if is_other {
+            self.inner().compactor.stop();
+        }
+    }
+
+    /// Removes the rows of the stores that do not exist. A crash or a snapshot can leave such rows. Call it before other
+    /// stores are opened.
+    pub fn remove_unknown(&self, exists: impl Fn(u64) -> bool) -> Result<(), Error> {
+        let inner = self.inner();
+        for id in inner.db.store_ids()?.into_iter().filter(|id| !exists(*id)) {
+            remove(&inner.db.of_store(id), &inner.database().path)?;
+        }
+        Ok(())
+    }
+}
+
+fn remove(db: &Db, database: &Path) -> Result<(), Error> {
+    let stem = checkpoint_stem(database, db.prefix.store());
+    drop(fs::remove_file(stem.with_extension(directory::INDEX_NEW)));
+    remove_checkpoint(&stem)?;
+    db.remove_rows()
+}
+
+pub(crate) fn remove_if_deleted(inner: &Inner) {
+    if !inner.deleted.load(Ordering::Acquire) {
+        return;
+    }
+    let free_space = || {
+        remove(&inner.db, &inner.database().path)?;
+        let mut next = Some(Vec::new());
+        while let Some(from) = next {
+            next = inner.db.rewrite(&from, &[u8::MAX])?;
+        }
+        Ok::<_, Error>(())
+    };
+    if let Err(error) = free_space() {
+        tracing::warn!(%error, "cannot remove a deleted store; the next start tries again");
+    }
+}
