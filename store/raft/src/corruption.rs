@@ -21,7 +21,7 @@ use mainstay_proto::peer::{HashRequest, HashResponse};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::membership::Members;
+use crate::member_lists::Members;
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
 pub use comparison::{HashComparison, HashError, MemberHash};

@@ -22,8 +22,8 @@ use crate::corruption::KeyHasher;
 use crate::health::Health;
 use crate::leadership::Leadership;
 use crate::leadership::former_leader::FormerLeader;
+use crate::member_lists::list_members;
 use crate::membership::change::MembershipChanger;
-use crate::membership::list_members;
 use crate::membership::versions::newer_append;
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
@@ -34,7 +34,8 @@ use crate::replication::lost_entries::CommittedAtStart;
 use crate::requests::lease::local::LocalLeases;
 use crate::requests::propose::Proposer;
 use crate::requests::read_index::ReadIndex;
-use crate::types::{AppendRequest, AppendResponse, Raft, TypeConfig, term_of};
+use crate::storage::state_machine::Raft;
+use crate::types::{AppendRequest, AppendResponse, TypeConfig, term_of};
 
 /// Before this member sends the member list to a joining member, it catches up with the leader, for
 /// at most this long.

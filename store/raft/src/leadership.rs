@@ -25,7 +25,8 @@ use tokio::time::Instant;
 
 use crate::health::Health;
 use crate::peer::peers::Peers;
-use crate::types::{Raft, TypeConfig};
+use crate::storage::state_machine::Raft;
+use crate::types::TypeConfig;
 
 /// A leader no longer counts if nothing was heard from it for this many election timeouts. etcd's
 /// followers start an election after one to two election timeouts.

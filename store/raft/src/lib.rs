@@ -24,6 +24,7 @@ mod corruption;
 mod handler;
 mod health;
 mod leadership;
+mod member_lists;
 /// Runs whole members for tests, each with its log, store and network. The integration tests use the
 /// same file.
 #[cfg(test)]
@@ -46,19 +47,20 @@ pub use handler::listen::PeerListener;
 pub use leadership::changes::ClusterChanges;
 pub use leadership::pauses::{HeartbeatGaps, LongestPauses};
 pub use leadership::transfer::TransferError;
-pub use membership::Member;
+pub use member_lists::Member;
 pub use membership::change::{MembershipChangeError, MembershipPolicy, new_member_id};
 pub use membership::identity::{Identity, IdentityError, InitialCluster};
 pub use membership::rules::{MembershipChange, MembershipRefusal};
 pub use membership::versions::{ClusterVersions, FormatError, Versions};
 pub use membership::{identity, same_urls};
 pub use node::Node;
-pub use node::status::{NodeMetrics, NodeStatus, PeerMetrics};
+pub use node::status::{NodeMetrics, NodeStatus};
 pub use offline::describe;
 pub use offline::imported_log::ImportedLog;
 pub use peer::dial::Dialler;
 #[doc(hidden)]
 pub use peer::fuzzing;
+pub use peer::peers::PeerMetrics;
 pub use peer::{PeerError, ROUND_TRIP_BOUND_MICROS, SharedTraffic, Traffic};
 pub use process::file_system::FileSystem;
 pub use process::observer::Observer;

@@ -1,5 +1,6 @@
 //! The handle by which the rest of the server uses raft.
 
+mod ask_versions;
 pub mod status;
 
 use std::sync::Arc;
@@ -14,16 +15,16 @@ use mainstay_proto::entry::{self, command::Body};
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use self::status::{NodeMetrics, NodeStatus};
 use crate::corruption::CorruptionChecker;
 use crate::health::Health;
 use crate::leadership::Leadership;
 use crate::leadership::changes::ClusterChanges;
 use crate::leadership::pauses::{HeartbeatGaps, LongestPauses, Pauses};
 use crate::leadership::transfer::{LeadershipTransfer, TransferError};
+use crate::member_lists::{Member, is_learner, list_members};
 use crate::membership::change::{MembershipChangeError, MembershipChanger};
 use crate::membership::rules::MembershipChange;
-use crate::membership::{Member, is_learner, list_members};
-use crate::node::status::{NodeMetrics, NodeStatus};
 use crate::peer::peers::Peers;
 use crate::process::removal::Removal;
 use crate::process::tasks::Tasks;
@@ -31,7 +32,7 @@ use crate::requests::lease::{LeaseCalls, LeaseError};
 use crate::requests::propose::{ProposeError, Proposer};
 use crate::requests::read_index::{ReadError, ReadIndex};
 use crate::storage::apply_thread::ApplyThread;
-use crate::types::Raft;
+use crate::storage::state_machine::Raft;
 
 /// Pause before the next attempt to publish the name and client URLs of this member.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(200);

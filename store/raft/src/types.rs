@@ -6,8 +6,6 @@ use bytes::Bytes;
 use openraft::impls::leader_id_std;
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
 
-use crate::storage::state_machine::StateMachine;
-
 /// An encoded `mainstay_proto::entry::Command`. The member that received the request encodes it once;
 /// the same bytes go into the log, to the followers, and to the applier.
 #[derive(Clone, PartialEq, Eq)]
@@ -48,15 +46,12 @@ openraft::declare_raft_types!(
         AsyncRuntime = openraft_rt_tokio::TokioRuntime,
 );
 
-pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
 pub type LogId = LogIdOf<TypeConfig>;
 pub type Vote = VoteOf<TypeConfig>;
 pub type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
 pub type Membership = openraft::Membership<u64, Peer>;
 pub type StoredMembership = StoredMembershipOf<TypeConfig>;
 pub type SnapshotMeta = SnapshotMetaOf<TypeConfig>;
-pub type Snapshot =
-    openraft::type_config::alias::SnapshotOf<TypeConfig, crate::storage::snapshot::SnapshotData>;
 pub type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
 pub type AppendResponse = openraft::raft::AppendEntriesResponse<TypeConfig>;
 

@@ -14,7 +14,7 @@ use crate::health::Health;
 use crate::leadership::Leadership;
 use crate::leadership::transfer::LeadershipTransfer;
 use crate::peer::peers::Peers;
-use crate::types::Raft;
+use crate::storage::state_machine::Raft;
 
 pub struct Monitor {
     pub own_id: u64,

@@ -10,7 +10,8 @@ use openraft::Instant as _;
 use openraft::type_config::alias::InstantOf;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::types::{Raft, TypeConfig, Vote};
+use crate::storage::state_machine::Raft;
+use crate::types::{TypeConfig, Vote};
 
 /// A time of openraft's clock.
 type RaftInstant = InstantOf<TypeConfig>;

@@ -14,8 +14,9 @@ use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use tokio::time::{Instant, sleep};
 
 use crate::leadership::Leadership;
-use crate::membership::Members;
-use crate::types::{LogId, Raft, TypeConfig, Vote};
+use crate::member_lists::Members;
+use crate::storage::state_machine::Raft;
+use crate::types::{LogId, TypeConfig, Vote};
 
 /// How often to check whether the transfer has finished.
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);

@@ -23,15 +23,16 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::encoding::{decode_outcome, decode_request, encode_outcome, encode_request};
 use super::connectivity::Connectivity;
+use super::identity::id_from_hash;
 use super::rules::{self, MembershipChange, MembershipRefusal};
-use super::{Members, list_members};
 use crate::leadership::Leadership;
 use crate::leadership::transfer::LeadershipTransfer;
-use crate::membership::identity::id_from_hash;
+use crate::member_lists::{Members, list_members};
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
 use crate::process::removal::Removal;
-use crate::types::{Membership, Peer, Raft, StoredMembership};
+use crate::storage::state_machine::Raft;
+use crate::types::{Membership, Peer, StoredMembership};
 
 /// Pause before the next attempt if there was no leader or it was not ready.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);

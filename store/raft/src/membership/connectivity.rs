@@ -12,7 +12,7 @@ use mainstay_proto::peer;
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::Members;
+use crate::member_lists::Members;
 use crate::peer::client::PeerClient;
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;

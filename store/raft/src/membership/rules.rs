@@ -5,7 +5,7 @@
 //! changed cluster. Second, the member that receives the client's request must have been connected to
 //! enough voters for a while.
 
-use super::Member;
+use crate::member_lists::Member;
 
 /// A change of the members.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,20 +7,14 @@
 //! because a member may be restarted with an older release at any time.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use futures::future::join_all;
 use mainstay_proto::peer;
 use prost::encoding::decode_varint;
 
 use crate::codec::{KIND_COMMAND, KIND_MEMBERSHIP};
-use crate::membership::Members;
-use crate::node::Node;
-use crate::peer::frame::MessageKind;
 use crate::peer::protocol::PROTOCOLS;
-use crate::types::{AppendRequest, Peer};
+use crate::types::AppendRequest;
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The first byte of a command: the key of its field `format`.
 const FORMAT_KEY: u8 = 0x08;
 
@@ -57,7 +51,7 @@ impl Versions {
         }
     }
 
-    fn decode(message: Option<peer::Versions>) -> Versions {
+    pub(crate) fn decode(message: Option<peer::Versions>) -> Versions {
         message.map_or(Versions::FIRST, |message| Versions {
             protocol: message.protocol,
             format: message.format,
@@ -120,47 +114,6 @@ impl ClusterVersions {
             .values()
             .map(|versions| versions.map(|versions| versions.api));
         each.min().flatten()
-    }
-}
-
-impl Node {
-    /// Asks every voter and learner for its versions. Takes up to a second if one does not respond.
-    pub async fn ask_versions(&self) -> ClusterVersions {
-        let own_id = self.member_id();
-        let request = &peer::ProbeRequest { member: own_id };
-        let responses = self
-            .other_members()
-            .into_iter()
-            .map(|(id, node)| async move {
-                let client = self.0.peers.client(id, &node);
-                let response = client
-                    .call(MessageKind::Probe, request, PROBE_TIMEOUT)
-                    .await;
-                let versions = response.map(|response: peer::ProbeResponse| response.versions);
-                (id, versions.ok().map(Versions::decode))
-            });
-        let mut versions = BTreeMap::from_iter(join_all(responses).await);
-        versions.insert(own_id, Some(Versions::OWN));
-        // A member may have been added in the meantime.
-        for id in self.other_members().into_keys() {
-            versions.entry(id).or_default();
-        }
-        ClusterVersions(versions)
-    }
-
-    /// The members in the log and the applied ones: a change that is not committed may be undone.
-    fn other_members(&self) -> BTreeMap<u64, Peer> {
-        let applied = self.members().into_iter().map(|member| {
-            let peer = Peer {
-                name: member.name,
-                peer_urls: member.peer_urls,
-                joining: false,
-            };
-            (member.id, peer)
-        });
-        let in_log = Members::new(self.member_id(), &self.0.raft).others();
-        let all = applied.chain(in_log);
-        all.filter(|(id, _)| *id != self.member_id()).collect()
     }
 }
 

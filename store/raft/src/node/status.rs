@@ -1,6 +1,6 @@
 //! Status values of a member, for `Maintenance.Status`, health checks and metrics.
 
-use crate::peer::SharedTraffic;
+use crate::peer::peers::PeerMetrics;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
@@ -27,14 +27,4 @@ pub struct NodeMetrics {
     /// Read index rounds that took longer than half a second.
     pub slow_read_indexes: u64,
     pub peers: Vec<PeerMetrics>,
-}
-
-#[derive(Clone, Debug)]
-pub struct PeerMetrics {
-    pub id: u64,
-    pub traffic: SharedTraffic,
-    /// The last connection attempt failed.
-    pub is_unreachable: bool,
-    /// How often this peer has become unreachable.
-    pub outages: u64,
 }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use crate::node::status::PeerMetrics;
 use crate::peer::client::PeerClient;
 use crate::peer::dial::{Dialler, Target, Urls};
 use crate::peer::links::Link;
@@ -115,6 +114,16 @@ impl Peers {
         metrics.sort_by_key(|peer| peer.id);
         metrics
     }
+}
+
+#[derive(Clone, Debug)]
+pub struct PeerMetrics {
+    pub id: u64,
+    pub traffic: SharedTraffic,
+    /// The last connection attempt failed.
+    pub is_unreachable: bool,
+    /// How often this peer has become unreachable.
+    pub outages: u64,
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::health::Health;
 use crate::replication::append_stream::RESPONSE_TIMEOUT;
-use crate::types::Raft;
+use crate::storage::state_machine::Raft;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 

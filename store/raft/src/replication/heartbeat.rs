@@ -21,7 +21,8 @@ use crate::peer::PeerError;
 use crate::peer::client::PeerClient;
 use crate::peer::frame::MessageKind;
 use crate::replication::network::rpc_error;
-use crate::types::{AppendRequest, AppendResponse, Raft, TypeConfig};
+use crate::storage::state_machine::Raft;
+use crate::types::{AppendRequest, AppendResponse, TypeConfig};
 
 type Response = Result<AppendResponse, RPCError<TypeConfig>>;
 

@@ -24,10 +24,10 @@ use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
 use crate::replication::append_stream;
 use crate::replication::heartbeat::HeartbeatSender;
-use crate::storage::snapshot::SnapshotData;
 use crate::storage::snapshot::pins::LogPins;
 use crate::storage::snapshot::send::send_snapshot;
-use crate::types::{AppendRequest, AppendResponse, Peer, Snapshot, TypeConfig, Vote};
+use crate::storage::snapshot::{Snapshot, SnapshotData};
+use crate::types::{AppendRequest, AppendResponse, Peer, TypeConfig, Vote};
 
 /// Timeout of a request for a vote or a leadership transfer. If the election timeout is short, openraft
 /// gives up earlier.

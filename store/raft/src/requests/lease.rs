@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
 use crate::leadership::Leadership;
-use crate::membership::Members;
+use crate::member_lists::Members;
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
 use crate::requests::lease::local::LocalLeases;

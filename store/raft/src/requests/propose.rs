@@ -35,12 +35,13 @@ use self::proposal_state::ProposalState;
 use self::request_limits::{RequestLimits, RequestPermit};
 use crate::health::Health;
 use crate::leadership::{KnownLeader, Leadership};
-use crate::membership::Members;
+use crate::member_lists::Members;
 use crate::peer::client::PeerClient;
 use crate::peer::frame::{BATCH_BYTES_MAX, MessageKind};
 use crate::peer::peers::Peers;
 use crate::storage::raft_budget::{BudgetPermit, RaftBudget};
-use crate::types::{Command, Raft};
+use crate::storage::state_machine::Raft;
+use crate::types::Command;
 
 /// The request number of commands that have no waiter.
 const NO_WAITER: u64 = 0;

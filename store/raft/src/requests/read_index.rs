@@ -18,10 +18,10 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::leadership::Leadership;
-use crate::membership::Members;
+use crate::member_lists::Members;
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
-use crate::types::Raft;
+use crate::storage::state_machine::Raft;
 
 /// After this time without a result, another round starts in parallel. etcd retries in the same
 /// way.

@@ -23,7 +23,8 @@ use crate::membership::identity::{Identity, InitialCluster};
 use crate::membership::versions::Versions;
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
-use crate::types::{Peer, Raft};
+use crate::storage::state_machine::Raft;
+use crate::types::Peer;
 
 /// Pause between two rounds. In each round, this member sends a probe to all other initial members.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);

@@ -20,7 +20,7 @@ use crate::leadership::monitor::Monitor;
 use crate::leadership::pauses::Pauses;
 use crate::leadership::transfer::LeadershipTransfer;
 use crate::leadership::{Leadership, track_leader};
-use crate::membership::Members;
+use crate::member_lists::Members;
 use crate::membership::change::MembershipChanger;
 use crate::membership::connectivity::{self, Connectivity};
 use crate::membership::identity::Identity;
@@ -43,8 +43,8 @@ use crate::storage::log::Log;
 use crate::storage::log_compaction::LogCompaction;
 use crate::storage::snapshot::Source;
 use crate::storage::snapshot::pins::LogPins;
-use crate::storage::state_machine::StateMachine;
-use crate::types::{Raft, Vote};
+use crate::storage::state_machine::{Raft, StateMachine};
+use crate::types::Vote;
 
 /// Maximum entries in one append. The module `log` limits the size of an append in bytes.
 const APPEND_ENTRIES_MAX: u64 = 4096;

@@ -20,7 +20,8 @@ use crate::codec::applied;
 use crate::peer::peers::Peers;
 use crate::process::file_system::FileSystem;
 use crate::storage::snapshot::pins::LogPins;
-use crate::types::{LogId, Raft};
+use crate::storage::state_machine::Raft;
+use crate::types::LogId;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The size of the log is checked more often, because a fast disk writes a segment in this time.

@@ -22,9 +22,12 @@ use std::sync::Arc;
 
 use mainstay_mvcc::{ReceivedSnapshot, Store};
 use openraft::storage::RaftSnapshotBuilder;
+use openraft::type_config::alias::SnapshotOf;
 
 use crate::codec::applied;
-use crate::types::{Snapshot, SnapshotMeta, TypeConfig};
+use crate::types::{SnapshotMeta, TypeConfig};
+
+pub type Snapshot = SnapshotOf<TypeConfig, SnapshotData>;
 
 pub enum SnapshotData {
     /// The store of this member, to be sent.

@@ -13,12 +13,13 @@ use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use prost::Message;
 
-use crate::codec;
-use crate::codec::applied;
+use crate::codec::{self, applied};
 use crate::process::observer::Observer;
 use crate::storage::apply_thread::{ApplyThread, BATCH_ENTRIES_MAX};
-use crate::storage::snapshot::{self, Builder, SnapshotData, Source};
-use crate::types::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, term_of};
+use crate::storage::snapshot::{self, Builder, Snapshot, SnapshotData, Source};
+use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig, term_of};
+
+pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 pub struct StateMachine {
     pub apply_thread: Arc<ApplyThread>,

@@ -1,4 +1,4 @@
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use mainstay_proto::entry::Command;
@@ -9,8 +9,10 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::*;
+use crate::member_lists::Members;
 use crate::members::cluster;
-use crate::peer::frame::{self, Preamble};
+use crate::node::Node;
+use crate::peer::frame::{self, MessageKind, Preamble};
 use crate::types::{LogId, Vote};
 use crate::{Dialler, MembershipChange, Removal, codec};
 

@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::leadership::Leadership;
-use crate::types::Raft;
+use crate::storage::state_machine::Raft;
 
 /// How long a request waits for committed entries to be applied. After that, the member responds "not leading".
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);

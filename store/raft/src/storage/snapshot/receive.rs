@@ -12,14 +12,15 @@ use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Mutex, watch};
 
-use super::SnapshotData;
 use super::frames::{self, OLD_SILENCE_MAX, with_signs_of_life};
 use super::received_files::ReceivedFiles;
 use super::transfers::KEEP_TIME;
+use super::{Snapshot, SnapshotData};
 use crate::codec::{self, DecodeError};
 use crate::peer::frame::MessageKind;
 use crate::process::observer::Observer;
-use crate::types::{Raft, Snapshot, SnapshotMeta, Vote, term_of};
+use crate::storage::state_machine::Raft;
+use crate::types::{SnapshotMeta, Vote, term_of};
 
 /// Lets raft install only one snapshot at a time. While openraft installs one, it queues further
 /// requests. Without this lock, a second snapshot would remove log entries that openraft still has to

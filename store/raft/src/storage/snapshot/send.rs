@@ -12,14 +12,13 @@ use super::linked::{Chunks, LinkedSnapshot};
 use super::pins::LogPins;
 use super::progress::{Progress, total_bytes};
 use super::transfers::{Attempt, Transfer};
-use super::{SnapshotData, Source};
-use crate::codec;
-use crate::codec::applied;
+use super::{Snapshot, SnapshotData, Source};
+use crate::codec::{self, applied};
 use crate::peer::client::PeerClient;
 use crate::peer::dial::dial;
 use crate::peer::frame::{ConnectionKind, MessageKind};
 use crate::peer::{PeerError, SharedTraffic};
-use crate::types::{Snapshot, SnapshotMeta, Vote};
+use crate::types::{SnapshotMeta, Vote};
 
 const PROBE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 

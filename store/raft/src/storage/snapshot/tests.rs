@@ -20,7 +20,8 @@ use super::{SnapshotData, Source, frames};
 use crate::members::NoopObserver;
 use crate::peer::SharedTraffic;
 use crate::peer::frame::MessageKind;
-use crate::types::{Snapshot, Vote};
+use crate::storage::snapshot::Snapshot;
+use crate::types::Vote;
 
 /// Term of the leader that sends the snapshots.
 const TERM: u64 = 1000;

@@ -14,7 +14,8 @@ use super::super::receive::install;
 use super::{TERM, fill, link, receive, sent_bytes};
 use crate::codec;
 use crate::members::{cluster, store_options};
-use crate::types::{AppendRequest, LogId, Membership, Snapshot, Vote};
+use crate::storage::snapshot::Snapshot;
+use crate::types::{AppendRequest, LogId, Membership, Vote};
 
 /// Term of the first leader; the second one has [`TERM`]. The last entry of a snapshot must not have
 /// an older term than the follower's log. The members may have elected several leaders before the test

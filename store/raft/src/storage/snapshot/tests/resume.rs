@@ -13,7 +13,8 @@ use super::super::send::{SendError, describe, exchange};
 use super::{SnapshotData, fill, link, vote};
 use crate::members::NoopObserver;
 use crate::peer::SharedTraffic;
-use crate::types::{Snapshot, Vote};
+use crate::storage::snapshot::Snapshot;
+use crate::types::Vote;
 
 struct Pair {
     linked: LinkedSnapshot,
