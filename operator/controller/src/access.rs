@@ -27,10 +27,9 @@ use mainstay_operator_api::{MainstayRole, MainstayStore, MainstayUser};
 use mainstay_operator_plan::observed::Plane;
 use parking_lot::Mutex;
 
-use crate::context::Context;
-use crate::metrics::ObjectName;
-use crate::reconcile_common::{begin, error_policy, finish, referencing};
-use crate::watches;
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::ObjectName;
+use crate::reconciler::{begin, error_policy, finish, referencing, watches};
 use reconciler::{AuthResource, ControllerContext, ReadyState};
 
 #[derive(Debug, thiserror::Error)]

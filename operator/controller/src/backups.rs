@@ -22,10 +22,9 @@ use kube::runtime::reflector::{self, ObjectRef, reflector};
 use kube::runtime::{Controller, WatchStreamExt};
 use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule};
 
-use crate::context::Context;
-use crate::metrics::ObjectName;
-use crate::reconcile_common::{begin, error_policy, finish};
-use crate::watches;
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::ObjectName;
+use crate::reconciler::{begin, error_policy, finish, watches};
 
 const KIND: &str = "MainstayBackup";
 const SCHEDULE_KIND: &str = "MainstayBackupSchedule";

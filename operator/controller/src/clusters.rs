@@ -1,5 +1,11 @@
 //! The controller of `MainstayCluster`: what triggers a reconcile, and when the next one follows.
 
+pub mod marks;
+mod reconcile;
+pub mod roles;
+mod unobserved;
+pub mod upgrade_lock;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,12 +22,10 @@ use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_plan::observed::Leaf;
 use tokio::time::timeout;
 
-use crate::context::Context;
-use crate::labels;
-use crate::metrics::{KindLabel, ObjectName};
-use crate::reconcile::{self, Error};
-use crate::reconcile_common::referencing;
-use crate::watches;
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::{KindLabel, ObjectName};
+use crate::reconciler::{labels, referencing, watches};
+use reconcile::Error;
 
 pub const KIND: &str = "MainstayCluster";
 /// Changes within this time trigger only one reconcile.
@@ -214,7 +218,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::fake_api;
+    use crate::reconciler::fake_api;
 
     fn cluster(name: &str, spec: Value) -> MainstayCluster {
         serde_json::from_value(json!({

@@ -24,8 +24,9 @@ use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::runtime::controller::{Action, Config};
 use tokio::time::timeout;
 
-use crate::context::Context;
-use crate::{reconcile_common, watches};
+use crate::reconciler;
+use crate::reconciler::context::Context;
+use crate::reconciler::watches;
 use desired::Kind;
 use desired::budget::BudgetExceeded;
 use set_state::{GuardedKeySet, SetStates};
@@ -85,9 +86,7 @@ pub async fn run(
         .graceful_shutdown_on(stop)
         .run(
             reconcile,
-            |object, error, states| {
-                reconcile_common::error_policy(KIND, &object, error, &states.context)
-            },
+            |object, error, states| reconciler::error_policy(KIND, &object, error, &states.context),
             states.clone(),
         )
         .for_each(|_| async {})
@@ -97,8 +96,7 @@ pub async fn run(
 
 async fn reconcile(object: Arc<GuardedKeySet>, states: Arc<SetStates>) -> Result<Action, Error> {
     let context = &states.context;
-    let (Some(object_name), Ok(set)) = (reconcile_common::begin(&object, context), &object.0)
-    else {
+    let (Some(object_name), Ok(set)) = (reconciler::begin(&object, context), &object.0) else {
         return Ok(Action::await_change());
     };
     let started = Instant::now();
@@ -109,5 +107,5 @@ async fn reconcile(object: Arc<GuardedKeySet>, states: Arc<SetStates>) -> Result
             Err(Error::Slow(TIMEOUT))
         }
     };
-    reconcile_common::finish(context, KIND, object_name, started, outcome)
+    reconciler::finish(context, KIND, object_name, started, outcome)
 }

@@ -1,33 +1,17 @@
-//! The process of the operator: controllers for all resources, leader election and metrics.
+//! The operator: its process, and the controllers for all resources.
 //!
-//! Read `run.rs` for the start of the process, `clusters.rs` for what triggers a reconcile of a cluster, and
-//! `reconcile.rs` for the reconcile itself. `operator/plan` makes the decisions, `operator/act` carries them out.
+//! `process` starts the controllers `clusters`, `backups`, `access` and `keysets`, and the report in `stored_resources`. They
+//! do not import from each other, and share only what `reconciler` offers.
+//!
+//! Read `process/run.rs` for the start of the process, `clusters.rs` for what triggers a reconcile of a cluster, and
+//! `clusters/reconcile.rs` for the reconcile itself. `operator/plan` makes the decisions, `operator/act` carries them out.
 
 mod access;
-mod backoff;
 mod backups;
-pub mod check;
 mod clusters;
-mod context;
-mod events;
-#[cfg(test)]
-mod fake_api;
 mod keysets;
-mod labels;
-mod lease;
-pub mod log;
-mod marks;
-mod metrics;
-pub mod options;
-mod probes;
-mod reconcile;
-mod reconcile_common;
-mod roles;
-pub mod run;
-mod scope;
-mod sessions;
-mod status;
+mod process;
+mod reconciler;
 mod stored_resources;
-mod unobserved;
-mod upgrade_lock;
-mod watches;
+
+pub use process::{check, log, options, run};

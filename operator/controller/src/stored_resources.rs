@@ -17,9 +17,9 @@ use mainstay_operator_api::readable::{Kind, UNREADABLE};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::context::Context;
-use crate::metrics::{DeclaredLabels, ObjectName};
-use crate::{events, watches};
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::{DeclaredLabels, ObjectName};
+use crate::reconciler::{events, watches};
 
 /// The name of this controller in the log.
 const NAME: &str = "stored resources";

@@ -13,7 +13,7 @@ use xtask::paths;
 use crate::helm::Helm;
 use crate::manifest;
 
-const OPERATOR_METRICS_FILE: &str = "operator/controller/src/metrics.rs";
+const OPERATOR_METRICS_FILE: &str = "operator/controller/src/reconciler/metrics.rs";
 /// Where metrics are declared, by the prefix of their names.
 const SOURCES: &[(&str, &str)] = &[
     ("mainstay_operator_", OPERATOR_METRICS_FILE),

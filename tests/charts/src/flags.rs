@@ -18,7 +18,7 @@ const VALUES: &[&str] = &[
 /// The operator's `options.rs` has every flag that the chart sets, and the subcommand that the chart's test
 /// pod runs.
 pub fn check(helm: &Helm) -> Result<()> {
-    let source = paths::read("operator/controller/src/options.rs")?;
+    let source = paths::read("operator/controller/src/process/options.rs")?;
     let objects = helm.template(VALUES)?;
     let deployment = manifest::only(&objects, "Deployment")?;
     for argument in manifest::strings(&chart::container(deployment)["args"]) {

@@ -225,9 +225,9 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::context::Context;
-    use crate::fake_api;
-    use crate::metrics::ObjectName;
+    use crate::reconciler::context::Context;
+    use crate::reconciler::fake_api;
+    use crate::reconciler::metrics::ObjectName;
 
     const RENEW_BEFORE: Duration = Duration::from_secs(30 * 86_400);
 

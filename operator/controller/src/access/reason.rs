@@ -1,6 +1,6 @@
 //! The reasons in the condition `Ready` of users, roles and stores. Each has a line in `docs/reference/conditions.md` that says what to do;
-//! a test checks that no line is missing. `sessions.rs` has further reasons, for clusters to which the operator cannot
-//! connect.
+//! a test checks that no line is missing. `reconciler/sessions.rs` has further reasons, for clusters to which the operator
+//! cannot connect.
 
 /// The store matches the spec.
 pub const RECONCILED: &str = "Reconciled";

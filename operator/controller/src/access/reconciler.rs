@@ -21,11 +21,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Error, reason};
-use crate::context::Context;
-use crate::metrics::{KindLabel, ObjectName};
-use crate::reconcile_common::condition;
-use crate::sessions::{HIBERNATED, Identity, Session, SessionError};
-use crate::{events, status};
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::{KindLabel, ObjectName};
+use crate::reconciler::sessions::{HIBERNATED, Identity, Session, SessionError};
+use crate::reconciler::{condition, events, status};
 
 /// The finalizer of users, roles and stores.
 const FINALIZER: &str = "mainstay.dev/access";

@@ -16,8 +16,8 @@ use super::reconciler::{
 };
 use super::steps::{self, RoleStep};
 use super::{Error, reason};
-use crate::metrics::ObjectName;
-use crate::sessions::Session;
+use crate::reconciler::metrics::ObjectName;
+use crate::reconciler::sessions::Session;
 
 impl AuthResource for MainstayRole {
     const KIND: &'static str = "MainstayRole";

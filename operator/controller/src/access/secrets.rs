@@ -12,7 +12,7 @@ use mainstay_operator_api::storage::Retention;
 
 use super::Error;
 use super::reconciler::{AuthResource, Reconciler};
-use crate::labels::{MANAGED_BY, OPERATOR};
+use crate::reconciler::labels::{MANAGED_BY, OPERATOR};
 
 pub type Data = BTreeMap<String, ByteString>;
 

@@ -18,8 +18,8 @@ use super::reconciler::{
     AuthResource, CHECK_INTERVAL, ControllerContext, RETRY_INTERVAL, ReadyState, Reconciler,
 };
 use super::{Error, reason};
-use crate::metrics::ObjectName;
-use crate::sessions::{self, Session};
+use crate::reconciler::metrics::ObjectName;
+use crate::reconciler::sessions::{self, Session};
 
 impl AuthResource for MainstayStore {
     const KIND: &'static str = "MainstayStore";

@@ -16,8 +16,8 @@ use super::reconciler::{
 };
 use super::steps::{self, ExistingUser, Login, LoginState, UserStep};
 use super::{Error, certificate, reason};
-use crate::metrics::ObjectName;
-use crate::sessions::Session;
+use crate::reconciler::metrics::ObjectName;
+use crate::reconciler::sessions::Session;
 
 /// `passwordVersion` in the status of a user without a password.
 const NO_PASSWORD: &str = "none";

@@ -20,10 +20,9 @@ use mainstay_operator_observe::restore;
 
 use super::pod::AgentPod;
 use super::{Error, file, job, progress};
-use crate::context::Context;
-use crate::metrics::ObjectName;
-use crate::reconcile_common::condition;
-use crate::status;
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::ObjectName;
+use crate::reconciler::{condition, status};
 
 /// The finalizer of backups whose file must be deleted when the resource is deleted.
 const FINALIZER: &str = "mainstay.dev/backup-file";

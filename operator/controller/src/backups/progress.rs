@@ -9,7 +9,7 @@ use mainstay_operator_observe::pod_creation_error;
 
 use super::outcome::{self, RestoreResult};
 use super::{Error, job};
-use crate::context::Context;
+use crate::reconciler::context::Context;
 use mainstay_operator_agent::Outcome;
 
 /// The label that contains the uid of a pod's Job.
@@ -190,7 +190,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::fake_api;
+    use crate::reconciler::fake_api;
 
     /// A pod whose agent has stored a snapshot with this checksum. If `error` is not empty, the restore has failed.
     fn pod(name: &str, created: &str, sha256: &str, error: &str) -> Value {

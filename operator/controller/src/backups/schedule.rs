@@ -17,10 +17,9 @@ use mainstay_operator_api::backup::{BackupPhase, MainstayBackupScheduleStatus};
 use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule, MainstayCluster};
 
 use super::Error;
-use crate::context::Context;
-use crate::metrics::ObjectName;
-use crate::reconcile_common::condition;
-use crate::status;
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::ObjectName;
+use crate::reconciler::{condition, status};
 use drill::{DrillOutcome, Drills};
 use health::health;
 use mainstay_operator_plan::Calendar;

@@ -120,7 +120,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::fake_api;
+    use crate::reconciler::fake_api;
 
     /// The volume for a backup of a cluster with this spec. `class` is the storage class of its members.
     async fn volume_for(spec: Value, class: Value) -> Volume {

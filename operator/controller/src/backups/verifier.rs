@@ -10,7 +10,7 @@ use mainstay_operator_api::{MainstayBackup, MainstayCluster};
 
 use super::job::Verifier;
 use super::scratch;
-use crate::context::Context;
+use crate::reconciler::context::Context;
 
 /// Backups of a deleted cluster are verified with default settings.
 pub async fn choose(

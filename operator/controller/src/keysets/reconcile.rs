@@ -18,10 +18,10 @@ use super::desired::budget::BudgetExceeded;
 use super::desired::{self, DesiredKeys, sources};
 use super::set_state::{Memory, SetState, SetStates, Triggers};
 use super::{Error, KIND};
-use crate::context::Context;
-use crate::metrics::ObjectName;
-use crate::sessions::{HIBERNATED, Identity, Session};
-use crate::{events, status};
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::ObjectName;
+use crate::reconciler::sessions::{HIBERNATED, Identity, Session};
+use crate::reconciler::{events, status};
 use apply_keys::refused_retry_interval;
 use ready_state::ReadyState;
 

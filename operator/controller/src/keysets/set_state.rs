@@ -24,9 +24,9 @@ use super::ownership::claims;
 use super::ownership::registry::Registry;
 use super::reconcile::contested::ContestedKeys;
 use super::triggers::key_watch::KeyWatch;
-use crate::context::Context;
-use crate::metrics::ObjectName;
-use crate::sessions::Session;
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::ObjectName;
+use crate::reconciler::sessions::Session;
 
 /// A key set from the API server, or an error if its content is invalid.
 pub type GuardedKeySet = DeserializeGuard<MainstayKeySet>;

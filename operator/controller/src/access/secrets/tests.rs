@@ -8,10 +8,10 @@ use mainstay_operator_api::MainstayUser;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::context::Context;
-use crate::fake_api::{self, Requests};
-use crate::labels::INSTANCE;
-use crate::metrics::ObjectName;
+use crate::reconciler::context::Context;
+use crate::reconciler::fake_api::{self, Requests};
+use crate::reconciler::labels::INSTANCE;
+use crate::reconciler::metrics::ObjectName;
 
 const USER: &str = MainstayUser::SECRET_LABEL;
 

@@ -21,7 +21,7 @@ use mainstay_operator_observe::archive::check_key;
 use mainstay_operator_observe::restore;
 
 use super::super::{Error, job};
-use crate::context::Context;
+use crate::reconciler::context::Context;
 pub use report::{Report, State};
 
 /// The time between two questions to a running archiver, and to one that has a problem.

@@ -10,8 +10,8 @@ use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule, MainstayClus
 
 use super::retention::is_needed_by;
 use crate::backups::{Error, SCHEDULE, SCHEDULE_GENERATION};
-use crate::context::Context;
-use crate::watches::list_readable;
+use crate::reconciler::context::Context;
+use crate::reconciler::watches::list_readable;
 
 /// The backups of the schedule that are not being deleted, newest first. A backup that cannot be parsed is left out, so that it
 /// does not stop the schedule.

@@ -18,8 +18,8 @@ use super::{RETRY_INTERVAL, time_until};
 use crate::backups::pod::AgentPod;
 use crate::backups::progress::{self, Progress, RestoredSnapshot};
 use crate::backups::{Error, job, verifier};
-use crate::context::Context;
-use crate::reconcile_common::condition;
+use crate::reconciler::condition;
+use crate::reconciler::context::Context;
 use mainstay_operator_plan::Calendar;
 
 /// The type of the condition in which a schedule reports the result of its last drill.

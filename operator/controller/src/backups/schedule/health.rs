@@ -6,7 +6,7 @@ use mainstay_operator_api::MainstayBackupSchedule;
 use mainstay_operator_api::backup::MainstayBackupScheduleStatus;
 
 use super::drill::RESTORABLE;
-use crate::metrics::BackupHealth;
+use crate::reconciler::metrics::BackupHealth;
 use mainstay_operator_plan::Calendar;
 
 /// `calendar` is `None` if `spec.schedule` cannot be parsed. Then no backup ever starts, so the next backup counts as

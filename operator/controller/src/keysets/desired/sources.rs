@@ -13,10 +13,10 @@ use sha2::{Digest as _, Sha256};
 
 use super::budget::{ENTRY_OVERHEAD, Reservation};
 use super::{Data, Kind, Source, Sources, referenced_sources};
-use crate::context::Context;
 use crate::keysets::Error;
 use crate::keysets::set_state::Reference;
-use crate::metrics::ObjectName;
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::ObjectName;
 
 /// All objects that a set refers to.
 pub fn references(set: &MainstayKeySet, object_name: &ObjectName) -> HashSet<Reference> {

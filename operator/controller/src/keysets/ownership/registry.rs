@@ -10,7 +10,7 @@ use std::sync::Arc;
 use mainstay_operator_api::MainstayKeySet;
 use mainstay_operator_api::keyset::MainstayKeySetStatus;
 
-use crate::metrics::ObjectName;
+use crate::reconciler::metrics::ObjectName;
 
 #[derive(Debug, Default)]
 pub struct Registry {

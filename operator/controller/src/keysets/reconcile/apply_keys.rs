@@ -21,8 +21,8 @@ use crate::keysets::set_state::{Memory, Triggers};
 use crate::keysets::store::{self, Lengths, REFUSED_MAX, ReadResult, WriteResult};
 use crate::keysets::triggers::key_watch::{ExpectedKeys, KeyWatch, digest};
 use crate::keysets::{Error, KIND};
-use crate::metrics::KindLabel;
-use crate::sessions::Session;
+use crate::reconciler::metrics::KindLabel;
+use crate::reconciler::sessions::Session;
 
 /// How often to check that authentication is still disabled in the cluster. If somebody enables it in the cluster's spec,
 /// that change also triggers a reconcile.

@@ -11,7 +11,7 @@ use mainstay_operator_api::keyset::{KeySetReason, MainstayKeySetStatus};
 
 use super::compare::Difference;
 use crate::keysets::desired::DesiredKeys;
-use crate::reconcile_common::condition;
+use crate::reconciler::condition;
 
 /// A message lists at most this many items, such as keys or errors.
 const ITEMS_MAX: usize = 5;

@@ -3,7 +3,7 @@ use http::{Method, Uri};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::fake_api::{self, Answer};
+use crate::reconciler::fake_api::{self, Answer};
 
 fn key_set_json() -> Value {
     let from = json!({ "configMap": { "name": "m", "key": "k" } });

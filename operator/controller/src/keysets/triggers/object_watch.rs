@@ -16,7 +16,7 @@ use mainstay_operator_api::{MainstayCluster, MainstayUser};
 
 use crate::keysets::desired::{Kind, Source};
 use crate::keysets::set_state::{GuardedKeySet, Reference, SetStates, object_name};
-use crate::watches;
+use crate::reconciler::watches;
 
 type SetRefs = Vec<ObjectRef<GuardedKeySet>>;
 

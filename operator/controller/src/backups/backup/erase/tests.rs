@@ -4,9 +4,9 @@ use http::Method;
 use serde_json::{Value, json};
 
 use crate::backups::backup::reconcile;
-use crate::context::Context;
-use crate::fake_api;
-use crate::metrics::ObjectName;
+use crate::reconciler::context::Context;
+use crate::reconciler::fake_api;
+use crate::reconciler::metrics::ObjectName;
 
 fn backup() -> Value {
     json!({

@@ -15,7 +15,7 @@ use mainstay_operator_api::{MainstayBackupSchedule, MainstayCluster};
 
 use crate::backups::pod::{AgentPod, mount};
 use crate::backups::{job, scratch};
-use crate::context::Context;
+use crate::reconciler::context::Context;
 
 /// The end of the Deployment's name.
 pub const TASK: &str = "archiver";

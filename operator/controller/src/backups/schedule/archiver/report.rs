@@ -16,7 +16,7 @@ use mainstay_operator_api::{MainstayBackupSchedule, MainstayCluster};
 
 use crate::backups::outcome;
 use crate::backups::pod::AGENT;
-use crate::reconcile_common::condition;
+use crate::reconciler::condition;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {

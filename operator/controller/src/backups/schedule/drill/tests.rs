@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::backups::outcome::RestoreResult;
-use crate::fake_api;
+use crate::reconciler::fake_api;
 use mainstay_operator_agent::{Outcome, StoredSnapshot};
 
 fn schedule(status: Value) -> MainstayBackupSchedule {

@@ -8,11 +8,10 @@ use kube::Resource;
 use mainstay_operator_api::condition::{ConditionType, Reason};
 use mainstay_operator_api::{MainstayCluster, MainstayClusterStatus};
 
-use crate::clusters::KIND;
-use crate::context::Context;
-use crate::metrics::ObjectName;
-use crate::reconcile_common::condition;
-use crate::{events, status};
+use super::KIND;
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::ObjectName;
+use crate::reconciler::{condition, events, status};
 
 /// Most errors of the API server end soon. An error is reported after this many failed reconciles in a row.
 const MIN_FAILURES: u32 = 4;
@@ -72,8 +71,8 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::fake_api;
-    use crate::reconcile;
+    use crate::clusters::reconcile;
+    use crate::reconciler::fake_api;
 
     fn cluster() -> Value {
         let condition = |kind: &str| {

@@ -18,9 +18,8 @@ use kube::runtime::{Controller, WatchStreamExt, predicates};
 use mainstay_operator_api::backup::Destination;
 use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule, MainstayCluster};
 
-use crate::context::Context;
-use crate::reconcile_common::{error_policy, object_name};
-use crate::watches;
+use crate::reconciler::context::Context;
+use crate::reconciler::{error_policy, object_name, watches};
 
 /// The name of this controller in the log.
 const KIND: &str = "marks";

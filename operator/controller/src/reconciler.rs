@@ -1,5 +1,16 @@
-//! Functions that the controllers share: they begin and finish a reconcile, count it in the metrics, find the resources
-//! that refer to an object, and create conditions.
+//! All that the controllers share. The functions in this file begin and finish a reconcile, count it in the metrics, find the
+//! resources that refer to an object, and create conditions.
+
+mod backoff;
+pub mod context;
+pub mod events;
+#[cfg(test)]
+pub mod fake_api;
+pub mod labels;
+pub mod metrics;
+pub mod sessions;
+pub mod status;
+pub mod watches;
 
 use std::fmt::Display;
 use std::time::{Duration, Instant};
@@ -11,8 +22,8 @@ use kube::runtime::controller::Action;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Resource, ResourceExt};
 
-use crate::context::Context;
-use crate::metrics::ObjectName;
+use context::Context;
+use metrics::ObjectName;
 
 /// Begins a reconcile and returns the name of the object. `None` means that the reconcile must be skipped: the object is
 /// invalid, or this process does not hold the Lease.

@@ -15,9 +15,11 @@ use mainstay_operator_plan::{
     StepResults, is_operator_upgrade, is_rolling_out, pod_to_replace_after,
 };
 
-use crate::context::Context;
-use crate::metrics::{ObjectName, StepLabel};
-use crate::{events, labels, status, unobserved};
+use super::marks::protection;
+use super::unobserved;
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::{ObjectName, StepLabel};
+use crate::reconciler::{events, labels, status};
 
 /// The delay after a step that was carried out for the second time in a row.
 const REPETITION_DELAY: Duration = Duration::from_millis(40);
@@ -94,7 +96,7 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
     if held_lock && !is_operator_upgrade(&observation.observed) {
         context.upgrade_lock.resume(object_name);
     }
-    crate::marks::protection::release_unused(context, &cluster, &observation.observed).await;
+    protection::release_unused(context, &cluster, &observation.observed).await;
     let lock_holder = context.upgrade_lock.blocked_by(object_name);
     observation.observed.other_rollout =
         lock_holder.map(|holder| format!("{}/{}", holder.namespace, holder.name));

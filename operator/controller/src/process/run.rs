@@ -14,12 +14,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::context::Context;
-use crate::lease::{LeaderElector, Leadership};
-use crate::metrics::Metrics;
-use crate::options::{self, Run};
-use crate::probes::{self, State};
-use crate::scope::Scope;
+use super::lease::{LeaderElector, Leadership};
+use super::options::{self, Run};
+use super::probes::{self, State};
+use super::scope::Scope;
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::Metrics;
 
 /// How long the shutdown waits for running reconciles.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);

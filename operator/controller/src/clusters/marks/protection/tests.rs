@@ -4,7 +4,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::fake_api;
+use crate::reconciler::fake_api;
 
 const FINALIZER: &str = "protection.mainstay.dev/db";
 

@@ -14,8 +14,8 @@ use mainstay_operator_api::owner::owns;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::context::Context;
-use crate::watches;
+use crate::reconciler::context::Context;
+use crate::reconciler::watches;
 
 pub async fn update(context: &Context, cluster: &MainstayCluster) -> kube::Result<()> {
     if cluster.spec.common_labels.is_empty() || cluster.spec.paused {

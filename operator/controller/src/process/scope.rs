@@ -12,9 +12,10 @@ use mainstay_operator_api::MainstayCluster;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::context::Context;
-use crate::metrics::NamespaceLabel;
-use crate::{access, backups, clusters, keysets, marks, stored_resources};
+use crate::clusters::marks;
+use crate::reconciler::context::Context;
+use crate::reconciler::metrics::NamespaceLabel;
+use crate::{access, backups, clusters, keysets, stored_resources};
 
 /// How often the operator checks whether it can read a namespace.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -141,8 +142,8 @@ impl Scope {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fake_api;
-    use crate::metrics::ObjectName;
+    use crate::reconciler::fake_api;
+    use crate::reconciler::metrics::ObjectName;
 
     #[tokio::test]
     async fn a_forbidden_namespace_is_reported_and_gives_the_upgrade_lock_back() {

@@ -9,8 +9,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use crate::context::Context;
-use crate::metrics::ObjectName;
+use super::context::Context;
+use super::metrics::ObjectName;
 
 /// The status has its own field manager: server-side apply removes every field that the same manager wrote before and that
 /// the new request omits.

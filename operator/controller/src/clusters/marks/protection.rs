@@ -10,8 +10,8 @@ use mainstay_operator_act::{finalizer, labels};
 use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_plan::observed::{MemberView, Observed, Volume};
 
-use crate::context::Context;
-use crate::watches;
+use crate::reconciler::context::Context;
+use crate::reconciler::watches;
 
 /// Keeps a cluster until its claims are released. Afterwards nobody would know that its protection was turned off.
 const CLUSTER_FINALIZER: &str = "mainstay.dev/protection";

@@ -8,8 +8,8 @@ use kube::{Api, ResourceExt};
 use mainstay_operator_api::MainstayCluster;
 use parking_lot::Mutex;
 
-use crate::metrics::ObjectName;
-use crate::watches;
+use crate::reconciler::metrics::ObjectName;
+use crate::reconciler::watches;
 
 /// A cluster that needs longer than this for its rollout is stuck, and the next cluster may begin.
 const TURN: Duration = Duration::from_secs(900);
@@ -119,7 +119,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::fake_api;
+    use crate::reconciler::fake_api;
 
     /// An API server with two pages of clusters. Before its restart, the operator was replacing the pods of `b`.
     fn api() -> Api<DeserializeGuard<MainstayCluster>> {

@@ -48,7 +48,7 @@ impl Metrics {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::tests::{object, rows};
+    use crate::reconciler::metrics::tests::{object, rows};
 
     #[test]
     fn metrics_are_removed_when_a_schedule_is_suspended_or_deleted() {

@@ -3,7 +3,7 @@ use mainstay_operator_api::tls::{SecretsSpec, TlsSource};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::fake_api;
+use crate::reconciler::fake_api;
 
 /// As large as the API server allows.
 fn large() -> String {

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
-use crate::{labels, watches};
+use crate::reconciler::{labels, watches};
 
 /// The field manager of the label. It owns no other fields.
 const MANAGER: &str = "mainstay-operator-roles";
@@ -390,7 +390,7 @@ mod tests {
             });
             Event::InitApply(serde_json::from_value(pod).unwrap())
         };
-        let (client, _) = crate::fake_api::client(|_, _| (200, json!({})));
+        let (client, _) = crate::reconciler::fake_api::client(|_, _| (200, json!({})));
         let (roles, mut listed) = (Roles::new(client), HashSet::new());
         let first_list = [Event::Init, pod("a"), pod("b"), Event::InitDone];
         let second_list = [Event::Init, pod("b"), Event::InitDone];

@@ -12,13 +12,13 @@ use mainstay_operator_act::render::Settings;
 use mainstay_operator_plan::StepResults;
 use parking_lot::Mutex;
 
-use crate::backoff::Backoff;
-use crate::labels;
-use crate::lease::Leadership;
-use crate::metrics::{Metrics, ObjectName};
-use crate::roles::Roles;
-use crate::sessions::Sessions;
-use crate::upgrade_lock::UpgradeLock;
+use super::backoff::Backoff;
+use super::labels;
+use super::metrics::{Metrics, ObjectName};
+use super::sessions::Sessions;
+use crate::clusters::roles::Roles;
+use crate::clusters::upgrade_lock::UpgradeLock;
+use crate::process::lease::Leadership;
 
 pub struct Context {
     pub client: Client,
@@ -72,8 +72,12 @@ impl Context {
     #[cfg(test)]
     pub fn with_client(client: Client) -> Context {
         let identity = "test".to_owned();
-        let (_, leadership) =
-            crate::lease::LeaderElector::new(client.clone(), "n", "lease", identity.clone());
+        let (_, leadership) = crate::process::lease::LeaderElector::new(
+            client.clone(),
+            "n",
+            "lease",
+            identity.clone(),
+        );
         let settings = Settings::default();
         Context::new(client, settings, leadership, Arc::default(), identity)
     }

@@ -17,7 +17,7 @@ use mainstay_operator_plan::record::{
 use serde_json::{Value, json};
 
 use super::*;
-use crate::fake_api::{self, Answer};
+use crate::reconciler::fake_api::{self, Answer};
 
 /// Answers like an API server without objects. It does not let the operator read Certificates.
 fn respond(_: &Method, uri: &Uri) -> Answer {

@@ -22,7 +22,7 @@ pub enum Command {
     #[command(subcommand)]
     Agent(mainstay_operator_agent::Task),
     /// Checks whether an operator is ready.
-    Check(crate::check::Arguments),
+    Check(super::check::Arguments),
 }
 
 /// Flags for running the operator itself.
