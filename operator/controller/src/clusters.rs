@@ -1,10 +1,12 @@
 //! The controller of `MainstayCluster`: what triggers a reconcile, and when the next one follows.
 
+pub mod context;
 pub mod marks;
 mod reconcile;
-pub mod roles;
+mod roles;
+mod status;
 mod unobserved;
-pub mod upgrade_lock;
+mod upgrade_lock;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,12 +24,11 @@ use mainstay_operator_api::MainstayCluster;
 use mainstay_operator_plan::observed::Leaf;
 use tokio::time::timeout;
 
-use crate::reconciler::context::Context;
 use crate::reconciler::metrics::{KindLabel, ObjectName};
 use crate::reconciler::{labels, referencing, watches};
+use context::{ClusterContext, KIND};
 use reconcile::Error;
 
-pub const KIND: &str = "MainstayCluster";
 /// Changes within this time trigger only one reconcile.
 const DEBOUNCE: Duration = Duration::from_millis(50);
 
@@ -42,7 +43,7 @@ type GuardedCluster = DeserializeGuard<MainstayCluster>;
 
 /// Runs until `stop` resolves and the running reconciles have finished.
 pub async fn run(
-    context: Arc<Context>,
+    context: Arc<ClusterContext>,
     namespace: Option<String>,
     concurrency: u16,
     stop: impl Future<Output = ()> + Send + Sync + 'static,
@@ -53,46 +54,50 @@ pub async fn run(
     let settings = Config::default()
         .concurrency(concurrency)
         .debounce(DEBOUNCE);
-    let clusters = watches::controller(context.api::<GuardedCluster>(scope));
+    let clusters = watches::controller(context.shared.api::<GuardedCluster>(scope));
     let cache = clusters.store();
     clusters
         .with_config(settings)
         .owns(
-            context.api::<PartialObjectMeta<StatefulSet>>(scope),
+            context.shared.api::<PartialObjectMeta<StatefulSet>>(scope),
             watch_config(),
         )
         .owns(
-            context.api::<PartialObjectMeta<Service>>(scope),
+            context.shared.api::<PartialObjectMeta<Service>>(scope),
             watch_config(),
         )
         .owns(
-            context.api::<PartialObjectMeta<ConfigMap>>(scope),
+            context.shared.api::<PartialObjectMeta<ConfigMap>>(scope),
             watch_config(),
         )
         .owns(
-            context.api::<PartialObjectMeta<PodDisruptionBudget>>(scope),
+            context
+                .shared
+                .api::<PartialObjectMeta<PodDisruptionBudget>>(scope),
             watch_config(),
         )
         .owns(
-            context.api::<PartialObjectMeta<Secret>>(scope),
+            context.shared.api::<PartialObjectMeta<Secret>>(scope),
             watch_config(),
         )
         // `owns` does not work for pods and claims: the StatefulSet owns the pods, and claims have no owner. But pods and
         // claims have a label with the name of the cluster.
         .watches(
-            context.api::<PartialObjectMeta<Pod>>(scope),
+            context.shared.api::<PartialObjectMeta<Pod>>(scope),
             watch_config(),
             cluster_of,
         )
         .watches(
-            context.api::<PartialObjectMeta<PersistentVolumeClaim>>(scope),
+            context
+                .shared
+                .api::<PartialObjectMeta<PersistentVolumeClaim>>(scope),
             watch_config(),
             cluster_of,
         )
         // Secrets that cert-manager or a person has created do not have the labels of the operator. So watch the metadata
         // of all Secrets.
         .watches(
-            context.api::<PartialObjectMeta<Secret>>(scope),
+            context.shared.api::<PartialObjectMeta<Secret>>(scope),
             watches::metadata_config(),
             move |secret: PartialObjectMeta<Secret>| referencing(&cache, &secret, uses_secret),
         )
@@ -133,12 +138,12 @@ fn uses_secret(cluster: &MainstayCluster, secret: &str) -> bool {
 
 async fn run_reconcile(
     object: Arc<GuardedCluster>,
-    context: Arc<Context>,
+    context: Arc<ClusterContext>,
 ) -> Result<Action, Error> {
     let object_name = name(&object);
     // If the resource is invalid, no reconcile ever succeeds. The alert for stale clusters must report that. The alert
     // needs the metric with the time of the last success, so create this metric now.
-    context.metrics.init_last_success(&object_name);
+    context.shared.metrics.init_last_success(&object_name);
     if let Err(invalid) = &object.0 {
         tracing::warn!(
             object = object_name.name,
@@ -146,19 +151,25 @@ async fn run_reconcile(
             error = invalid.error,
             "the resource is invalid and is ignored"
         );
-        context.metrics.record_reconcile(KIND, Duration::ZERO, true);
+        context
+            .shared
+            .metrics
+            .record_reconcile(KIND, Duration::ZERO, true);
         return Ok(Action::await_change());
     }
-    if !context.leadership.holds() {
+    if !context.shared.leadership.holds() {
         // The new holder of the Lease reconciles the cluster.
         return Ok(Action::await_change());
     }
     let begin = Instant::now();
     let delay = loop {
         let delay = reconcile_once(&context, &object_name).await?;
-        context.backoff.record_success(&(KIND, object_name.clone()));
+        context
+            .shared
+            .backoff
+            .record_success(&(KIND, object_name.clone()));
         let continues = delay == Some(Duration::ZERO) && begin.elapsed() < CONSECUTIVE_STEPS_LIMIT;
-        if !continues || !context.leadership.holds() {
+        if !continues || !context.shared.leadership.holds() {
             break delay;
         }
     };
@@ -170,13 +181,13 @@ async fn run_reconcile(
 
 /// Runs one reconcile with a time limit, and records its metrics.
 async fn reconcile_once(
-    context: &Context,
+    context: &ClusterContext,
     object_name: &ObjectName,
 ) -> Result<Option<Duration>, Error> {
     let kind = KindLabel {
         kind: KIND.to_owned(),
     };
-    let running = context.metrics.running.get_or_create(&kind).clone();
+    let running = context.shared.metrics.running.get_or_create(&kind).clone();
     running.inc();
     let started = Instant::now();
     let outcome = match timeout(TIMEOUT, reconcile::run(context, object_name)).await {
@@ -186,15 +197,23 @@ async fn reconcile_once(
     running.dec();
     let failed = outcome.is_err();
     context
+        .shared
         .metrics
         .record_reconcile(KIND, started.elapsed(), failed);
     outcome
 }
 
 /// Runs after a failed reconcile.
-fn error_policy(object: Arc<GuardedCluster>, error: &Error, context: Arc<Context>) -> Action {
+fn error_policy(
+    object: Arc<GuardedCluster>,
+    error: &Error,
+    context: Arc<ClusterContext>,
+) -> Action {
     let object_name = name(&object);
-    let delay = context.backoff.record_failure((KIND, object_name.clone()));
+    let delay = context
+        .shared
+        .backoff
+        .record_failure((KIND, object_name.clone()));
     tracing::warn!(
         cluster = object_name.name,
         namespace = object_name.namespace,
@@ -232,7 +251,7 @@ mod tests {
     #[tokio::test]
     async fn an_unreadable_resource_can_trigger_the_alert_for_stale_clusters() {
         let (client, _) = fake_api::client(|_, _| fake_api::failure(404, "NotFound", ""));
-        let context = Arc::new(Context::with_client(client));
+        let context = Arc::new(ClusterContext::with_client(client));
         let resource = json!({
             "apiVersion": "mainstay.dev/v1alpha1", "kind": "MainstayCluster",
             "metadata": {"name": "db", "namespace": "n"}, "spec": {}, "status": {"phase": "New"},
@@ -241,7 +260,7 @@ mod tests {
         let outcome = run_reconcile(Arc::new(resource), context.clone()).await;
         assert_eq!(outcome.unwrap(), Action::await_change());
         let row = "cluster_last_success_timestamp_seconds{namespace=\"n\",name=\"db\"}";
-        let metrics = context.metrics.text();
+        let metrics = context.shared.metrics.text();
         assert!(metrics.contains(row), "{metrics}");
     }
 

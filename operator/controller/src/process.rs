@@ -1,7 +1,7 @@
 //! The process of the operator: options, log, leader election, probes and `/metrics`, and the start of the controllers.
 
 pub mod check;
-pub mod lease;
+mod lease;
 pub mod log;
 pub mod options;
 mod probes;

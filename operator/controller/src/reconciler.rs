@@ -7,6 +7,7 @@ pub mod events;
 #[cfg(test)]
 pub mod fake_api;
 pub mod labels;
+pub mod leadership;
 pub mod metrics;
 pub mod sessions;
 pub mod status;

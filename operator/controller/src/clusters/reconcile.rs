@@ -15,11 +15,11 @@ use mainstay_operator_plan::{
     StepResults, is_operator_upgrade, is_rolling_out, pod_to_replace_after,
 };
 
+use super::context::ClusterContext;
 use super::marks::protection;
-use super::unobserved;
-use crate::reconciler::context::Context;
+use super::{status, unobserved};
 use crate::reconciler::metrics::{ObjectName, StepLabel};
-use crate::reconciler::{events, labels, status};
+use crate::reconciler::{events, labels};
 
 /// The delay after a step that was carried out for the second time in a row.
 const REPETITION_DELAY: Duration = Duration::from_millis(40);
@@ -57,7 +57,10 @@ pub enum Error {
 /// Returns the time until the next reconcile, or `None` if the cluster no longer exists. After a successful step, the time is
 /// zero: the next reconcile reads no cache, so it sees the result of the step at once. The exception is a step that was carried
 /// out twice or more in a row (see `delay_after_step`).
-pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<Duration>, Error> {
+pub async fn run(
+    context: &ClusterContext,
+    object_name: &ObjectName,
+) -> Result<Option<Duration>, Error> {
     let Some(cluster) = read_cluster(context, object_name).await? else {
         context.forget(object_name);
         return Ok(None);
@@ -68,10 +71,10 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
         uid: cluster.metadata.uid.as_deref().unwrap_or_default(),
         annotations: cluster.annotations(),
         spec: &cluster.spec,
-        settings: &context.settings,
+        settings: &context.shared.settings,
     };
     let reader = Reader {
-        client: &context.client,
+        client: &context.shared.client,
         applied_objects: &context.applied_objects,
         route: ROUTE,
     };
@@ -96,7 +99,7 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
     if held_lock && !is_operator_upgrade(&observation.observed) {
         context.upgrade_lock.resume(object_name);
     }
-    protection::release_unused(context, &cluster, &observation.observed).await;
+    protection::release_unused(&context.shared, &cluster, &observation.observed).await;
     let lock_holder = context.upgrade_lock.blocked_by(object_name);
     observation.observed.other_rollout =
         lock_holder.map(|holder| format!("{}/{}", holder.namespace, holder.name));
@@ -116,7 +119,12 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
     status::write(context, object_name, &cluster, &plan.status)
         .await
         .map_err(|error| Error::Status(Box::new(error)))?;
-    events::publish(&context.recorder, &cluster.object_ref(&()), &plan.events).await;
+    events::publish(
+        &context.shared.recorder,
+        &cluster.object_ref(&()),
+        &plan.events,
+    )
+    .await;
     let delay = match &plan.step {
         None => delay_without_step(context, object_name, &observation.observed, &plan),
         Some(step) => act(context, object_name, &info, &cluster, &observation, step).await?,
@@ -128,16 +136,18 @@ pub async fn run(context: &Context, object_name: &ObjectName) -> Result<Option<D
         return Ok(None);
     }
     let now = Timestamp::now().as_second() as f64;
-    let last_success = &context.metrics.last_success;
+    let last_success = &context.shared.metrics.last_success;
     last_success.get_or_create(object_name).set(now);
     Ok(Some(delay))
 }
 
 async fn read_cluster(
-    context: &Context,
+    context: &ClusterContext,
     object_name: &ObjectName,
 ) -> Result<Option<MainstayCluster>, Error> {
-    let api = context.api::<MainstayCluster>(Some(&object_name.namespace));
+    let api = context
+        .shared
+        .api::<MainstayCluster>(Some(&object_name.namespace));
     let found = api.get_opt(&object_name.name).await;
     found.map_err(|error| Error::Read(Box::new(error)))
 }
@@ -145,7 +155,7 @@ async fn read_cluster(
 /// Whether somebody has deleted the cluster after `cluster` was read. Kubernetes may then have deleted or orphaned objects
 /// before the operator read them. The planner would take that for damage and would repair it.
 async fn has_deletion_begun(
-    context: &Context,
+    context: &ClusterContext,
     object_name: &ObjectName,
     cluster: &MainstayCluster,
 ) -> Result<bool, Error> {
@@ -155,7 +165,7 @@ async fn has_deletion_begun(
 }
 
 async fn act(
-    context: &Context,
+    context: &ClusterContext,
     object_name: &ObjectName,
     info: &ClusterInfo<'_>,
     cluster: &MainstayCluster,
@@ -164,14 +174,14 @@ async fn act(
 ) -> Result<Duration, Error> {
     let (kind, observed) = (step::name(step), &observation.observed);
     // The Lease may have been lost since this reconcile began.
-    if !context.leadership.holds() {
+    if !context.shared.leadership.holds() {
         return Ok(RETRY_DELAY);
     }
     if let Some(pod) = pod_to_replace_after(observed, step) {
         context.roles.freeze_label(&pod.uid);
     }
     let executor = Executor {
-        client: &context.client,
+        client: &context.shared.client,
         applied_objects: &context.applied_objects,
         info: *info,
         cluster,
@@ -181,6 +191,7 @@ async fn act(
     };
     let outcome = executor.execute(step).await;
     context
+        .shared
         .metrics
         .steps
         .get_or_create(&StepLabel { step: kind })
@@ -222,7 +233,7 @@ async fn act(
 
 /// The time until the next reconcile if the planner wants no step.
 fn delay_without_step(
-    context: &Context,
+    context: &ClusterContext,
     object_name: &ObjectName,
     observed: &Observed,
     plan: &Plan,
@@ -282,8 +293,13 @@ fn has_condition(plan: &Plan, kind: ConditionType, status: &str) -> bool {
     conditions.any(|condition| condition.type_ == kind && condition.status == status)
 }
 
-fn update_metrics(context: &Context, object_name: &ObjectName, observed: &Observed, plan: &Plan) {
-    let metrics = &context.metrics;
+fn update_metrics(
+    context: &ClusterContext,
+    object_name: &ObjectName,
+    observed: &Observed,
+    plan: &Plan,
+) {
+    let metrics = &context.shared.metrics;
     let set = |family: &prometheus_client::metrics::family::Family<ObjectName, _>, value: i64| {
         let gauge: &prometheus_client::metrics::gauge::Gauge = &family.get_or_create(object_name);
         gauge.set(value);

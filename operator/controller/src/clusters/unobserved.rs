@@ -8,22 +8,25 @@ use kube::Resource;
 use mainstay_operator_api::condition::{ConditionType, Reason};
 use mainstay_operator_api::{MainstayCluster, MainstayClusterStatus};
 
-use super::KIND;
-use crate::reconciler::context::Context;
+use super::context::{ClusterContext, KIND};
+use super::status;
 use crate::reconciler::metrics::ObjectName;
-use crate::reconciler::{condition, events, status};
+use crate::reconciler::{condition, events};
 
 /// Most errors of the API server end soon. An error is reported after this many failed reconciles in a row.
 const MIN_FAILURES: u32 = 4;
 
 /// Writes the error into the status, if the previous [`MIN_FAILURES`] reconciles have failed too.
 pub async fn report(
-    context: &Context,
+    context: &ClusterContext,
     object_name: &ObjectName,
     cluster: &MainstayCluster,
     error: &str,
 ) {
-    let failures = context.backoff.failures(&(KIND, object_name.clone()));
+    let failures = context
+        .shared
+        .backoff
+        .failures(&(KIND, object_name.clone()));
     if failures < MIN_FAILURES {
         return;
     }
@@ -35,7 +38,7 @@ pub async fn report(
     }
     if !was_reported {
         let (about, reason) = (cluster.object_ref(&()), Reason::StateUnknown.to_string());
-        events::publish_one(&context.recorder, &about, true, &reason, error).await;
+        events::publish_one(&context.shared.recorder, &about, true, &reason, error).await;
     }
 }
 
@@ -95,14 +98,17 @@ mod tests {
                 true => (200, cluster()),
                 false => fake_api::failure(403, "Forbidden", "you may not read this"),
             });
-        let context = Context::with_client(client);
+        let context = ClusterContext::with_client(client);
         let object_name = ObjectName {
             namespace: "n".to_owned(),
             name: "db".to_owned(),
         };
         for _ in 0..MIN_FAILURES {
             reconcile::run(&context, &object_name).await.unwrap_err();
-            context.backoff.record_failure((KIND, object_name.clone()));
+            context
+                .shared
+                .backoff
+                .record_failure((KIND, object_name.clone()));
         }
         assert_eq!(requests.changes(), Vec::<String>::new());
         reconcile::run(&context, &object_name).await.unwrap_err();

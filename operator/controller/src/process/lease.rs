@@ -15,6 +15,8 @@ use kube::{Api, Client};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::reconciler::leadership::Leadership;
+
 /// Another process may take the Lease when the Lease has not changed for this long.
 const LEASE_DURATION: Duration = Duration::from_secs(15);
 /// Without a further renewal, the holder stops its work this long after the start of its last successful renewal.
@@ -23,42 +25,6 @@ const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 const RETRY_PERIOD: Duration = Duration::from_secs(3);
 /// Timeout for a request to the API server.
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
-
-/// Whether this process holds the Lease. The process must not change anything without it.
-#[derive(Clone, Debug)]
-pub struct Leadership(watch::Receiver<Option<Instant>>);
-
-impl Leadership {
-    pub fn holds(&self) -> bool {
-        self.0.borrow().is_some_and(|until| Instant::now() < until)
-    }
-
-    /// Waits until this process holds the Lease.
-    pub async fn acquired(&mut self) {
-        while !self.holds() {
-            if self.0.changed().await.is_err() {
-                std::future::pending::<()>().await;
-            }
-        }
-    }
-
-    /// Waits until this process no longer holds the Lease.
-    pub async fn lost(&mut self) {
-        loop {
-            // Copy the value: the lock must not be held while waiting.
-            let until = *self.0.borrow_and_update();
-            let left = until.map(|until| until.saturating_duration_since(Instant::now()));
-            let Some(left) = left.filter(|left| !left.is_zero()) else {
-                return;
-            };
-            // After a renewal, compute the remaining time again. If the sender was dropped, there are no more renewals.
-            tokio::select! {
-                () = sleep(left) => {}
-                changed = self.0.changed() => if changed.is_err() { sleep(left).await },
-            }
-        }
-    }
-}
 
 /// Takes and renews the Lease.
 pub struct LeaderElector {
@@ -90,7 +56,7 @@ impl LeaderElector {
             leader_until,
             observed: None,
         };
-        (elector, Leadership(leadership))
+        (elector, Leadership::new(leadership))
     }
 
     /// Runs until `stop` resolves, then releases the Lease if this process holds it.
@@ -216,26 +182,5 @@ fn is_written(outcome: kube::Result<Lease>) -> kube::Result<bool> {
         Ok(_) => Ok(true),
         Err(kube::Error::Api(status)) if status.code == 409 => Ok(false),
         Err(error) => Err(error),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn leadership_ends_without_a_renewal() {
-        let (until, receiver) = watch::channel(None);
-        let mut leadership = Leadership(receiver);
-        assert!(!leadership.holds());
-        until.send_replace(Instant::now().checked_add(Duration::from_millis(80)));
-        leadership.acquired().await;
-        assert!(leadership.holds());
-        // A renewal extends the leadership.
-        until.send_replace(Instant::now().checked_add(Duration::from_millis(160)));
-        let since = Instant::now();
-        leadership.lost().await;
-        assert!(since.elapsed() >= Duration::from_millis(150));
-        assert!(!leadership.holds());
     }
 }

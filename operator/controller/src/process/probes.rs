@@ -10,7 +10,7 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use mainstay_operator_agent::pages;
 
-use super::lease::Leadership;
+use crate::reconciler::leadership::Leadership;
 use crate::reconciler::metrics::Metrics;
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";

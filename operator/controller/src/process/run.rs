@@ -14,11 +14,13 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::lease::{LeaderElector, Leadership};
+use super::lease::LeaderElector;
 use super::options::{self, Run};
 use super::probes::{self, State};
 use super::scope::Scope;
+use crate::clusters::context::ClusterContext;
 use crate::reconciler::context::Context;
+use crate::reconciler::leadership::Leadership;
 use crate::reconciler::metrics::Metrics;
 
 /// How long the shutdown waits for running reconciles.
@@ -99,7 +101,8 @@ async fn lead(
         state.metrics.clone(),
         identity,
     ));
-    let open = |namespace| Scope::open(context.clone(), namespace);
+    let clusters = Arc::new(ClusterContext::new(context));
+    let open = |namespace| Scope::open(clusters.clone(), namespace);
     let scopes = join_all(scopes(options).into_iter().map(open)).await;
     let (stop, stopping) = watch::channel(false);
     let stopping = stopped(stopping).boxed().shared();

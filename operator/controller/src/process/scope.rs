@@ -12,8 +12,8 @@ use mainstay_operator_api::MainstayCluster;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::clusters::context::ClusterContext;
 use crate::clusters::marks;
-use crate::reconciler::context::Context;
 use crate::reconciler::metrics::NamespaceLabel;
 use crate::{access, backups, clusters, keysets, stored_resources};
 
@@ -26,7 +26,7 @@ const FIRST_RESTORE_LIMIT: Duration = Duration::from_secs(30);
 pub type Stop = Shared<BoxFuture<'static, ()>>;
 
 pub struct Scope {
-    context: Arc<Context>,
+    context: Arc<ClusterContext>,
     /// `None` means all namespaces.
     namespace: Option<String>,
     /// Whether the operator has looked for the holder of the upgrade lock here.
@@ -35,7 +35,7 @@ pub struct Scope {
 
 impl Scope {
     /// Looks for the holder of the upgrade lock. Call this for all scopes before any of them runs.
-    pub async fn open(context: Arc<Context>, namespace: Option<String>) -> Scope {
+    pub async fn open(context: Arc<ClusterContext>, namespace: Option<String>) -> Scope {
         let mut scope = Scope {
             context,
             namespace,
@@ -56,10 +56,10 @@ impl Scope {
             () = restored => {}
             () = stop.clone() => return,
         }
-        let (context, namespace) = (|| self.context.clone(), || self.namespace.clone());
+        let (context, namespace) = (|| self.context.shared.clone(), || self.namespace.clone());
         let mut tasks = JoinSet::new();
         tasks.spawn(clusters::run(
-            context(),
+            self.context.clone(),
             namespace(),
             concurrency,
             stop.clone(),
@@ -91,7 +91,7 @@ impl Scope {
         tasks.spawn(stored_resources::run(context(), namespace(), stop.clone()));
         let (roles, pods) = (
             self.context.roles.clone(),
-            self.context.api(self.namespace.as_deref()),
+            self.context.shared.api(self.namespace.as_deref()),
         );
         tokio::select! {
             biased;
@@ -103,7 +103,7 @@ impl Scope {
     }
 
     async fn restore(&self) -> bool {
-        let clusters = self.context.api(self.namespace.as_deref());
+        let clusters = self.context.shared.api(self.namespace.as_deref());
         let outcome = self.context.upgrade_lock.restore(clusters).await;
         self.report(outcome.as_ref().err());
         outcome.is_ok()
@@ -112,6 +112,7 @@ impl Scope {
     async fn check_regularly(&self) {
         let clusters = self
             .context
+            .shared
             .api::<MainstayCluster>(self.namespace.as_deref());
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -125,7 +126,7 @@ impl Scope {
     fn report(&self, error: Option<&kube::Error>) {
         let namespace = self.namespace.clone().unwrap_or_default();
         let label = NamespaceLabel { namespace };
-        let metric = &self.context.metrics.namespace_readable;
+        let metric = &self.context.shared.metrics.namespace_readable;
         metric.get_or_create(&label).set(error.is_none().into());
         let (Some(error), namespace) = (error, &label.namespace) else {
             return;
@@ -151,7 +152,7 @@ mod tests {
             true => fake_api::failure(403, "Forbidden", ""),
             false => fake_api::list(Vec::new()),
         });
-        let context = Arc::new(Context::with_client(client));
+        let context = Arc::new(ClusterContext::with_client(client));
         let holder = ObjectName {
             namespace: "gone".to_owned(),
             name: "db".to_owned(),
@@ -165,7 +166,7 @@ mod tests {
                 "namespace_readable{{namespace=\"{namespace}\"}} {}",
                 u8::from(is_readable)
             );
-            assert!(context.metrics.text().contains(&row), "{row}");
+            assert!(context.shared.metrics.text().contains(&row), "{row}");
         }
     }
 }

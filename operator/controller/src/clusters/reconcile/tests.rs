@@ -96,7 +96,7 @@ async fn a_missing_permission_is_reported_and_does_not_prevent_the_deletion() {
 
 #[tokio::test]
 async fn a_problem_has_a_metric_until_it_is_solved() {
-    let context = Context::with_client(fake_api::client(respond).0);
+    let context = ClusterContext::with_client(fake_api::client(respond).0);
     let object_name = ObjectName {
         namespace: "n".to_owned(),
         name: "db".to_owned(),
@@ -105,7 +105,7 @@ async fn a_problem_has_a_metric_until_it_is_solved() {
         let observed = observed(&cluster).await;
         update_metrics(&context, &object_name, &observed, &plan(&observed));
         let row = format!("cluster_degraded{{namespace=\"n\",name=\"db\"}} {is_degraded}");
-        let metrics = context.metrics.text();
+        let metrics = context.shared.metrics.text();
         assert!(metrics.contains(&row), "{metrics}");
     }
 }
@@ -127,7 +127,7 @@ async fn nothing_is_written_if_the_cluster_is_deleted_while_its_objects_are_read
         namespace: "n".to_owned(),
         name: "db".to_owned(),
     };
-    let delay = run(&Context::with_client(client), &object_name).await;
+    let delay = run(&ClusterContext::with_client(client), &object_name).await;
     assert_eq!(requests.changes(), Vec::<String>::new());
     assert_eq!(delay.unwrap(), Some(Duration::ZERO));
 }
