@@ -4,7 +4,9 @@
 //! seconds to detect changes by others. Read `reconciler.rs` for the common part, then `user.rs`.
 
 mod certificate;
+mod error;
 mod password;
+mod ready_state;
 mod reason;
 mod reconciler;
 mod role;
@@ -20,53 +22,15 @@ use futures::StreamExt;
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::{DeserializeGuard, PartialObjectMeta};
 use kube::runtime::controller::{Action, Config, Error as ControllerError};
-use kube::runtime::reflector::Store;
-use mainstay_client::access::Refusal;
 use mainstay_operator_act::tls;
 use mainstay_operator_api::{MainstayRole, MainstayStore, MainstayUser};
 use mainstay_operator_plan::observed::Plane;
-use parking_lot::Mutex;
 
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::ObjectName;
 use crate::reconciler::{begin, error_policy, finish, referencing, watches};
-use reconciler::{AuthResource, ControllerContext, ReadyState};
-
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("{what}: {source}")]
-    Api {
-        what: &'static str,
-        source: Box<kube::Error>,
-    },
-    #[error(transparent)]
-    Store(#[from] mainstay_client::Error),
-    #[error(transparent)]
-    Tls(#[from] tls::Error),
-}
-
-impl Error {
-    fn api(what: &'static str) -> impl FnOnce(kube::Error) -> Error {
-        move |source| Error::Api {
-            what,
-            source: Box::new(source),
-        }
-    }
-
-    /// The content of the condition `Ready` after this error.
-    fn ready_state(&self) -> ReadyState {
-        let reason = match self {
-            Error::Store(error) if error.refusal() == Some(Refusal::PasswordTooLong) => {
-                reason::PASSWORD_TOO_LONG
-            }
-            Error::Store(mainstay_client::Error::Refused { .. }) => reason::REFUSED,
-            Error::Store(_) => reason::UNREACHABLE,
-            Error::Tls(_) => reason::SECRET_INVALID,
-            Error::Api { .. } => reason::API_SERVER,
-        };
-        ReadyState::new(reason, self.to_string())
-    }
-}
+use error::Error;
+use reconciler::{AuthResource, ControllerContext};
 
 /// Runs the controllers until `stop` resolves.
 pub async fn run(
@@ -80,7 +44,7 @@ pub async fn run(
     let roles = watches::controller(context.api::<DeserializeGuard<MainstayRole>>(scope))
         .with_config(settings())
         .graceful_shutdown_on(stop.clone());
-    let controller = controller_context(&context, roles.store());
+    let controller = Arc::new(ControllerContext::new(context.clone(), roles.store()));
     let for_metrics = controller.clone();
     let roles = roles
         .run(
@@ -96,7 +60,7 @@ pub async fn run(
     let stores = watches::controller(context.api::<DeserializeGuard<MainstayStore>>(scope))
         .with_config(settings())
         .graceful_shutdown_on(stop.clone());
-    let controller = controller_context(&context, stores.store());
+    let controller = Arc::new(ControllerContext::new(context.clone(), stores.store()));
     let for_metrics = controller.clone();
     let stores = stores
         .run(
@@ -112,7 +76,7 @@ pub async fn run(
     let users = watches::controller(context.api::<DeserializeGuard<MainstayUser>>(scope))
         .with_config(settings());
     let (users_for_secrets, users_for_roles) = (users.store(), users.store());
-    let controller = controller_context(&context, users.store());
+    let controller = Arc::new(ControllerContext::new(context.clone(), users.store()));
     let for_metrics = controller.clone();
     let users = users
         // Watch the metadata of all Secrets, because a `MainstayUser` may refer to any Secret.
@@ -167,18 +131,6 @@ fn remove_metric_if_deleted<K: AuthResource, T, E>(
         };
         controller.set_ready_metric(&object_name, None);
     }
-}
-
-fn controller_context<K: AuthResource>(
-    context: &Arc<Context>,
-    cache: Store<DeserializeGuard<K>>,
-) -> Arc<ControllerContext<K>> {
-    Arc::new(ControllerContext {
-        context: context.clone(),
-        cache,
-        in_sync: Mutex::default(),
-        resources_with_metric: Mutex::default(),
-    })
 }
 
 /// Whether the Secret contains the password or the certificate of the user, or the CA that signs the certificate.

@@ -1,8 +1,10 @@
 //! The controllers of `MainstayBackup` and `MainstayBackupSchedule`.
 
 mod backup;
+mod error;
 mod file;
 mod job;
+mod labels;
 mod outcome;
 mod pod;
 mod progress;
@@ -25,68 +27,11 @@ use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule};
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::ObjectName;
 use crate::reconciler::{begin, error_policy, finish, watches};
+use error::Error;
+use labels::SCHEDULE;
 
 const KIND: &str = "MainstayBackup";
 const SCHEDULE_KIND: &str = "MainstayBackupSchedule";
-/// The label of backups that a schedule has created. Its value is the name of the schedule.
-pub const SCHEDULE: &str = "mainstay.dev/schedule";
-/// An annotation of backups that a schedule has created: the generation of the schedule at that time.
-const SCHEDULE_GENERATION: &str = "mainstay.dev/schedule-generation";
-
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("{what}: {}", describe(source))]
-    Api {
-        what: &'static str,
-        source: Box<kube::Error>,
-    },
-    #[error("cannot serialize an object: {0}")]
-    Json(#[from] serde_json::Error),
-    #[error("the Job {0} exists but belongs to something else: delete it, or choose another name")]
-    Foreign(String),
-    /// Says what is missing and what to do.
-    #[error("{0}")]
-    Missing(String),
-}
-
-/// The message of the API server, without the dump of its response.
-fn describe(error: &kube::Error) -> String {
-    match error {
-        kube::Error::Api(status) => status.message.clone(),
-        other => other.to_string(),
-    }
-}
-
-impl Error {
-    fn no_image() -> Error {
-        Error::Missing("the operator was started without --operator-image".to_owned())
-    }
-
-    /// Whether the error belongs into the status. A conflict does not, and neither does an API server that is out of reach.
-    fn is_obstacle(&self) -> bool {
-        let Error::Api { source, .. } = self else {
-            return true;
-        };
-        !matches!(&**source, kube::Error::Api(status) if matches!(status.code, 404 | 409 | 429))
-            && matches!(&**source, kube::Error::Api(_) | kube::Error::SerdeError(_))
-    }
-
-    /// Whether the API server has refused an object because its namespace is being deleted.
-    fn is_namespace_terminating(&self) -> bool {
-        let Error::Api { source, .. } = self else {
-            return false;
-        };
-        matches!(&**source, kube::Error::Api(status)
-            if status.code == 403 && status.message.contains("being terminated"))
-    }
-
-    fn api(what: &'static str) -> impl FnOnce(kube::Error) -> Error {
-        move |source| Error::Api {
-            what,
-            source: Box::new(source),
-        }
-    }
-}
 
 /// Runs both controllers until `stop` resolves.
 pub async fn run(

@@ -4,11 +4,16 @@
 //! - `reconcile`: one reconcile of one key set. Start reading there.
 //! - `desired`: renders the desired keys from the spec, ConfigMaps and Secrets, with a memory limit.
 //! - `ownership`: decides which key set owns a key that several sets declare.
+//! - `compare`: computes the changes from the desired and the stored keys.
+//! - `contested`: pauses the correction of a key that another client always reverts.
 //! - `store`: reads and writes the keys in the cluster.
 //! - `set_state`: what is cached for each key set between two reconciles. With this cache, the correction of a drift needs
 //!   no request to the API server.
 
+mod compare;
+mod contested;
 mod desired;
+mod error;
 mod ownership;
 mod reconcile;
 mod set_state;
@@ -28,39 +33,12 @@ use crate::reconciler;
 use crate::reconciler::context::Context;
 use crate::reconciler::watches;
 use desired::Kind;
-use desired::budget::BudgetExceeded;
-use set_state::{GuardedKeySet, SetStates};
+use error::Error;
+use set_state::{GuardedKeySet, KIND, SetStates};
 use triggers::object_watch;
 
-const KIND: &str = "MainstayKeySet";
 /// A reconcile that takes longer is aborted, so that one set cannot block others.
 const TIMEOUT: Duration = Duration::from_secs(60);
-
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("{what}: {source}")]
-    Api {
-        what: &'static str,
-        source: Box<kube::Error>,
-    },
-    #[error("the reconcile took longer than {} s", .0.as_secs())]
-    Slow(Duration),
-    #[error(transparent)]
-    BudgetExceeded(#[from] BudgetExceeded),
-    #[error("the set has been deleted or replaced")]
-    Outdated,
-    #[error("rendering the values failed: {0}")]
-    Rendering(#[from] tokio::task::JoinError),
-}
-
-impl Error {
-    fn api(what: &'static str) -> impl FnOnce(kube::Error) -> Error {
-        move |source| Error::Api {
-            what,
-            source: Box::new(source),
-        }
-    }
-}
 
 /// Runs until `stop` resolves and the running reconciles have ended.
 pub async fn run(

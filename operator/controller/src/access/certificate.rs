@@ -15,9 +15,11 @@ use mainstay_operator_api::tls::TlsSource;
 use mainstay_operator_plan::observed::{Leaf, Plane};
 use mainstay_transport::ClientTls;
 
-use super::reconciler::{AuthResource, ReadyState, Reconciler};
+use super::error::Error;
+use super::ready_state::ReadyState;
+use super::reason;
+use super::reconciler::{AuthResource, Reconciler};
 use super::secrets::Data;
-use super::{Error, reason};
 
 const BUNDLE: &str = "ca.crt";
 const CERTIFICATE: &str = "tls.crt";
@@ -225,6 +227,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::access::reconciler::ControllerContext;
     use crate::reconciler::context::Context;
     use crate::reconciler::fake_api;
     use crate::reconciler::metrics::ObjectName;
@@ -333,7 +336,7 @@ mod tests {
         });
         let (cache, _writer) = reflector::store();
         let context = Arc::new(Context::with_client(client));
-        let controller = crate::access::controller_context::<MainstayUser>(&context, cache);
+        let controller = ControllerContext::<MainstayUser>::new(context, cache);
         let spec = json!({"cluster": "db", "certificate": {"secretName": "shop-tls"}});
         let user = resource("MainstayUser", "shop", &spec);
         let user: MainstayUser = serde_json::from_value(user).unwrap();

@@ -11,8 +11,10 @@ use mainstay_operator_api::{MainstayCluster, MainstayUser};
 use rand::Rng;
 use rand::distr::Alphanumeric;
 
-use super::reconciler::{ReadyState, Reconciler};
-use super::{Error, reason};
+use super::error::Error;
+use super::ready_state::ReadyState;
+use super::reason;
+use super::reconciler::Reconciler;
 
 /// The length of generated passwords: 32 random letters and digits contain 190 random bits, and need no quotes in a shell.
 const LENGTH: usize = 32;

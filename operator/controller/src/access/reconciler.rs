@@ -20,10 +20,12 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Error, reason};
+use super::error::Error;
+use super::ready_state::ReadyState;
+use super::reason;
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::{KindLabel, ObjectName};
-use crate::reconciler::sessions::{HIBERNATED, Identity, Session, SessionError};
+use crate::reconciler::sessions::{Identity, Session, SessionError};
 use crate::reconciler::{condition, events, status};
 
 /// The finalizer of users, roles and stores.
@@ -119,6 +121,15 @@ impl InSyncCheck {
 }
 
 impl<K: AuthResource> ControllerContext<K> {
+    pub fn new(context: Arc<Context>, cache: Store<DeserializeGuard<K>>) -> ControllerContext<K> {
+        ControllerContext {
+            context,
+            cache,
+            in_sync: Mutex::default(),
+            resources_with_metric: Mutex::default(),
+        }
+    }
+
     /// Sets the metric for the condition `Ready` of a resource. `None` removes it. Also removes the metrics of resources that no
     /// longer exist.
     pub fn set_ready_metric(&self, object_name: &ObjectName, ready: Option<bool>) {
@@ -137,37 +148,6 @@ impl<K: AuthResource> ControllerContext<K> {
             }
             stays
         });
-    }
-}
-
-/// The reason and message of the condition `Ready`.
-#[derive(Debug)]
-pub struct ReadyState {
-    pub reason: &'static str,
-    pub message: String,
-}
-
-impl ReadyState {
-    pub fn new(reason: &'static str, message: impl Into<String>) -> ReadyState {
-        ReadyState {
-            reason,
-            message: message.into(),
-        }
-    }
-
-    pub fn is_reconciled(&self) -> bool {
-        self.reason == reason::RECONCILED
-    }
-
-    /// Whether the condition `Ready` is `True`.
-    fn is_ready(&self) -> bool {
-        self.is_reconciled() || self.reason == HIBERNATED
-    }
-}
-
-impl From<SessionError> for ReadyState {
-    fn from(error: SessionError) -> ReadyState {
-        ReadyState::new(error.reason, error.message)
     }
 }
 

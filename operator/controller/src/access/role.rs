@@ -11,11 +11,13 @@ use mainstay_operator_api::access::{
 };
 use mainstay_operator_api::storage::Retention;
 
+use super::error::Error;
+use super::ready_state::ReadyState;
+use super::reason;
 use super::reconciler::{
-    AuthResource, CHECK_INTERVAL, ControllerContext, RETRY_INTERVAL, ReadyState, Reconciler,
+    AuthResource, CHECK_INTERVAL, ControllerContext, RETRY_INTERVAL, Reconciler,
 };
 use super::steps::{self, RoleStep};
-use super::{Error, reason};
 use crate::reconciler::metrics::ObjectName;
 use crate::reconciler::sessions::Session;
 

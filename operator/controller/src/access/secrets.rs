@@ -10,7 +10,7 @@ use kube::api::PostParams;
 use mainstay_operator_act::replace;
 use mainstay_operator_api::storage::Retention;
 
-use super::Error;
+use super::error::Error;
 use super::reconciler::{AuthResource, Reconciler};
 use crate::reconciler::labels::{MANAGED_BY, OPERATOR};
 

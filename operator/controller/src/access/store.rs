@@ -14,10 +14,12 @@ use mainstay_operator_api::storage::Retention;
 use mainstay_operator_api::store::{MainstayStoreStatus, StoresSpec};
 
 use super::certificate::{self, Wanted};
+use super::error::Error;
+use super::ready_state::ReadyState;
+use super::reason;
 use super::reconciler::{
-    AuthResource, CHECK_INTERVAL, ControllerContext, RETRY_INTERVAL, ReadyState, Reconciler,
+    AuthResource, CHECK_INTERVAL, ControllerContext, RETRY_INTERVAL, Reconciler,
 };
-use super::{Error, reason};
 use crate::reconciler::metrics::ObjectName;
 use crate::reconciler::sessions::{self, Session};
 

@@ -10,12 +10,14 @@ use mainstay_operator_api::MainstayUser;
 use mainstay_operator_api::access::MainstayUserStatus;
 use mainstay_operator_api::storage::Retention;
 
+use super::error::Error;
 use super::password::{self, Password};
+use super::ready_state::ReadyState;
 use super::reconciler::{
-    AuthResource, CHECK_INTERVAL, ControllerContext, RETRY_INTERVAL, ReadyState, Reconciler,
+    AuthResource, CHECK_INTERVAL, ControllerContext, RETRY_INTERVAL, Reconciler,
 };
 use super::steps::{self, ExistingUser, Login, LoginState, UserStep};
-use super::{Error, certificate, reason};
+use super::{certificate, reason};
 use crate::reconciler::metrics::ObjectName;
 use crate::reconciler::sessions::Session;
 

@@ -18,8 +18,9 @@ use mainstay_operator_api::storage::Retention;
 use mainstay_operator_api::{MainstayBackup, MainstayCluster};
 use mainstay_operator_observe::restore;
 
+use super::error::Error;
 use super::pod::AgentPod;
-use super::{Error, file, job, progress};
+use super::{file, job, progress};
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::ObjectName;
 use crate::reconciler::{condition, status};

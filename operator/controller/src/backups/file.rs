@@ -4,7 +4,7 @@ use kube::ResourceExt;
 use mainstay_operator_agent::FileName;
 use mainstay_operator_api::MainstayBackup;
 
-use super::SCHEDULE_GENERATION;
+use super::labels::SCHEDULE_GENERATION;
 
 /// The file into which this resource stores a new snapshot.
 pub fn own(backup: &MainstayBackup) -> FileName {

@@ -7,8 +7,9 @@ use kube::{Api, ResourceExt};
 use mainstay_operator_api::owner::owns;
 use mainstay_operator_observe::pod_creation_error;
 
+use super::error::Error;
+use super::job;
 use super::outcome::{self, RestoreResult};
-use super::{Error, job};
 use crate::reconciler::context::Context;
 use mainstay_operator_agent::Outcome;
 

@@ -16,7 +16,7 @@ use kube::{Api, ResourceExt};
 use mainstay_operator_api::backup::{BackupPhase, MainstayBackupScheduleStatus};
 use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule, MainstayCluster};
 
-use super::Error;
+use super::error::Error;
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::ObjectName;
 use crate::reconciler::{condition, status};

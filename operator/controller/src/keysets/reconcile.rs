@@ -2,8 +2,6 @@
 //! (`apply_keys.rs`), and reports the result in the status.
 
 mod apply_keys;
-pub mod compare;
-pub mod contested;
 mod finalize;
 mod ready_state;
 
@@ -16,8 +14,8 @@ use mainstay_operator_api::keyset::{KeySetReason, MainstayKeySetStatus};
 
 use super::desired::budget::BudgetExceeded;
 use super::desired::{self, DesiredKeys, sources};
-use super::set_state::{Memory, SetState, SetStates, Triggers};
-use super::{Error, KIND};
+use super::error::Error;
+use super::set_state::{KIND, Memory, SetState, SetStates, Triggers};
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::ObjectName;
 use crate::reconciler::sessions::{HIBERNATED, Identity, Session};

@@ -17,16 +17,17 @@ use mainstay_operator_api::keyset::MainstayKeySetStatus;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::KIND;
+use super::contested::ContestedKeys;
 use super::desired::budget::{Budget, RenderedValues};
 use super::desired::{Kind, Source};
 use super::ownership::claims;
 use super::ownership::registry::Registry;
-use super::reconcile::contested::ContestedKeys;
 use super::triggers::key_watch::KeyWatch;
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::ObjectName;
 use crate::reconciler::sessions::Session;
+
+pub const KIND: &str = "MainstayKeySet";
 
 /// A key set from the API server, or an error if its content is invalid.
 pub type GuardedKeySet = DeserializeGuard<MainstayKeySet>;

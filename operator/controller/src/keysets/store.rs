@@ -8,8 +8,8 @@ use mainstay_client::kv::{Compare, Op, OpResponse, Txn};
 use mainstay_client::{Client, Error, KeyValue};
 use mainstay_operator_api::keyset::KEYS_MAX;
 
+use super::compare::{Change, StoredKey, StoredKeys};
 use super::desired::budget::ENTRY_OVERHEAD;
-use super::reconcile::compare::{Change, StoredKey, StoredKeys};
 
 /// The most operations in one transaction. A member allows 128 by default. If `server.maxTxnOps` is lower than this constant,
 /// the member refuses a full transaction. The operator then splits the transaction.

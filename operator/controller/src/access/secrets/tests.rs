@@ -8,6 +8,7 @@ use mainstay_operator_api::MainstayUser;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::access::reconciler::ControllerContext;
 use crate::reconciler::context::Context;
 use crate::reconciler::fake_api::{self, Requests};
 use crate::reconciler::labels::INSTANCE;
@@ -63,7 +64,7 @@ async fn delete_user(may_delete_secrets: bool) -> (bool, Vec<String>) {
     let (client, requests) = api_server(may_delete_secrets);
     let context = Context::with_client(client);
     let (cache, _writer) = reflector::store();
-    let controller = crate::access::controller_context::<MainstayUser>(&Arc::new(context), cache);
+    let controller = ControllerContext::<MainstayUser>::new(Arc::new(context), cache);
     let object_name = ObjectName {
         namespace: "n".to_owned(),
         name: "shop".to_owned(),

@@ -6,8 +6,9 @@ use mainstay_operator_api::MainstayBackup;
 use mainstay_operator_api::backup::BackupPhase;
 
 use super::{BackupReconciler, FINALIZER, RETRY_INTERVAL, Requeue};
+use crate::backups::error::Error;
 use crate::backups::progress::{self, Progress};
-use crate::backups::{Error, file, job};
+use crate::backups::{file, job};
 
 impl BackupReconciler<'_> {
     /// Reconciles a backup that is being deleted: a job deletes its file, and then this function removes the finalizer.

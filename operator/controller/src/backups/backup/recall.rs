@@ -15,8 +15,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{BackupReconciler, RETRY_INTERVAL, Requeue};
+use crate::backups::error::Error;
+use crate::backups::labels::SCHEDULE;
 use crate::backups::progress::{self, Progress};
-use crate::backups::{Error, SCHEDULE, file, job, verifier};
+use crate::backups::{file, job, verifier};
 
 /// The annotation with a [`Memory`] as JSON.
 const RESULT: &str = "mainstay.dev/result";

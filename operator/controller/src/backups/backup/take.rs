@@ -10,9 +10,10 @@ use mainstay_operator_api::backup::{BackupPhase, BackupSource, MainstayBackupSta
 
 use super::recall::Search;
 use super::{BackupReconciler, RETRY_INTERVAL, Requeue};
+use crate::backups::error::Error;
 use crate::backups::job::{self, Source};
 use crate::backups::progress::{self, Progress, RestoredSnapshot};
-use crate::backups::{Error, file, verifier};
+use crate::backups::{file, verifier};
 
 impl BackupReconciler<'_> {
     pub async fn take(&self) -> Requeue {

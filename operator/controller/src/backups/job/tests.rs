@@ -6,7 +6,7 @@ use mainstay_operator_api::MainstayClusterSpec;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::backups::SCHEDULE_GENERATION;
+use crate::backups::labels::SCHEDULE_GENERATION;
 
 fn backup(name: &str, destination: Value) -> MainstayBackup {
     serde_json::from_value(json!({

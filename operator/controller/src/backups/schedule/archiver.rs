@@ -20,7 +20,8 @@ use mainstay_operator_member::probe_port;
 use mainstay_operator_observe::archive::check_key;
 use mainstay_operator_observe::restore;
 
-use super::super::{Error, job};
+use super::super::error::Error;
+use super::super::job;
 use crate::reconciler::context::Context;
 pub use report::{Report, State};
 

@@ -9,7 +9,8 @@ use mainstay_operator_api::storage::Retention;
 use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule, MainstayCluster};
 
 use super::retention::is_needed_by;
-use crate::backups::{Error, SCHEDULE, SCHEDULE_GENERATION};
+use crate::backups::error::Error;
+use crate::backups::labels::{SCHEDULE, SCHEDULE_GENERATION};
 use crate::reconciler::context::Context;
 use crate::reconciler::watches::list_readable;
 

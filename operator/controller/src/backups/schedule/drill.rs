@@ -15,9 +15,10 @@ use mainstay_operator_observe::restore;
 
 use super::retention::in_phase;
 use super::{RETRY_INTERVAL, time_until};
+use crate::backups::error::Error;
 use crate::backups::pod::AgentPod;
 use crate::backups::progress::{self, Progress, RestoredSnapshot};
-use crate::backups::{Error, job, verifier};
+use crate::backups::{job, verifier};
 use crate::reconciler::condition;
 use crate::reconciler::context::Context;
 use mainstay_operator_plan::Calendar;

@@ -6,7 +6,8 @@ use kube::ResourceExt;
 use mainstay_operator_api::backup::BackupPhase;
 use mainstay_operator_api::{MainstayBackup, MainstayBackupSchedule};
 
-use crate::backups::{SCHEDULE_GENERATION, file};
+use crate::backups::file;
+use crate::backups::labels::SCHEDULE_GENERATION;
 
 /// How long the pod of a backup may wait, for example for a new node. If a schedule replaced it sooner, each of its backups
 /// could be replaced before it starts.

@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::budget::{ENTRY_OVERHEAD, Reservation};
 use super::{Data, Kind, Source, Sources, referenced_sources};
-use crate::keysets::Error;
+use crate::keysets::error::Error;
 use crate::keysets::set_state::Reference;
 use crate::reconciler::context::Context;
 use crate::reconciler::metrics::ObjectName;

@@ -12,15 +12,15 @@ use mainstay_client::Client;
 use mainstay_operator_api::MainstayKeySet;
 use mainstay_operator_api::keyset::KeySetReason;
 
-use super::compare::{self, Comparison, Difference};
 use super::ready_state::ReadyState;
 use super::{CONFLICT_RETRY, REFRESH_INTERVAL, RETRY_INTERVAL, Reconciler, user_required};
+use crate::keysets::compare::{self, Comparison, Difference};
 use crate::keysets::desired::DesiredKeys;
+use crate::keysets::error::Error;
 use crate::keysets::ownership::claims::{Claim, Claims};
-use crate::keysets::set_state::{Memory, Triggers};
+use crate::keysets::set_state::{KIND, Memory, Triggers};
 use crate::keysets::store::{self, Lengths, REFUSED_MAX, ReadResult, WriteResult};
 use crate::keysets::triggers::key_watch::{ExpectedKeys, KeyWatch, digest};
-use crate::keysets::{Error, KIND};
 use crate::reconciler::metrics::KindLabel;
 use crate::reconciler::sessions::Session;
 

@@ -16,12 +16,13 @@ use mainstay_operator_api::keyset::{KeySetReason, MainstayKeySetStatus};
 use mainstay_operator_api::storage::Retention;
 use mainstay_operator_api::{MainstayCluster, MainstayUser};
 
-use super::compare::{self, Comparison};
 use super::ready_state::ReadyState;
 use super::{RETRY_INTERVAL, Reconciler};
+use crate::keysets::compare::{self, Comparison};
+use crate::keysets::error::Error;
 use crate::keysets::ownership::claims::Claims;
 use crate::keysets::set_state::Memory;
-use crate::keysets::{Error, store};
+use crate::keysets::store;
 
 /// Delays the deletion of a set until its keys are deleted.
 const FINALIZER: &str = "mainstay.dev/keyset";

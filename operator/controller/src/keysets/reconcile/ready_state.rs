@@ -9,7 +9,7 @@ use mainstay_client::access::Refusal;
 use mainstay_operator_api::MainstayKeySet;
 use mainstay_operator_api::keyset::{KeySetReason, MainstayKeySetStatus};
 
-use super::compare::Difference;
+use crate::keysets::compare::Difference;
 use crate::keysets::desired::DesiredKeys;
 use crate::reconciler::condition;
 

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::super::claims::{Claim, Claims};
 use super::*;
-use crate::keysets::reconcile::compare::{self, Comparison, Difference, StoredKey, StoredKeys};
+use crate::keysets::compare::{self, Comparison, Difference, StoredKey, StoredKeys};
 use crate::keysets::set_state::object_name;
 
 /// A set whose keys come from a ConfigMap. Other sets can learn these keys only from the status of the set.

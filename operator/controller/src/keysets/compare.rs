@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use mainstay_operator_api::keyset::KeyConflict;
 
-use crate::keysets::ownership::claims::{Claim, Claims};
+use super::ownership::claims::{Claim, Claims};
 
 /// A key in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

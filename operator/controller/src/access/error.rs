@@ -1,0 +1,43 @@
+//! Why the reconcile of a user, a role or a store can fail.
+
+use mainstay_client::access::Refusal;
+use mainstay_operator_act::tls;
+
+use super::ready_state::ReadyState;
+use super::reason;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("{what}: {source}")]
+    Api {
+        what: &'static str,
+        source: Box<kube::Error>,
+    },
+    #[error(transparent)]
+    Store(#[from] mainstay_client::Error),
+    #[error(transparent)]
+    Tls(#[from] tls::Error),
+}
+
+impl Error {
+    pub fn api(what: &'static str) -> impl FnOnce(kube::Error) -> Error {
+        move |source| Error::Api {
+            what,
+            source: Box::new(source),
+        }
+    }
+
+    /// The content of the condition `Ready` after this error.
+    pub fn ready_state(&self) -> ReadyState {
+        let reason = match self {
+            Error::Store(error) if error.refusal() == Some(Refusal::PasswordTooLong) => {
+                reason::PASSWORD_TOO_LONG
+            }
+            Error::Store(mainstay_client::Error::Refused { .. }) => reason::REFUSED,
+            Error::Store(_) => reason::UNREACHABLE,
+            Error::Tls(_) => reason::SECRET_INVALID,
+            Error::Api { .. } => reason::API_SERVER,
+        };
+        ReadyState::new(reason, self.to_string())
+    }
+}
