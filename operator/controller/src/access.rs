@@ -21,7 +21,7 @@ use std::time::Instant;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Secret;
 use kube::core::{DeserializeGuard, PartialObjectMeta};
-use kube::runtime::controller::{Action, Config, Error as ControllerError};
+use kube::runtime::controller::{Action, Config, Controller, Error as ControllerError};
 use mainstay_operator_act::tls;
 use mainstay_operator_api::{MainstayRole, MainstayStore, MainstayUser};
 use mainstay_operator_plan::observed::Plane;
@@ -40,44 +40,11 @@ pub async fn run(
     stop: impl Future<Output = ()> + Clone + Send + Sync + 'static,
 ) {
     let scope = namespace.as_deref();
-    let settings = || Config::default().concurrency(concurrency);
-    let roles = watches::controller(context.api::<DeserializeGuard<MainstayRole>>(scope))
-        .with_config(settings())
-        .graceful_shutdown_on(stop.clone());
-    let controller = Arc::new(ControllerContext::new(context.clone(), roles.store()));
-    let for_metrics = controller.clone();
-    let roles = roles
-        .run(
-            reconcile_role,
-            |object, error, controller| on_error(&object, error, &controller),
-            controller,
-        )
-        .for_each(move |outcome| {
-            remove_metric_if_deleted(&for_metrics, &outcome);
-            async {}
-        });
-
-    let stores = watches::controller(context.api::<DeserializeGuard<MainstayStore>>(scope))
-        .with_config(settings())
-        .graceful_shutdown_on(stop.clone());
-    let controller = Arc::new(ControllerContext::new(context.clone(), stores.store()));
-    let for_metrics = controller.clone();
-    let stores = stores
-        .run(
-            reconcile_store,
-            |object, error, controller| on_error(&object, error, &controller),
-            controller,
-        )
-        .for_each(move |outcome| {
-            remove_metric_if_deleted(&for_metrics, &outcome);
-            async {}
-        });
-
-    let users = watches::controller(context.api::<DeserializeGuard<MainstayUser>>(scope))
-        .with_config(settings());
-    let (users_for_secrets, users_for_roles) = (users.store(), users.store());
-    let controller = Arc::new(ControllerContext::new(context.clone(), users.store()));
-    let for_metrics = controller.clone();
+    let roles = watches::controller::<MainstayRole>(context.api(scope));
+    let stores = watches::controller::<MainstayStore>(context.api(scope));
+    let users = watches::controller::<MainstayUser>(context.api(scope));
+    let users_for_secrets = users.store();
+    let users_for_roles = users.store();
     let users = users
         // Watch the metadata of all Secrets, because a `MainstayUser` may refer to any Secret.
         .watches(
@@ -102,18 +69,35 @@ pub async fn run(
                     })
                 })
             },
-        )
+        );
+    tokio::join!(
+        run_controller(roles, context.clone(), concurrency, stop.clone()),
+        run_controller(users, context.clone(), concurrency, stop.clone()),
+        run_controller(stores, context, concurrency, stop),
+    );
+}
+
+/// Runs the controller of one kind.
+async fn run_controller<K: AuthResource>(
+    controller: Controller<DeserializeGuard<K>>,
+    context: Arc<Context>,
+    concurrency: u16,
+    stop: impl Future<Output = ()> + Send + Sync + 'static,
+) {
+    let state = Arc::new(ControllerContext::new(context, controller.store()));
+    controller
+        .with_config(Config::default().concurrency(concurrency))
         .graceful_shutdown_on(stop)
         .run(
-            reconcile_user,
-            |object, error, controller| on_error(&object, error, &controller),
-            controller,
+            reconcile,
+            |object, error, state| error_policy(K::KIND, &object, error, &state.context),
+            state.clone(),
         )
-        .for_each(move |outcome| {
-            remove_metric_if_deleted(&for_metrics, &outcome);
+        .for_each(|outcome| {
+            remove_metric_if_deleted(&state, &outcome);
             async {}
-        });
-    tokio::join!(roles, users, stores);
+        })
+        .await;
 }
 
 /// Removes the metric of a resource that was deleted without a finalizer. Such a resource has no last reconcile that could
@@ -145,64 +129,14 @@ fn uses_secret(user: &MainstayUser, secret: &str) -> bool {
         })
 }
 
-async fn reconcile_role(
-    object: Arc<DeserializeGuard<MainstayRole>>,
-    controller: Arc<ControllerContext<MainstayRole>>,
+async fn reconcile<K: AuthResource>(
+    object: Arc<DeserializeGuard<K>>,
+    controller: Arc<ControllerContext<K>>,
 ) -> Result<Action, Error> {
     let Some(object_name) = begin(&object, &controller.context) else {
         return Ok(Action::await_change());
     };
     let started = Instant::now();
-    let outcome = role::reconcile(&controller, &object_name).await;
-    finish(
-        &controller.context,
-        MainstayRole::KIND,
-        object_name,
-        started,
-        outcome,
-    )
-}
-
-async fn reconcile_user(
-    object: Arc<DeserializeGuard<MainstayUser>>,
-    controller: Arc<ControllerContext<MainstayUser>>,
-) -> Result<Action, Error> {
-    let Some(object_name) = begin(&object, &controller.context) else {
-        return Ok(Action::await_change());
-    };
-    let started = Instant::now();
-    let outcome = user::reconcile(&controller, &object_name).await;
-    finish(
-        &controller.context,
-        MainstayUser::KIND,
-        object_name,
-        started,
-        outcome,
-    )
-}
-
-async fn reconcile_store(
-    object: Arc<DeserializeGuard<MainstayStore>>,
-    controller: Arc<ControllerContext<MainstayStore>>,
-) -> Result<Action, Error> {
-    let Some(object_name) = begin(&object, &controller.context) else {
-        return Ok(Action::await_change());
-    };
-    let started = Instant::now();
-    let outcome = store::reconcile(&controller, &object_name).await;
-    finish(
-        &controller.context,
-        MainstayStore::KIND,
-        object_name,
-        started,
-        outcome,
-    )
-}
-
-fn on_error<K: AuthResource>(
-    object: &DeserializeGuard<K>,
-    error: &Error,
-    controller: &ControllerContext<K>,
-) -> Action {
-    error_policy(K::KIND, object, error, &controller.context)
+    let outcome = controller.reconcile(&object_name).await;
+    finish(&controller.context, K::KIND, object_name, started, outcome)
 }

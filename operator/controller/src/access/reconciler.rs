@@ -49,6 +49,8 @@ pub trait AuthResource:
     + 'static
 {
     const KIND: &'static str;
+    /// The start of the error message if the API server does not return the resource.
+    const READ_FAILURE: &'static str;
     /// The label of the Secrets that the operator creates. Its value is the name of the resource.
     const SECRET_LABEL: &'static str;
     type Status: Serialize + PartialEq + Clone + Default + Send + Sync;
@@ -66,6 +68,10 @@ pub trait AuthResource:
     fn fill_status(&self, status: &mut Self::Status, condition: Condition);
     /// Counts a drift: a change that somebody else made and the operator corrected.
     fn count_drift(status: &mut Self::Status);
+    /// Makes the cluster match a resource that is not being deleted. Returns the time until the next reconcile.
+    fn reconcile(
+        reconciler: Reconciler<'_, Self>,
+    ) -> impl Future<Output = Result<Option<Duration>, Error>> + Send;
     /// Deletes the user or role in the store. Succeeds if it does not exist.
     fn delete_from_store(
         &self,
@@ -128,6 +134,26 @@ impl<K: AuthResource> ControllerContext<K> {
             in_sync: Mutex::default(),
             resources_with_metric: Mutex::default(),
         }
+    }
+
+    /// Reads a resource, then reconciles or finalizes it. Returns the time until the next reconcile.
+    pub async fn reconcile(&self, object_name: &ObjectName) -> Result<Option<Duration>, Error> {
+        let api = self.context.api::<K>(Some(&object_name.namespace));
+        let found = api.get_opt(&object_name.name).await;
+        let Some(object) = found.map_err(Error::api(K::READ_FAILURE))? else {
+            self.in_sync.lock().remove(object_name);
+            self.set_ready_metric(object_name, None);
+            return Ok(None);
+        };
+        let reconciler = Reconciler {
+            controller: self,
+            object_name,
+            object: &object,
+        };
+        if object.meta().deletion_timestamp.is_some() {
+            return reconciler.finalize().await;
+        }
+        K::reconcile(reconciler).await
     }
 
     /// Sets the metric for the condition `Ready` of a resource. `None` removes it. Also removes the metrics of resources that no

@@ -14,15 +14,13 @@ use mainstay_operator_api::storage::Retention;
 use super::error::Error;
 use super::ready_state::ReadyState;
 use super::reason;
-use super::reconciler::{
-    AuthResource, CHECK_INTERVAL, ControllerContext, RETRY_INTERVAL, Reconciler,
-};
+use super::reconciler::{AuthResource, CHECK_INTERVAL, RETRY_INTERVAL, Reconciler};
 use super::steps::{self, RoleStep};
-use crate::reconciler::metrics::ObjectName;
 use crate::reconciler::sessions::Session;
 
 impl AuthResource for MainstayRole {
     const KIND: &'static str = "MainstayRole";
+    const READ_FAILURE: &'static str = "the role cannot be read";
     const SECRET_LABEL: &'static str = "mainstay.dev/role";
     type Status = MainstayRoleStatus;
 
@@ -56,6 +54,58 @@ impl AuthResource for MainstayRole {
         status.drifts = status.drifts.saturating_add(1);
     }
 
+    async fn reconcile(
+        reconciler: Reconciler<'_, MainstayRole>,
+    ) -> Result<Option<Duration>, Error> {
+        let role = reconciler.object;
+        let mut status = role.status.clone().unwrap_or_default();
+        if let Some(older) = reconciler.older_resource() {
+            let state = ReadyState::new(
+                reason::CONFLICT,
+                format!(
+                    "MainstayRole {older} is older and already declares the role {}",
+                    role.role_name()
+                ),
+            );
+            reconciler.write_status(status, &state).await?;
+            return Ok(Some(RETRY_INTERVAL));
+        }
+        reconciler.set_finalizer(true).await?;
+        let session = match reconciler.session().await {
+            Ok(session) => session,
+            Err(error) => {
+                reconciler.write_status(status, &error.into()).await?;
+                return Ok(Some(RETRY_INTERVAL));
+            }
+        };
+        let is_unchanged = reconciler.was_reconciled() && reconciler.is_still_in_sync(&session);
+        let outcome = match is_unchanged {
+            true => Ok(Vec::new()),
+            false => correct_role(&session.client.access(), role).await,
+        };
+        match outcome {
+            Ok(steps) => {
+                if steps.is_empty() && !is_unchanged {
+                    reconciler.record_in_sync(&session);
+                }
+                if !steps.is_empty() && reconciler.was_reconciled() {
+                    reconciler
+                        .report_drift(&mut status, &describe(&steps))
+                        .await;
+                }
+                let ready = ReadyState::new(reason::RECONCILED, "the role matches its spec");
+                reconciler.write_status(status, &ready).await?;
+                Ok(Some(CHECK_INTERVAL))
+            }
+            Err(error) => {
+                reconciler
+                    .write_status(status, &error.ready_state())
+                    .await?;
+                Err(error)
+            }
+        }
+    }
+
     async fn delete_from_store(&self, session: &Session) -> Result<(), Error> {
         match session.client.access().delete_role(self.role_name()).await {
             Err(error) if error.refusal() == Some(Refusal::RoleMissing) => Ok(()),
@@ -66,75 +116,6 @@ impl AuthResource for MainstayRole {
     /// Roles have no Secrets.
     async fn retain_secrets(_: &Reconciler<'_, MainstayRole>) -> Result<(), Error> {
         Ok(())
-    }
-}
-
-pub async fn reconcile(
-    controller: &ControllerContext<MainstayRole>,
-    object_name: &ObjectName,
-) -> Result<Option<Duration>, Error> {
-    let api = controller
-        .context
-        .api::<MainstayRole>(Some(&object_name.namespace));
-    let found = api.get_opt(&object_name.name).await;
-    let Some(role) = found.map_err(Error::api("the role cannot be read"))? else {
-        controller.in_sync.lock().remove(object_name);
-        controller.set_ready_metric(object_name, None);
-        return Ok(None);
-    };
-    let reconciler = Reconciler {
-        controller,
-        object_name,
-        object: &role,
-    };
-    if role.metadata.deletion_timestamp.is_some() {
-        return reconciler.finalize().await;
-    }
-    let mut status = role.status.clone().unwrap_or_default();
-    if let Some(older) = reconciler.older_resource() {
-        let state = ReadyState::new(
-            reason::CONFLICT,
-            format!(
-                "MainstayRole {older} is older and already declares the role {}",
-                role.role_name()
-            ),
-        );
-        reconciler.write_status(status, &state).await?;
-        return Ok(Some(RETRY_INTERVAL));
-    }
-    reconciler.set_finalizer(true).await?;
-    let session = match reconciler.session().await {
-        Ok(session) => session,
-        Err(error) => {
-            reconciler.write_status(status, &error.into()).await?;
-            return Ok(Some(RETRY_INTERVAL));
-        }
-    };
-    let is_unchanged = reconciler.was_reconciled() && reconciler.is_still_in_sync(&session);
-    let outcome = match is_unchanged {
-        true => Ok(Vec::new()),
-        false => correct_role(&session.client.access(), &role).await,
-    };
-    match outcome {
-        Ok(steps) => {
-            if steps.is_empty() && !is_unchanged {
-                reconciler.record_in_sync(&session);
-            }
-            if !steps.is_empty() && reconciler.was_reconciled() {
-                reconciler
-                    .report_drift(&mut status, &describe(&steps))
-                    .await;
-            }
-            let ready = ReadyState::new(reason::RECONCILED, "the role matches its spec");
-            reconciler.write_status(status, &ready).await?;
-            Ok(Some(CHECK_INTERVAL))
-        }
-        Err(error) => {
-            reconciler
-                .write_status(status, &error.ready_state())
-                .await?;
-            Err(error)
-        }
     }
 }
 

@@ -17,14 +17,12 @@ use super::certificate::{self, Wanted};
 use super::error::Error;
 use super::ready_state::ReadyState;
 use super::reason;
-use super::reconciler::{
-    AuthResource, CHECK_INTERVAL, ControllerContext, RETRY_INTERVAL, Reconciler,
-};
-use crate::reconciler::metrics::ObjectName;
+use super::reconciler::{AuthResource, CHECK_INTERVAL, RETRY_INTERVAL, Reconciler};
 use crate::reconciler::sessions::{self, Session};
 
 impl AuthResource for MainstayStore {
     const KIND: &'static str = "MainstayStore";
+    const READ_FAILURE: &'static str = "the store cannot be read";
     const SECRET_LABEL: &'static str = "mainstay.dev/store";
     type Status = MainstayStoreStatus;
 
@@ -63,6 +61,27 @@ impl AuthResource for MainstayStore {
         status.drifts = status.drifts.saturating_add(1);
     }
 
+    async fn reconcile(
+        reconciler: Reconciler<'_, MainstayStore>,
+    ) -> Result<Option<Duration>, Error> {
+        let store = reconciler.object;
+        let mut status = store.status.clone().unwrap_or_default();
+        let outcome = match reconciler.session().await {
+            Ok(session) => run(&reconciler, &session, &mut status).await,
+            Err(error) => Ok(error.into()),
+        };
+        let (state, outcome) = match outcome {
+            Ok(state) => (state, Ok(())),
+            Err(error) => (error.ready_state(), Err(error)),
+        };
+        reconciler.write_status(status, &state).await?;
+        let wait = match state.is_reconciled() {
+            true => CHECK_INTERVAL,
+            false => RETRY_INTERVAL,
+        };
+        outcome.map(|()| Some(wait))
+    }
+
     /// A namespace that is not allowed cannot delete a store.
     async fn delete_from_store(&self, session: &Session) -> Result<(), Error> {
         let stores = session.client.stores();
@@ -78,44 +97,6 @@ impl AuthResource for MainstayStore {
             None => Ok(()),
         }
     }
-}
-
-pub async fn reconcile(
-    controller: &ControllerContext<MainstayStore>,
-    object_name: &ObjectName,
-) -> Result<Option<Duration>, Error> {
-    let api = controller
-        .context
-        .api::<MainstayStore>(Some(&object_name.namespace));
-    let found = api.get_opt(&object_name.name).await;
-    let Some(store) = found.map_err(Error::api("the store cannot be read"))? else {
-        controller.in_sync.lock().remove(object_name);
-        controller.set_ready_metric(object_name, None);
-        return Ok(None);
-    };
-    let reconciler = Reconciler {
-        controller,
-        object_name,
-        object: &store,
-    };
-    if store.metadata.deletion_timestamp.is_some() {
-        return reconciler.finalize().await;
-    }
-    let mut status = store.status.clone().unwrap_or_default();
-    let outcome = match reconciler.session().await {
-        Ok(session) => run(&reconciler, &session, &mut status).await,
-        Err(error) => Ok(error.into()),
-    };
-    let (state, outcome) = match outcome {
-        Ok(state) => (state, Ok(())),
-        Err(error) => (error.ready_state(), Err(error)),
-    };
-    reconciler.write_status(status, &state).await?;
-    let wait = match state.is_reconciled() {
-        true => CHECK_INTERVAL,
-        false => RETRY_INTERVAL,
-    };
-    outcome.map(|()| Some(wait))
 }
 
 fn is_beside_cluster(store: &MainstayStore, session: &Session) -> bool {

@@ -13,12 +13,9 @@ use mainstay_operator_api::storage::Retention;
 use super::error::Error;
 use super::password::{self, Password};
 use super::ready_state::ReadyState;
-use super::reconciler::{
-    AuthResource, CHECK_INTERVAL, ControllerContext, RETRY_INTERVAL, Reconciler,
-};
+use super::reconciler::{AuthResource, CHECK_INTERVAL, RETRY_INTERVAL, Reconciler};
 use super::steps::{self, ExistingUser, Login, LoginState, UserStep};
 use super::{certificate, reason};
-use crate::reconciler::metrics::ObjectName;
 use crate::reconciler::sessions::Session;
 
 /// `passwordVersion` in the status of a user without a password.
@@ -26,6 +23,7 @@ const NO_PASSWORD: &str = "none";
 
 impl AuthResource for MainstayUser {
     const KIND: &'static str = "MainstayUser";
+    const READ_FAILURE: &'static str = "the user cannot be read";
     const SECRET_LABEL: &'static str = "mainstay.dev/user";
     type Status = MainstayUserStatus;
 
@@ -59,6 +57,52 @@ impl AuthResource for MainstayUser {
         status.drifts = status.drifts.saturating_add(1);
     }
 
+    async fn reconcile(
+        reconciler: Reconciler<'_, MainstayUser>,
+    ) -> Result<Option<Duration>, Error> {
+        let user = reconciler.object;
+        let status = user.status.clone().unwrap_or_default();
+        if let Some(older_name) = reconciler.older_resource() {
+            let state = ReadyState::new(
+                reason::CONFLICT,
+                format!(
+                    "MainstayUser {older_name} is older and already declares the user {}",
+                    user.user_name()
+                ),
+            );
+            reconciler.write_status(status, &state).await?;
+            return Ok(Some(RETRY_INTERVAL));
+        }
+        reconciler.set_finalizer(true).await?;
+        let session = match reconciler.session().await {
+            Ok(session) => session,
+            Err(error) => {
+                reconciler.write_status(status, &error.into()).await?;
+                return Ok(Some(RETRY_INTERVAL));
+            }
+        };
+        let mut user_reconcile = UserReconcile {
+            reconciler,
+            access: session.client.access(),
+            status,
+            problems: Vec::new(),
+        };
+        let outcome = user_reconcile.run(&session).await;
+        let state = match &outcome {
+            Ok(()) => summary(user_reconcile.problems),
+            Err(error) => error.ready_state(),
+        };
+        let wait = match state.is_reconciled() {
+            true => CHECK_INTERVAL,
+            false => RETRY_INTERVAL,
+        };
+        user_reconcile
+            .reconciler
+            .write_status(user_reconcile.status, &state)
+            .await?;
+        outcome.map(|()| Some(wait))
+    }
+
     async fn delete_from_store(&self, session: &Session) -> Result<(), Error> {
         match session.client.access().delete_user(self.user_name()).await {
             Err(error) if error.refusal() == Some(Refusal::UserMissing) => Ok(()),
@@ -79,69 +123,6 @@ impl AuthResource for MainstayUser {
         }
         Ok(())
     }
-}
-
-pub async fn reconcile(
-    controller: &ControllerContext<MainstayUser>,
-    object_name: &ObjectName,
-) -> Result<Option<Duration>, Error> {
-    let api = controller
-        .context
-        .api::<MainstayUser>(Some(&object_name.namespace));
-    let found = api.get_opt(&object_name.name).await;
-    let Some(user) = found.map_err(Error::api("the user cannot be read"))? else {
-        controller.in_sync.lock().remove(object_name);
-        controller.set_ready_metric(object_name, None);
-        return Ok(None);
-    };
-    let reconciler = Reconciler {
-        controller,
-        object_name,
-        object: &user,
-    };
-    if user.metadata.deletion_timestamp.is_some() {
-        return reconciler.finalize().await;
-    }
-    let status = user.status.clone().unwrap_or_default();
-    if let Some(older_name) = reconciler.older_resource() {
-        let state = ReadyState::new(
-            reason::CONFLICT,
-            format!(
-                "MainstayUser {older_name} is older and already declares the user {}",
-                user.user_name()
-            ),
-        );
-        reconciler.write_status(status, &state).await?;
-        return Ok(Some(RETRY_INTERVAL));
-    }
-    reconciler.set_finalizer(true).await?;
-    let session = match reconciler.session().await {
-        Ok(session) => session,
-        Err(error) => {
-            reconciler.write_status(status, &error.into()).await?;
-            return Ok(Some(RETRY_INTERVAL));
-        }
-    };
-    let mut user_reconcile = UserReconcile {
-        reconciler,
-        access: session.client.access(),
-        status,
-        problems: Vec::new(),
-    };
-    let outcome = user_reconcile.run(&session).await;
-    let state = match &outcome {
-        Ok(()) => summary(user_reconcile.problems),
-        Err(error) => error.ready_state(),
-    };
-    let wait = match state.is_reconciled() {
-        true => CHECK_INTERVAL,
-        false => RETRY_INTERVAL,
-    };
-    user_reconcile
-        .reconciler
-        .write_status(user_reconcile.status, &state)
-        .await?;
-    outcome.map(|()| Some(wait))
 }
 
 /// Combines the problems. The first one determines the reason.
