@@ -53,7 +53,8 @@ const INLINE_CHECK_BYTES: usize = 128 << 10;
 /// Maximum concurrent frames to the leader. With only one, the member would idle during each round trip.
 const FORWARDS_MAX: usize = 4;
 /// Timeout for the leader's response to a frame. After a timeout, the result is unknown.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(3);
+/// Unit tests never reach it, so that a test fails if a write waits for it.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 3600 } else { 3 });
 /// After a change of leader, wait this long for the old leader's response. If the old leader has
 /// transferred its leadership, it refuses late frames, and their commands can go to the new leader. The
 /// wait is short, because a crashed leader never responds.

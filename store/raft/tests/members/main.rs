@@ -4,7 +4,6 @@
 mod backlog;
 mod disks;
 mod failed_transfer;
-mod failover;
 mod restored_disks;
 #[allow(dead_code, reason = "the unit tests of the crate use the rest")]
 mod support;

@@ -1,8 +1,9 @@
-//! The leader's proposer accepts a command from a follower, but openraft on the leader then refuses it.
+//! What happens to the commands of followers when the leader changes.
 
 use std::time::Duration;
 
-use crate::members::cluster;
+use super::ProposeError;
+use crate::members::{Member, cluster, wait_until};
 
 const PUT_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -20,4 +21,40 @@ fn a_command_that_raft_refuses_goes_to_the_next_leader() {
     let transfer = trigger.transfer_leader(target.node.member_id());
     leader.runtime.block_on(transfer).unwrap();
     follower.put("key", PUT_TIMEOUT).unwrap();
+}
+
+/// The old leader stays frozen, and frames to it do not time out in unit tests. So a write ends before
+/// its deadline only if the follower gives up its frames when the leader changes.
+#[test]
+fn writes_through_followers_continue_as_soon_as_there_is_a_new_leader() {
+    const WRITES_IN_FLIGHT: usize = 24;
+    let members = cluster(3);
+    for member in &members {
+        member.put("warm", PUT_TIMEOUT).unwrap();
+    }
+    let (leader, followers) = members.split_first().unwrap();
+    let write = |member: &Member| member.propose(Member::put_command("key"), PUT_TIMEOUT);
+    let mut writes = Vec::new();
+    for _ in 0..WRITES_IN_FLIGHT {
+        writes.extend(followers.iter().map(write));
+    }
+    let _frozen = leader.freeze();
+    for follower in followers {
+        let node = &follower.node.0;
+        wait_until("a write waits behind the frames to the leader", || {
+            let is_full = node.proposer.forwards.available_permits() == 0;
+            writes.push(write(follower));
+            is_full || node.leadership.known_leader_id() != Some(leader.node.member_id())
+        });
+    }
+    for response in writes {
+        let result = response.recv().unwrap();
+        assert!(
+            matches!(result, Ok(_) | Err(ProposeError::TimeoutLeaderFail)),
+            "{result:?}"
+        );
+    }
+    for follower in followers {
+        follower.put("after", PUT_TIMEOUT).unwrap();
+    }
 }
