@@ -279,6 +279,8 @@ mod tests {
         // Block the thread.
         std::thread::sleep(MS * 80);
         sleep(MS).await;
+        // Both timers may have fired together. Let the measuring task run first.
+        tokio::task::yield_now().await;
         let delay = pauses.take_longest().thread;
         assert!(delay >= MS * 70, "{delay:?}");
         measuring.abort();
