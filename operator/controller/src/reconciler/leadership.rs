@@ -57,14 +57,15 @@ mod tests {
         let (until, receiver) = watch::channel(None);
         let mut leadership = Leadership(receiver);
         assert!(!leadership.holds());
-        until.send_replace(Instant::now().checked_add(Duration::from_millis(80)));
+        until.send_replace(Some(Instant::now() + Duration::from_secs(3600)));
         leadership.acquired().await;
         assert!(leadership.holds());
+        until.send_replace(Some(Instant::now() + Duration::from_millis(80)));
         // A renewal extends the leadership.
-        until.send_replace(Instant::now().checked_add(Duration::from_millis(160)));
-        let since = Instant::now();
+        let end = Instant::now() + Duration::from_millis(160);
+        until.send_replace(Some(end));
         leadership.lost().await;
-        assert!(since.elapsed() >= Duration::from_millis(150));
+        assert!(Instant::now() >= end);
         assert!(!leadership.holds());
     }
 }
