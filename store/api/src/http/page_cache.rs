@@ -79,13 +79,14 @@ mod tests {
     #[test]
     fn most_of_many_requests_get_a_cached_page() {
         let (cache, mut renders) = (PageCache::default(), 0);
+        let started = Instant::now();
         for _ in 0..1000 {
             cache.get(|| {
                 renders += 1;
                 Bytes::from("page")
             });
         }
-        let windows = 2;
+        let windows = 1 + started.elapsed().div_duration_f64(WINDOW) as u32;
         assert!(
             (RENDERS_MAX..=windows * RENDERS_MAX).contains(&renders),
             "the page was rendered {renders} times"

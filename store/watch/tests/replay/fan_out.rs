@@ -24,26 +24,26 @@ async fn publishing_costs_one_match_per_stream_not_per_watch() {
         harness.hub.stats().watchers,
         (STREAMS * WATCHES_PER_STREAM) as u64
     );
-    let mut publish_time = Duration::ZERO;
-    let mut pull_time = Duration::ZERO;
+    // Only the fastest round counts, because other work on the machine can delay any round.
+    let mut publish_time = Duration::MAX;
+    let mut pull_time = Duration::MAX;
     let rounds = 20;
     for _ in 0..rounds {
         let begin = Instant::now();
         harness.write(&[("k", Some("value"))]);
-        publish_time += begin.elapsed();
+        publish_time = publish_time.min(begin.elapsed());
         let begin = Instant::now();
         for client in &mut clients {
             for _ in 0..WATCHES_PER_STREAM {
                 assert_eq!(client.next().await.events.len(), 1);
             }
         }
-        pull_time += begin.elapsed();
+        pull_time = pull_time.min(begin.elapsed());
     }
     let events = (rounds * STREAMS * WATCHES_PER_STREAM) as u32;
     println!(
-        "{:?} to commit and publish one write, {:?} to pull one event",
-        publish_time / rounds as u32,
-        pull_time / events
+        "{publish_time:?} to commit and publish one write, {:?} to pull one event",
+        pull_time / (STREAMS * WATCHES_PER_STREAM) as u32
     );
     assert_eq!(harness.hub.stats().events_total, u64::from(events));
     // Compare two durations of the same run: if publishing did work for each of the ten thousand

@@ -237,7 +237,7 @@ async fn a_progress_request_needs_all_watches_to_be_up_to_date() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn idle_watches_get_progress_notifications() {
     let mut harness = Harness::new({
         let mut options = options();
@@ -266,7 +266,7 @@ async fn idle_watches_get_progress_notifications() {
     for _ in 0..3 {
         assert!(client.next().await.created);
     }
-    let begin = std::time::Instant::now();
+    let begin = tokio::time::Instant::now();
     for _ in 0..3 {
         let progress = client.next().await;
         assert_eq!((progress.watch_id, revision(&progress)), (0, 2));

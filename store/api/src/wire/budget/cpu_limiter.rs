@@ -184,7 +184,11 @@ mod tests {
         executor.limit(pin!(busy(steps))).await;
         let expected = STEP * u32::try_from(steps).unwrap() * UNAUTHENTICATED_CPU_DIVISOR;
         assert!(started.elapsed() + 2 * UNAUTHENTICATED_CPU_BURST >= expected);
+        let busy_until = Instant::now() + UNAUTHENTICATED_CPU_BURST * UNAUTHENTICATED_CPU_DIVISOR;
         cpu_limiter.run(|| std::thread::sleep(UNAUTHENTICATED_CPU_BURST));
+        assert!(*cpu_limiter.available_at.lock() >= busy_until);
+        // The wait must not end by itself during the rest of the test.
+        *cpu_limiter.available_at.lock() += Duration::from_secs(3600);
         assert!(!cpu_limiter.is_free());
         // A connection that becomes authenticated stops waiting.
         let mut inner = pin!(std::future::ready(7));
