@@ -46,9 +46,9 @@ fn run_with_notes(history: &History, tally: &mut Tally) -> Vec<Check> {
     ]
 }
 
-/// Checks a history, prints the results and returns all violations. `known` lists the rules that this
-/// server is known to break. Violations of these rules are printed but do not count.
-pub fn report(history: &History, known: &[Rule], tally: &mut Tally) -> Vec<Violation> {
+/// Checks a history, prints the results and returns all violations. Violations of the `excused`
+/// rules are printed but do not count.
+pub fn report(history: &History, excused: &[Rule], tally: &mut Tally) -> Vec<Violation> {
     tally.note(summary(history));
     let start = Instant::now();
     let checks = run_with_notes(history, tally);
@@ -56,8 +56,8 @@ pub fn report(history: &History, known: &[Rule], tally: &mut Tally) -> Vec<Viola
     let mut violations = Vec::new();
     for mut check in checks {
         let found = &mut check.violations;
-        let defects = found.extract_if(.., |violation| known.contains(&violation.rule));
-        defects.for_each(|defect| tally.note(format!("known defect of this server: {defect}")));
+        let defects = found.extract_if(.., |violation| excused.contains(&violation.rule));
+        defects.for_each(|defect| tally.note(format!("not counted: {defect}")));
         tally.check(check.name, &check.violations);
         violations.extend(check.violations);
     }

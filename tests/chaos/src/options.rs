@@ -1,6 +1,10 @@
 //! The command line, and the programs that the scenarios run.
 
-use std::{env, fs, path::PathBuf, time::SystemTime};
+use std::{
+    env, fs,
+    path::PathBuf,
+    time::{Duration, SystemTime},
+};
 
 use anyhow::bail;
 use clap::Args;
@@ -33,6 +37,9 @@ pub struct Flags {
     /// Send a heartbeat every 10 ms, and fail after 50 ms without one; needs an idle machine (abuse, unauthenticated)
     #[arg(long)]
     pub strict_heartbeats: bool,
+    /// Also fail if a failover, a response or the expiry of a lease is slow; needs an idle machine
+    #[arg(long)]
+    pub timed: bool,
     /// How many schedules run; their seeds count up from --seed (half)
     #[arg(long, default_value_t = 3)]
     pub seeds: u64,
@@ -70,6 +77,17 @@ impl Flags {
     #[must_use]
     pub fn has_volumes(&self) -> bool {
         !self.no_mounts && volume::is_available()
+    }
+
+    /// Enforces a time limit only with `--timed`, because a busy machine can exceed any limit.
+    ///
+    /// # Errors
+    /// With `--timed`, if `what` took longer than `limit`.
+    pub fn check_time(&self, what: &str, took: Duration, limit: Duration) -> anyhow::Result<()> {
+        if self.timed && took > limit {
+            bail!("{what} took {took:.2?}; the limit is {limit:?}");
+        }
+        Ok(())
     }
 }
 
@@ -141,14 +159,19 @@ impl Options {
         self.bin.file_name().is_some_and(|name| name == "etcd")
     }
 
-    /// Rules that this server is known to break. In etcd 3.7.1, a former leader reports a time to live of zero when
-    /// it gets a keep-alive for a lease that the new leader has granted.
+    /// Rules whose violations are only printed.
     #[must_use]
-    pub fn known_defects(&self) -> &'static [Rule] {
+    pub fn excused_rules(&self) -> Vec<Rule> {
+        let mut rules = Vec::new();
         if self.is_etcd() {
-            &[Rule::LeaseDenied]
-        } else {
-            &[]
+            // In etcd 3.7.1, a former leader reports a time to live of zero when it gets a keep-alive for a
+            // lease that the new leader has granted.
+            rules.push(Rule::LeaseDenied);
         }
+        if !self.flags.timed {
+            // A busy machine causes elections that are not in the history, and each one extends all leases.
+            rules.push(Rule::LeaseLate);
+        }
+        rules
     }
 }

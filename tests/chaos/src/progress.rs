@@ -6,14 +6,20 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::bail;
+use anyhow::{Context, bail};
+use mainstay_harness::{member::Member, process::wait_async};
 use mainstay_model::{Outcome, Request};
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
 };
 
-use crate::{client::Client, cluster::Cluster, links::majority, session::Session};
+use crate::{
+    client::Client,
+    cluster::{Cluster, HEAL_TIMEOUT},
+    links::majority,
+    session::Session,
+};
 
 const INTERVAL: Duration = Duration::from_millis(250);
 
@@ -148,6 +154,28 @@ async fn probe(mut client: Client, member: usize, begin: Instant) -> Probe {
         start,
         success: served.then(|| begin.elapsed()),
     }
+}
+
+/// The term and the index of the leader. On a busy machine, a single probe may find none.
+///
+/// # Errors
+/// If there is no leader within [`HEAL_TIMEOUT`].
+pub async fn wait_for_leader(cluster: &Cluster) -> anyhow::Result<(u64, usize)> {
+    let mut leadership = None;
+    wait_async("there is a leader", HEAL_TIMEOUT, sleep, async || {
+        leadership = cluster.leadership().await;
+        Ok(leadership.is_some())
+    })
+    .await?;
+    leadership.context("there is no leader")
+}
+
+/// How often the member has logged that it transferred its leadership. The second text is that of etcd.
+#[must_use]
+pub fn transfers(member: &Member) -> usize {
+    let texts = ["transferred the leadership", "leadership transfer finished"];
+    let is_transfer = |line: &str| texts.iter().any(|text| line.contains(text));
+    member.log_lines(is_transfer).len()
 }
 
 /// Returns the times at which a leader of a later term than `term` was first seen.

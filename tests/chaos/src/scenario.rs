@@ -192,6 +192,6 @@ fn check_history(options: &Options) -> anyhow::Result<()> {
     let file = fs::File::open(path).with_context(|| path.display().to_string())?;
     let history = History::read(BufReader::new(file))?;
     let mut tally = Tally::default();
-    checkers::report(&history, options.known_defects(), &mut tally);
+    checkers::report(&history, &options.excused_rules(), &mut tally);
     tally.result()
 }

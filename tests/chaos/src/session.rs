@@ -62,7 +62,7 @@ pub struct Session {
     pub recorder: Arc<Recorder>,
     pub directory: PathBuf,
     config: LoadConfig,
-    known_defects: &'static [Rule],
+    excused_rules: Vec<Rule>,
     collectors: Vec<Collector>,
     tasks: Vec<JoinHandle<()>>,
     stop_load: watch::Sender<bool>,
@@ -121,7 +121,7 @@ impl Session {
             recorder: Arc::new(recorder),
             directory,
             config,
-            known_defects: options.known_defects(),
+            excused_rules: options.excused_rules(),
             collectors: Vec::new(),
             tasks: Vec::new(),
             stop_load,
@@ -217,7 +217,7 @@ impl Session {
         }
         history.members.extend(reread_logs);
         let no_panic = tally.check("no member panicked", &self.cluster.panics());
-        let violations = checkers::report(&history, self.known_defects, tally);
+        let violations = checkers::report(&history, &self.excused_rules, tally);
         if !no_panic || !converged || !violations.is_empty() {
             self.save_failure(&history, &violations)?;
             tally.note(format!(

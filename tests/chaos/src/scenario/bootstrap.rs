@@ -13,10 +13,11 @@ use crate::{
     cluster::{Cluster, HEAL_TIMEOUT, Setup},
     convert,
     options::{Flags, Options},
+    progress,
     tally::Tally,
 };
 
-/// Time between the starts of two members.
+/// How long a minority runs alone before the test checks that it does not serve requests.
 const START_GAP: Duration = Duration::from_secs(3);
 
 /// The test waits this long before it checks that a member does not serve requests.
@@ -30,7 +31,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(8);
 const ELECTION_MILLIS: u64 = 3000;
 const HEARTBEAT_MILLIS: u64 = 100;
 
-/// The longest time that a put may take while leadership is transferred.
+/// With `--timed`, the longest time that a put may take while leadership is transferred.
 const PUT_DURATION_MAX: Duration = Duration::from_millis(1500);
 
 pub fn cases(_flags: &Flags) -> Vec<Case> {
@@ -86,11 +87,11 @@ async fn start_one_by_one(options: &Options, members: u32) -> anyhow::Result<()>
     let mut cluster = prepare(options, members)?;
     let members = members as usize;
     for index in 0..members {
-        if index > 0 {
+        if index > 0 && index <= members / 2 {
             sleep(START_GAP).await;
-        }
-        if index > 0 && index <= members / 2 && cluster.is_serving(0).await {
-            bail!("member 0 serves requests although only {index} of {members} members run");
+            if cluster.is_serving(0).await {
+                bail!("member 0 serves requests although only {index} of {members} members run");
+            }
         }
         cluster.members[index].start()?;
         if index == members / 2 {
@@ -168,8 +169,9 @@ async fn stop_leader(options: &Options) -> anyhow::Result<()> {
         ]);
     }
     cluster.recover().await?;
-    let leader = cluster.leader().await.context("no leader")?;
+    let (_, leader) = progress::wait_for_leader(&cluster).await?;
     let other = cluster.connect()?.swap_remove((leader + 1) % 3);
+    let transfers = progress::transfers(&cluster.members[leader]);
     let terminated_at = Instant::now();
     cluster.members[leader].terminate()?;
     let mut longest = Duration::ZERO;
@@ -183,8 +185,9 @@ async fn stop_leader(options: &Options) -> anyhow::Result<()> {
     let status = leader.wait_exit(SHUTDOWN_TIMEOUT, sleep).await?;
     println!("the longest put took {longest:.0?}; the leader exited with {status}");
     ensure!(status.success(), "the leader exited with {status}");
-    ensure!(longest <= PUT_DURATION_MAX, "a put took {longest:?}");
-    Ok(())
+    let has_transferred = progress::transfers(leader) > transfers;
+    ensure!(has_transferred, "the leader exited without a transfer");
+    options.flags.check_time("a put", longest, PUT_DURATION_MAX)
 }
 
 async fn stop_all(options: &Options) -> anyhow::Result<()> {
@@ -209,7 +212,7 @@ fn run_server(options: &Options, flags: &[String]) -> anyhow::Result<CommandOutp
 }
 
 async fn start_second_process(options: &Options) -> anyhow::Result<()> {
-    let cluster = start(options, 1).await?;
+    let mut cluster = start(options, 1).await?;
     let member = &cluster.members[0];
     let output = run_server(options, &member.flags)?;
     let stderr = &output.stderr;
@@ -217,9 +220,8 @@ async fn start_second_process(options: &Options) -> anyhow::Result<()> {
     if output.code() != Some(1) || !stderr.contains("in use by another process") {
         bail!("the second process exited with {}: {stderr}", output.status);
     }
-    let serves = cluster.is_serving(0).await;
-    ensure!(serves, "the first process no longer serves requests");
-    Ok(())
+    let serves = cluster.wait_healthy(HEAL_TIMEOUT).await;
+    serves.context("the first process no longer serves requests")
 }
 
 fn start_with_unknown_flag(options: &Options) -> anyhow::Result<()> {

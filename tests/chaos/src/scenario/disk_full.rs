@@ -1,7 +1,7 @@
 //! The disk of one member is full. The member must stop with one clear message, the others must
 //! continue, the member must recover when there is space, and no acknowledged write may be lost.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::bail;
 use mainstay_model::{Outcome, Request};
@@ -9,6 +9,7 @@ use rand::{SeedableRng, rngs::StdRng};
 use tokio::time::sleep;
 
 use crate::{
+    client::Client,
     cluster::{HEAL_TIMEOUT, Setup},
     load::LoadConfig,
     options::Options,
@@ -95,7 +96,9 @@ async fn write_to_others(session: &mut Session) -> anyhow::Result<()> {
     others.retain(|member| *member != VICTIM);
     session.cluster.wait_serving(&others, HEAL_TIMEOUT).await?;
     for member in others {
-        let mut client = session.client(CLIENT_ID, Some(member))?;
+        let connection = vec![session.cluster.probe(member).clone()];
+        let recorder = Arc::clone(&session.recorder);
+        let mut client = Client::new(CLIENT_ID, recorder, connection, HEAL_TIMEOUT);
         let value = format!("while-full-{member}");
         let put = client.call(Request::put("k0", &value)).await;
         if !matches!(put, Outcome::Ok(_)) {

@@ -5,7 +5,6 @@ mod writers;
 
 use std::{fmt, fs::File, path::PathBuf, time::Duration};
 
-use anyhow::Context;
 use mainstay_harness::process::wait_async;
 use rustix::fs::{SeekFrom, seek};
 use tokio::time::sleep;
@@ -16,6 +15,7 @@ use crate::{
     cluster::{Cluster, FAILOVER_LIMIT, HEAL_TIMEOUT, Setup},
     links::Break,
     options::{Flags, Options},
+    progress,
     storage::{Part, walk},
     tally::Tally,
     volume::Trouble,
@@ -130,7 +130,7 @@ async fn run_trial(options: &Options, trial: &Trial, tally: &mut Tally) -> anyho
     };
     let mut cluster = Cluster::start(options, &setup, &options.directory).await?;
     wait_for_spare_segments(&cluster, options).await?;
-    let (term, leader) = cluster.leadership().await.context("there is no leader")?;
+    let (term, leader) = progress::wait_for_leader(&cluster).await?;
     let victim = inject(fault, &cluster, leader);
     tally.note(format!("m{leader} is the leader in term {term}"));
     let mut healthy = cluster.connect()?;
@@ -143,7 +143,7 @@ async fn run_trial(options: &Options, trial: &Trial, tally: &mut Tally) -> anyho
     let written = bounds
         .during(&cluster, writers::write(&healthy, load, options.seed))
         .await;
-    let last_leadership = cluster.leadership().await;
+    let last_leadership = progress::wait_for_leader(&cluster).await;
     bounds.settle(&cluster).await;
     if !options.is_etcd() {
         bounds.check(tally);
@@ -155,10 +155,10 @@ async fn run_trial(options: &Options, trial: &Trial, tally: &mut Tally) -> anyho
         .max()
         .unwrap_or_default();
     if victim.is_some() {
-        let late = Vec::from_iter((longest > FAILOVER_LIMIT).then(|| format!("{longest:.1?}")));
-        tally.check("no write waits longer than five election timeouts", &late);
+        let in_time = options.flags.check_time("a write", longest, FAILOVER_LIMIT);
+        tally.outcome("the other members write in time", in_time);
     }
-    let (last_term, last_leader) = last_leadership.context("there is no leader at the end")?;
+    let (last_term, last_leader) = last_leadership?;
     let elections = last_term - term;
     if let Fault::Leader(..) = fault {
         let stays = Vec::from_iter((last_leader == leader).then_some("it still leads"));

@@ -4,8 +4,6 @@
 mod cases;
 mod raw;
 
-use std::time::Duration;
-
 use anyhow::bail;
 use mainstay_harness::member::Member;
 use mainstay_model::{Outcome, Request};
@@ -23,8 +21,6 @@ const CONNECTIONS: u32 = 60;
 
 /// The number of random messages to each gRPC method.
 const MESSAGES: u32 = 12;
-
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// # Errors
 /// If the scenario cannot run on this machine.
@@ -84,7 +80,7 @@ async fn check_healthy(cluster: &mut Cluster) -> anyhow::Result<()> {
 }
 
 async fn expect_success(cluster: &Cluster, member: usize, request: Request) -> anyhow::Result<()> {
-    match call::execute(cluster.probe(member), &request, CALL_TIMEOUT).await {
+    match call::execute(cluster.probe(member), &request, HEAL_TIMEOUT).await {
         Outcome::Ok(_) => Ok(()),
         other => bail!("{request:?} to member {member} failed: {other:?}"),
     }

@@ -7,9 +7,10 @@ mod separate_clusters;
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::{Context, bail};
+use anyhow::{bail, ensure};
+use mainstay_harness::process::wait_async;
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use self::change::{check_unknown_ids, list, remove, wait_exit_code};
 use super::{Case, scenario};
@@ -17,12 +18,13 @@ use crate::{
     cluster::{Cluster, HEAL_TIMEOUT, Setup},
     load::LoadConfig,
     options::{Flags, Options},
+    progress,
     recorder::Recorder,
     session::Session,
     tally::Tally,
 };
 
-/// After the leader was removed, there must be a new leader within this time, which is two election timeouts.
+/// With `--timed`, a removed leader must have a successor within this time, which is two election timeouts.
 const NEW_LEADER_MAX: Duration = Duration::from_millis(2 * 500);
 
 /// How many times a member is removed and added again while another member is killed.
@@ -45,7 +47,8 @@ async fn run_under_load(options: &Options, tally: &mut Tally) -> anyhow::Result<
     let name = "a follower is replaced by a learner that is then promoted";
     step(&recorder, tally, name, replace_follower(cluster)).await;
     let name = "the removed leader transfers leadership and exits";
-    step(&recorder, tally, name, replace_leader(cluster)).await;
+    let replacement = replace_leader(cluster, &options.flags);
+    step(&recorder, tally, name, replacement).await;
     let name = "a dead member is replaced while another one is slow";
     step(&recorder, tally, name, replace_dead_member(cluster)).await;
     let name = "a member is killed during membership changes";
@@ -72,32 +75,33 @@ async fn step(
 }
 
 async fn replace_follower(cluster: &mut Cluster) -> anyhow::Result<()> {
-    let leader = cluster.leader().await.context("no leader")?;
+    let (_, leader) = progress::wait_for_leader(cluster).await?;
     let follower = (leader + 1) % 3;
     change::remove_running(cluster, follower).await?;
     change::add_again(cluster, follower, true).await
 }
 
 /// The leader gets the request to remove itself. It must respond, transfer leadership and exit with code 0.
-async fn replace_leader(cluster: &mut Cluster) -> anyhow::Result<()> {
-    let leader = cluster.leader().await.context("no leader")?;
+async fn replace_leader(cluster: &mut Cluster, flags: &Flags) -> anyhow::Result<()> {
+    let (_, leader) = progress::wait_for_leader(cluster).await?;
     let id = list(cluster, leader).await?.id_of(cluster, leader)?;
+    let transfers = progress::transfers(&cluster.members[leader]);
     remove(cluster, leader, id).await?;
-    let removed_at = Instant::now();
-    while cluster.leader().await.is_none_or(|index| index == leader) {
-        if removed_at.elapsed() > NEW_LEADER_MAX {
-            bail!("no new leader after {:?}", removed_at.elapsed());
-        }
-        sleep(Duration::from_millis(20)).await;
-    }
-    println!("new leader after {:.0?}", removed_at.elapsed());
+    let took = wait_async("another member leads", HEAL_TIMEOUT, sleep, async || {
+        Ok(cluster.leader().await.is_some_and(|index| index != leader))
+    })
+    .await?;
+    println!("new leader after {took:.0?}");
+    flags.check_time("the change of the leader", took, NEW_LEADER_MAX)?;
     wait_exit_code(cluster, leader, 0).await?;
+    let has_transferred = progress::transfers(&cluster.members[leader]) > transfers;
+    ensure!(has_transferred, "the leader exited without a transfer");
     change::add_again(cluster, leader, false).await
 }
 
 /// One of three members is dead, and another one is paused several times. The dead one is replaced.
 async fn replace_dead_member(cluster: &mut Cluster) -> anyhow::Result<()> {
-    let leader = cluster.leader().await.context("no leader")?;
+    let (_, leader) = progress::wait_for_leader(cluster).await?;
     let (dead, slow) = ((leader + 1) % 3, (leader + 2) % 3);
     cluster.members[dead].kill()?;
     let id = list(cluster, leader).await?.id_of(cluster, dead)?;
@@ -119,7 +123,7 @@ async fn kill_during_changes(cluster: &mut Cluster, random: &mut StdRng) -> anyh
         // Without this sleep the removal could be rejected. Then no change would be in progress
         // when the member is killed.
         sleep(separate_clusters::STABLE_TIME).await;
-        let leader = cluster.leader().await.context("no leader")?;
+        let (_, leader) = progress::wait_for_leader(cluster).await?;
         let (contact, removed) = ((leader + 1) % 3, (leader + 2) % 3);
         let victim = [leader, contact, leader][round % 3];
         let id = list(cluster, leader).await?.id_of(cluster, removed)?;
@@ -146,7 +150,7 @@ async fn kill_during_changes(cluster: &mut Cluster, random: &mut StdRng) -> anyh
 
 /// A member is removed while it is down, then starts again with its old data.
 async fn restart_removed(cluster: &mut Cluster) -> anyhow::Result<()> {
-    let leader = cluster.leader().await.context("no leader")?;
+    let (_, leader) = progress::wait_for_leader(cluster).await?;
     let removed = (leader + 1) % 3;
     cluster.members[removed].kill()?;
     let id = list(cluster, leader).await?.id_of(cluster, removed)?;
@@ -162,7 +166,8 @@ async fn restart_removed(cluster: &mut Cluster) -> anyhow::Result<()> {
         bail!("the log of the removed member contains no reason for its exit");
     }
     let after = change::term(cluster, leader).await?;
-    if after != before || cluster.leader().await != Some(leader) {
+    let (_, last_leader) = progress::wait_for_leader(cluster).await?;
+    if after != before || last_leader != leader {
         bail!("there was an election: the term changed from {before} to {after}");
     }
     check_unknown_ids(cluster, leader, id).await?;

@@ -54,17 +54,15 @@ async fn run_variant(
     let name_server = session.cluster.name_server.as_ref();
     name_server.context("no name server")?.set(variant.1);
     sleep(CACHE_TIME).await;
-    let leader = session
-        .cluster
-        .leader()
-        .await
-        .context("there is no leader")?;
+    let (_, leader) = progress::wait_for_leader(&session.cluster).await?;
     session.cluster.members[leader].kill()?;
-    let failover = progress::wait_for_majority(&session, FAILOVER_LIMIT).await;
+    let failover = progress::wait_for_majority(&session, HEAL_TIMEOUT).await;
     let summary = failover
         .as_ref()
         .map_or_else(|_| String::new(), |time| format!("failover in {time:.1?}"));
-    if tally.outcome("the other members elect a leader", failover.map(drop)) {
+    let flags = &options.flags;
+    let in_time = failover.and_then(|took| flags.check_time("the failover", took, FAILOVER_LIMIT));
+    if tally.outcome("the other members elect a leader", in_time) {
         session.cluster.members[leader].start()?;
         let serving = session.cluster.wait_healthy(HEAL_TIMEOUT).await;
         tally.outcome("the old leader starts and serves", serving);

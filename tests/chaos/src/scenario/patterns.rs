@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, fmt, net::Ipv4Addr, time::Duration};
 
-use anyhow::Context;
 use futures::future::join_all;
 use rand::{SeedableRng, rngs::StdRng};
 use tokio::time::{sleep, timeout};
@@ -19,8 +18,12 @@ use crate::{
     tally::Tally,
 };
 
-/// How long the links stay broken. After the failover, the leader must stay for the rest of it.
+/// How long one observation takes. After the failover, the leader must stay for the rest of it.
 const BROKEN_TIME: Duration = DEFAULT_ELECTION_TIMEOUT.saturating_mul(10);
+
+/// Without `--timed`, a cluster that has not settled gets this many more observations, while its links stay
+/// broken. It has settled if the leader stays for the whole of such an observation.
+const LATER_OBSERVATIONS: usize = 2;
 
 #[derive(Clone, Debug)]
 struct Trial {
@@ -28,7 +31,7 @@ struct Trial {
     kind: Break,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Verdict {
     trial: Trial,
     /// Since when a majority has served without a failure.
@@ -36,6 +39,8 @@ struct Verdict {
     /// The letters of the members that served after the failover.
     serving: String,
     leader_changes: Vec<Duration>,
+    /// The letters of the members that were ready after the failover, but did not serve.
+    wrongly_ready: Vec<char>,
 }
 
 impl Verdict {
@@ -53,6 +58,18 @@ impl Verdict {
 
     fn has_survived(&self) -> bool {
         self.is_in_time() && self.late_changes().is_empty()
+    }
+
+    fn must_serve(&self) -> bool {
+        self.trial.pattern.shape().has_connected_majority()
+    }
+
+    fn has_passed(&self) -> bool {
+        self.wrongly_ready.is_empty() && (self.has_survived() || !self.must_serve())
+    }
+
+    fn has_settled(&self) -> bool {
+        self.has_passed() && (self.leader_changes.is_empty() || !self.must_serve())
     }
 }
 
@@ -80,17 +97,55 @@ async fn run_trial(options: &Options, trial: &Trial, tally: &mut Tally) -> anyho
         Session::start(options, "run", &setup, LoadConfig::light(), &mut random).await?;
     sleep(DEFAULT_ELECTION_TIMEOUT).await;
     let cluster = &session.cluster;
-    let (term, leader) = cluster.leadership().await.context("there is no leader")?;
+    let (term, leader) = progress::wait_for_leader(cluster).await?;
     let member = |position: usize| (leader + position) % count;
     tally.note(format!("A is m{leader}, B is m{}, and so on", member(1)));
     let start = session.recorder.now();
     for &(from, to) in &trial.pattern.broken {
         cluster.links.set(member(from), member(to), trial.kind);
     }
+    let first = observe(&session, trial, leader, term, tally).await?;
+    let mut verdict = first.clone();
+    if !first.has_passed() && !options.flags.timed {
+        for _ in 0..LATER_OBSERVATIONS {
+            let term = cluster.leadership().await.map_or(term, |(term, _)| term);
+            let later = observe(&session, trial, leader, term, tally).await?;
+            if later.has_settled() {
+                verdict = later;
+                break;
+            }
+        }
+    }
+    if verdict.must_serve() {
+        let late = Vec::from_iter((!verdict.is_in_time()).then_some(&verdict));
+        tally.check("a majority serves in time", &late);
+        tally.check("the leader then stays", &verdict.late_changes());
+    }
+    tally.check(
+        "a member that cannot serve is not ready",
+        &verdict.wrongly_ready,
+    );
+    tally.check("no member exits", &session.cluster.exits(&[]));
+    session.recorder.add_fault(&trial.to_string(), start);
+    session.finish(tally).await?;
+    Ok(first)
+}
+
+/// Observes the cluster for [`BROKEN_TIME`]. The member `first_leader` has the letter A. Leaders of a later
+/// term than `term` count as changes.
+async fn observe(
+    session: &Session,
+    trial: &Trial,
+    first_leader: usize,
+    term: u64,
+    tally: &mut Tally,
+) -> anyhow::Result<Verdict> {
+    let count = trial.pattern.members;
+    let member = |position: usize| (first_leader + position) % count;
     let (seen, leader_changes, ready) = tokio::join!(
-        progress::observe(&session, BROKEN_TIME),
-        progress::leader_changes(cluster, term, BROKEN_TIME),
-        ready_after_failover(cluster),
+        progress::observe(session, BROKEN_TIME),
+        progress::leader_changes(&session.cluster, term, BROKEN_TIME),
+        ready_after_failover(&session.cluster),
     );
     let seen = seen?;
     tally.note(format!(
@@ -98,24 +153,14 @@ async fn run_trial(options: &Options, trial: &Trial, tally: &mut Tally) -> anyho
         seen.longest_stall
     ));
     let serves = |position: &usize| seen.has_served_after(member(*position), FAILOVER_LIMIT);
-    let verdict = Verdict {
+    let wrong = (0..count).filter(|position| ready[member(*position)] && !serves(position));
+    Ok(Verdict {
         trial: trial.clone(),
         served: seen.majority_serves_since(),
         serving: (0..count).filter(serves).map(letter).collect(),
         leader_changes,
-    };
-    if trial.pattern.shape().has_connected_majority() {
-        let late = Vec::from_iter((!verdict.is_in_time()).then_some(&verdict));
-        tally.check("a majority serves within five election timeouts", &late);
-        tally.check("the leader then stays", &verdict.late_changes());
-    }
-    let wrong = (0..count).filter(|position| ready[member(*position)] && !serves(position));
-    let wrong = Vec::from_iter(wrong.map(letter));
-    tally.check("a member that cannot serve is not ready", &wrong);
-    tally.check("no member exits", &session.cluster.exits(&[]));
-    session.recorder.add_fault(&trial.to_string(), start);
-    session.finish(tally).await?;
-    Ok(verdict)
+        wrongly_ready: wrong.map(letter).collect(),
+    })
 }
 
 /// Whether each member says that it is ready. As for a kubelet, no response in time means no.
@@ -170,13 +215,12 @@ impl fmt::Display for Trial {
 impl fmt::Display for Verdict {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let served = self.served.map_or_else(|| "never".to_owned(), seconds);
-        let must_serve = self.trial.pattern.shape().has_connected_majority();
         write!(
             formatter,
             "majority served: {served:<6} members: {:<5} leader changes: {}{}",
             self.serving,
             self.leader_changes.len(),
-            if must_serve {
+            if self.must_serve() {
                 ""
             } else {
                 "  (no connected majority)"

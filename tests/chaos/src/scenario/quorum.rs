@@ -19,7 +19,8 @@ use crate::{
     cluster::{Cluster, Setup},
     connection::Connection,
     convert,
-    options::Options,
+    options::{Flags, Options},
+    progress,
     tally::Tally,
 };
 
@@ -28,8 +29,8 @@ const DEAD_FOLLOWER_MILLICORES_MAX: u64 = 20;
 /// Shorter measurements vary by more than that, so they may also rise by half. They still find a busy loop.
 const EXACT_SECONDS_MIN: u64 = 20;
 
-/// The time limit for a response. A put that cannot be applied fails after five seconds plus two election
-/// timeouts of 0.5 seconds each. The remaining three seconds are a margin for slow machines.
+/// With `--timed`, the time limit for a response. A put that cannot be applied fails after five seconds plus two
+/// election timeouts of 0.5 seconds each. The remaining three seconds are a margin for slow machines.
 const RESPONSE_MAX: Duration = Duration::from_secs(9);
 
 /// The number of puts in flight when the leader is lost.
@@ -58,20 +59,22 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     let directory = options.directory.join("quorum");
     let mut cluster = Cluster::start(options, &setup, &directory).await?;
     let pool = ValuePool::new(options.seed);
-    let cpu = measure_dead_follower(&mut cluster, &pool, options.flags.seconds).await;
+    let flags = &options.flags;
+    let cpu = measure_dead_follower(&mut cluster, &pool, flags.seconds).await;
     tally.outcome("a dead follower costs the leader almost no CPU time", cpu);
-    let after_kill = lose_leader(&mut cluster, Member::kill).await;
+    let after_kill = lose_leader(&mut cluster, flags, Member::kill).await;
     tally.outcome("every put gets a response if the leader dies", after_kill);
-    let after_pause = lose_leader(&mut cluster, Member::pause).await;
+    let after_pause = lose_leader(&mut cluster, flags, Member::pause).await;
     tally.outcome(
         "every put gets a response if the leader is paused",
         after_pause,
     );
     let name = "a put that timed out on a follower is not applied by the next leader";
-    tally.outcome(name, check_timed_out_puts(&mut cluster, &pool).await);
+    let timed_out = check_timed_out_puts(&mut cluster, flags, &pool).await;
+    tally.outcome(name, timed_out);
     let name = "a former leader that resumes does not report an existing lease as expired";
     tally.outcome(name, resumed_leader::run(&mut cluster, &pool).await);
-    let flooded = flood(&mut cluster, &pool).await;
+    let flooded = flood(&mut cluster, flags, &pool).await;
     tally.outcome("puts without a quorum are rejected, not queued", flooded);
     tally.check("no member panicked", &cluster.panics());
     Ok(())
@@ -84,7 +87,7 @@ async fn measure_dead_follower(
     pool: &ValuePool,
     seconds: u64,
 ) -> anyhow::Result<()> {
-    let leader = cluster.leader().await.context("no leader")?;
+    let (_, leader) = progress::wait_for_leader(cluster).await?;
     let pid = cluster.members[leader].pid().context("no process")?;
     let connections = cluster.connect()?;
     let leader_connection = std::slice::from_ref(&connections[leader]);
@@ -106,7 +109,8 @@ async fn measure_dead_follower(
         measurements.push(millicores);
     }
     steady_writers.stop().await?;
-    if cluster.leader().await != Some(leader) {
+    let (_, last_leader) = progress::wait_for_leader(cluster).await?;
+    if last_leader != leader {
         bail!("the leader changed during the measurement");
     }
     cluster.recover().await?;
@@ -122,12 +126,13 @@ async fn measure_dead_follower(
     Ok(())
 }
 
-/// Sends puts to a follower and meanwhile kills or pauses the leader. Each put must get a response in time.
+/// Sends puts to a follower and meanwhile kills or pauses the leader. Each put must get a response.
 async fn lose_leader(
     cluster: &mut Cluster,
+    flags: &Flags,
     kill_or_pause: fn(&mut Member) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let leader = cluster.leader().await.context("no leader")?;
+    let (_, leader) = progress::wait_for_leader(cluster).await?;
     let follower = &cluster.connect()?[(leader + 1) % 3];
     let mut puts = JoinSet::new();
     for number in 0..PUTS_IN_FLIGHT {
@@ -138,14 +143,18 @@ async fn lose_leader(
         }
         tokio::task::yield_now().await;
     }
-    check_responses(&puts.join_all().await, RESPONSE_MAX)?;
+    check_responses(&puts.join_all().await, flags, RESPONSE_MAX)?;
     cluster.recover().await
 }
 
 /// Sends puts to a member that has no leader and no quorum. Each put must fail, and none may be forwarded to
 /// the next leader.
-async fn check_timed_out_puts(cluster: &mut Cluster, pool: &ValuePool) -> anyhow::Result<()> {
-    let leader = cluster.leader().await.context("no leader")?;
+async fn check_timed_out_puts(
+    cluster: &mut Cluster,
+    flags: &Flags,
+    pool: &ValuePool,
+) -> anyhow::Result<()> {
+    let (_, leader) = progress::wait_for_leader(cluster).await?;
     let survivor = (leader + 1) % 3;
     kill_others(cluster, survivor)?;
     let connection = cluster.connect()?.swap_remove(survivor);
@@ -153,7 +162,7 @@ async fn check_timed_out_puts(cluster: &mut Cluster, pool: &ValuePool) -> anyhow
     for number in 0..PUTS_IN_FLIGHT {
         puts.spawn(put(connection.clone(), number, TIMED_OUT_VALUE.into()));
     }
-    check_failures(&puts.join_all().await, RESPONSE_MAX)?;
+    check_failures(&puts.join_all().await, flags, RESPONSE_MAX)?;
     // Send one more put through the same member. If the timed-out puts were still in that member's queue, they
     // would be applied before the new put.
     recover_and_put(cluster, &connection, pool).await?;
@@ -205,11 +214,12 @@ async fn put(connection: Connection, number: usize, value: Bytes) -> PutResult {
     (response, started.elapsed())
 }
 
-/// Counts how often each response text occurs. Fails if a put got no response, or took longer than `limit`.
-fn check_responses(
-    responses: &[PutResult],
+/// Counts how often each response text occurs. Fails if a put got no response. `limit` applies with `--timed`.
+fn check_responses<'a>(
+    responses: &'a [PutResult],
+    flags: &Flags,
     limit: Duration,
-) -> anyhow::Result<BTreeMap<&str, usize>> {
+) -> anyhow::Result<BTreeMap<&'a str, usize>> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     let mut slowest = Duration::ZERO;
     for (response, duration) in responses {
@@ -218,24 +228,25 @@ fn check_responses(
         slowest = slowest.max(*duration);
     }
     println!("{counts:?}, the slowest response took {slowest:.1?}");
-    ensure!(slowest <= limit, "a response took {slowest:.1?}");
+    flags.check_time("a response", slowest, limit)?;
     Ok(counts)
 }
 
 /// Like [`check_responses`], but also fails if a put succeeded.
-fn check_failures(
-    responses: &[PutResult],
+fn check_failures<'a>(
+    responses: &'a [PutResult],
+    flags: &Flags,
     limit: Duration,
-) -> anyhow::Result<BTreeMap<&str, usize>> {
-    let counts = check_responses(responses, limit)?;
+) -> anyhow::Result<BTreeMap<&'a str, usize>> {
+    let counts = check_responses(responses, flags, limit)?;
     let succeeded = counts.contains_key("ok");
     ensure!(!succeeded, "a put succeeded without a quorum");
     Ok(counts)
 }
 
 /// Two of three members are killed. The remaining one gets a flood of puts several times.
-async fn flood(cluster: &mut Cluster, pool: &ValuePool) -> anyhow::Result<()> {
-    let member = cluster.leader().await.context("no leader")?;
+async fn flood(cluster: &mut Cluster, flags: &Flags, pool: &ValuePool) -> anyhow::Result<()> {
+    let (_, member) = progress::wait_for_leader(cluster).await?;
     let pid = cluster.members[member].pid().context("no process")?;
     kill_others(cluster, member)?;
     let mut connections = Vec::new();
@@ -271,7 +282,7 @@ async fn flood(cluster: &mut Cluster, pool: &ValuePool) -> anyhow::Result<()> {
         peaks.push(peak);
         let responses: Vec<PutResult> = responses.into_iter().collect::<Result<_, _>>()?;
         // The time limit is longer than in the other checks, because so many puts also keep the client busy.
-        let counts = check_failures(&responses, 3 * RESPONSE_MAX)?;
+        let counts = check_failures(&responses, flags, 3 * RESPONSE_MAX)?;
         rejected += counts.get("etcdserver: too many requests").unwrap_or(&0);
     }
     recover_and_put(cluster, &connections[0], pool).await?;

@@ -24,6 +24,7 @@ use crate::{
     connection::Connection,
     convert,
     options::Options,
+    progress,
     tally::Tally,
 };
 
@@ -60,7 +61,7 @@ pub async fn run(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     };
     let directory = options.directory.join("snapshot");
     let cluster = Cluster::start(options, &setup, &directory).await?;
-    let leader = cluster.leader().await.context("no leader")?;
+    let (_, leader) = progress::wait_for_leader(&cluster).await?;
     let megabytes = options.flags.megabytes;
     let mut run = Run {
         connections: cluster.connect()?,

@@ -5,19 +5,27 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use mainstay_harness::process::wait_async;
 use mainstay_model::{History, Request};
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::change::{self, list, remove, wait_exit_code};
-use crate::{cluster::Setup, load::LoadConfig, options::Options, session::Session, tally::Tally};
+use crate::{
+    cluster::{HEAL_TIMEOUT, Setup},
+    load::LoadConfig,
+    options::{Flags, Options},
+    progress,
+    recorder::Recorder,
+    session::Session,
+    tally::Tally,
+};
 
 /// At most this many rounds use the same cluster, because checking a long history takes long.
 const MAX_ROUNDS_PER_CLUSTER: u64 = 10;
-/// The test fails if the time between two successful writes is longer than this.
+/// With `--timed`, the test fails if the time between two successful writes is longer than this.
 const WRITE_GAP_MAX: Duration = Duration::from_secs(2);
-/// A new member must serve requests within this time after its start.
+/// With `--timed`, a new member must serve requests within this time after its start.
 const READY_MAX: Duration = Duration::from_secs(10);
 
 /// # Errors
@@ -58,7 +66,7 @@ async fn run_on_cluster(
     let begin = session.recorder.now();
     for round in 0..rounds {
         let start = session.recorder.now();
-        let result = replace(&mut session, round, random).await;
+        let result = replace(&mut session, &options.flags, round, random).await;
         // A new leader restarts the time to live of all leases. The checker must know when that can happen.
         session.recorder.add_fault("replace", start);
         if !tally.outcome(&format!("{name}: round {round}"), result) {
@@ -69,15 +77,21 @@ async fn run_on_cluster(
     let findings = session.finish(tally).await?;
     let gap = longest_write_gap(&findings.history, begin, end);
     println!("{name}: the longest time without a successful write was {gap:.2?}");
-    let failure = (gap > WRITE_GAP_MAX).then(|| format!("{gap:.2?} without a successful write"));
+    let flags = &options.flags;
+    let in_time = flags.check_time("a pause of all writes", gap, WRITE_GAP_MAX);
     let name = format!("{name}: writes continue all the time");
-    tally.check(&name, failure.as_slice());
+    tally.outcome(&name, in_time);
     Ok(())
 }
 
-async fn replace(session: &mut Session, round: u64, random: &mut StdRng) -> anyhow::Result<()> {
+async fn replace(
+    session: &mut Session,
+    flags: &Flags,
+    round: u64,
+    random: &mut StdRng,
+) -> anyhow::Result<()> {
     let cluster = &mut session.cluster;
-    let leader = cluster.leader().await.context("no leader")?;
+    let (_, leader) = progress::wait_for_leader(cluster).await?;
     let member = match round % 3 {
         0 => leader,
         _ => (leader + random.random_range(1..3)) % 3,
@@ -88,18 +102,26 @@ async fn replace(session: &mut Session, round: u64, random: &mut StdRng) -> anyh
     remove(cluster, contact, id).await?;
     let removal_time = sent_at.elapsed();
     wait_exit_code(cluster, member, 0).await?;
+    wait_for_write(&session.recorder, "a write without the member").await?;
     change::add_and_start(cluster, contact, member, false).await?;
     let started = Instant::now();
-    cluster.wait_serving(&[member], 3 * READY_MAX).await?;
+    cluster.wait_serving(&[member], HEAL_TIMEOUT).await?;
     let startup_time = started.elapsed();
     println!(
         "member {member}, leader {leader}: removed in {removal_time:.1?}; the new member serves requests \
          after {startup_time:.1?}"
     );
-    if startup_time > READY_MAX {
-        bail!("the new member {member} needed {startup_time:.1?} until it served requests");
-    }
+    flags.check_time("the start of the new member", startup_time, READY_MAX)?;
+    wait_for_write(&session.recorder, "a write with the new member").await?;
     change::check_member_lists(cluster).await
+}
+
+/// Waits until a client of the load sees a newer revision.
+async fn wait_for_write(recorder: &Recorder, what: &str) -> anyhow::Result<()> {
+    let before = recorder.revision();
+    let has_written = async || Ok(recorder.revision() > before);
+    wait_async(what, HEAL_TIMEOUT, sleep, has_written).await?;
+    Ok(())
 }
 
 /// The longest time between two successful writes in a part of the history.

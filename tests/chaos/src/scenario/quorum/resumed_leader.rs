@@ -15,6 +15,7 @@ use crate::{
     bulk::{SteadyWriters, ValuePool},
     cluster::{Cluster, HEAL_TIMEOUT},
     connection::Connection,
+    progress,
 };
 
 const ROUNDS: usize = 12;
@@ -33,7 +34,7 @@ const RESPONSE_MAX: Duration = Duration::from_secs(9);
 pub async fn run(cluster: &mut Cluster, pool: &ValuePool) -> anyhow::Result<()> {
     let mut response_count = 0;
     for round in 0..ROUNDS {
-        let leader = cluster.leader().await.context("no leader")?;
+        let (_, leader) = progress::wait_for_leader(cluster).await?;
         let connections = cluster.connect()?;
         let writers: Vec<_> = connections.iter().cycle().take(WRITERS).cloned().collect();
         let mut steady_writers = SteadyWriters::spawn(&writers, pool, Duration::ZERO);

@@ -13,6 +13,7 @@ use mainstay_harness::process;
 use tokio::{task::JoinHandle, time::sleep};
 
 use super::Run;
+use crate::progress;
 
 /// How much additional memory the leader may use to send a snapshot of any size.
 const SEND_MEMORY_MAX: u64 = 128 << 20;
@@ -26,7 +27,7 @@ pub(super) struct MemoryMonitor {
 
 impl Run {
     pub(super) async fn monitor_leader_memory(&self) -> anyhow::Result<MemoryMonitor> {
-        let leader = self.cluster.leader().await.context("no leader")?;
+        let (_, leader) = progress::wait_for_leader(&self.cluster).await?;
         let pid = self.cluster.members[leader].pid().context("no process")?;
         let start_bytes = process::resident(pid)?;
         let peak_bytes = Arc::new(AtomicU64::new(start_bytes));
