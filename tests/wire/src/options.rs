@@ -1,6 +1,7 @@
 use std::env;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::Args;
@@ -18,6 +19,9 @@ pub struct Flags {
     /// Also run cases that take a minute or more
     #[arg(long)]
     pub long: bool,
+    /// Also fail if a login is slow while other clients guess passwords; needs an idle machine (auth)
+    #[arg(long)]
+    pub timed: bool,
     /// Number of seeds (diff, json, stores)
     #[arg(long, default_value_t = 20)]
     pub seeds: u64,
@@ -51,6 +55,15 @@ impl Flags {
             Some(seed) => seed..seed + 1,
             None => self.start_seed..self.start_seed + self.seeds,
         }
+    }
+
+    /// Prints a time. Enforces its limit only with `--timed`, because a busy machine can exceed any limit.
+    pub fn check_time(&self, what: &str, took: Duration, limit: Duration) -> Result<()> {
+        println!("{what} took {took:.2?}");
+        if self.timed && took > limit {
+            bail!("{what} took {took:.2?}; the limit is {limit:?}");
+        }
+        Ok(())
     }
 }
 

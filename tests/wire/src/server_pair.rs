@@ -111,6 +111,17 @@ impl Side {
         None
     }
 
+    /// Waits until a watch has got a progress response with this revision, and leaves it in the log.
+    pub async fn wait_for_progress(&self, stream: usize, id: i64, revision: i64) {
+        let is_expected = |response: &pb::WatchResponse| {
+            is_progress(response)
+                && response.watch_id == id
+                && header_revision(response) == revision
+        };
+        let arrived = |log: &mut Log| log.controls.iter().any(is_expected);
+        self.streams[stream].wait_until(EVENT_WAIT, arrived).await;
+    }
+
     /// Removes and returns the control responses received so far.
     pub fn take_controls(&self, stream: usize) -> Vec<pb::WatchResponse> {
         self.streams[stream].with_log(|log| log.controls.drain(..).collect())

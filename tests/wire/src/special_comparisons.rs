@@ -22,6 +22,10 @@ impl ServerPair {
         expected: bool,
     ) -> Comparison {
         let last_progress = async |side: &Side| {
+            if expected {
+                side.wait_for_progress(stream, id, self.state.revision)
+                    .await;
+            }
             let controls = side.take_controls(stream);
             let mut progress = controls
                 .iter()

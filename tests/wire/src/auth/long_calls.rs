@@ -3,17 +3,18 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use mainstay_proto::authpb::permission::Type;
 use mainstay_proto::etcdserverpb as pb;
+use prost::Message;
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::Status;
 use tonic::transport::Channel;
 
 use super::fixture::{self, Fixture, PASSWORD};
 use super::rpc::{self, Call};
+use crate::client::{poll, wait_for};
 use crate::options::Options;
 use crate::snapshot::Product;
 
-/// How soon a call must end after its permission was revoked.
-const END_WAIT: Duration = Duration::from_secs(5);
 /// The number of stored values. Together they are larger than the flow-control windows of a connection. So
 /// the stream of a client that stops reading stays open.
 const VALUES: usize = 240;
@@ -73,30 +74,53 @@ async fn end_reason(
         }
         _ => name,
     };
-    let (open_sender, open_receiver) = tokio::sync::oneshot::channel();
-    let call = open(fixture.channel.clone(), token, kind, open_sender);
+    let before = fixture.member_status().await?.header.context("no header")?;
+    let (open_sender, open_receiver) = oneshot::channel();
+    let (resume, resumed) = oneshot::channel();
+    let call = open(fixture.channel.clone(), token, kind, open_sender, resumed);
     open_receiver.await.context("the call did not start")?;
+    match kind {
+        "lock" => wait_for_contender(fixture, "locked", before.revision).await?,
+        "campaign" => wait_for_contender(fixture, "contested", before.revision).await?,
+        _ => {}
+    }
     let change = match change {
         "role" => fixture::revoke_role(name, role),
         "password" => fixture::change_password(name, PASSWORD),
         _ => fixture::user_delete(name),
     };
     fixture.call_as_root(&change).await?;
-    let result = tokio::time::timeout(END_WAIT, call).await;
-    match result.context("the call did not end after the change")?? {
+    drop(resume);
+    match wait_for("the end of the call after the change", call).await?? {
         Ok(()) => bail!("the call ended without an error"),
         Err(status) => Ok(status),
     }
 }
 
-/// Reports that the call is open.
-type OpenSender = tokio::sync::oneshot::Sender<()>;
+/// Waits until the lock or election has a key that was created after `revision`.
+async fn wait_for_contender(fixture: &Fixture, name: &str, revision: i64) -> Result<()> {
+    let request = pb::RangeRequest {
+        min_create_revision: revision + 1,
+        ..rpc::range_request(&format!("{name}/"), &format!("{name}0"))
+    };
+    let call = Call::new("KV/Range", &request);
+    poll("the key of the waiting call", async || {
+        let found = pb::RangeResponse::decode(fixture.call_as_root(&call).await?)?;
+        Ok((!found.kvs.is_empty()).then_some(()))
+    })
+    .await
+}
 
+/// Reports that the call is open.
+type OpenSender = oneshot::Sender<()>;
+
+/// A stream is not read between its first message and the end of `resumed`.
 fn open(
     channel: Channel,
     token: String,
     kind: &'static str,
     open_sender: OpenSender,
+    resumed: oneshot::Receiver<()>,
 ) -> JoinHandle<Result<(), Status>> {
     tokio::spawn(async move {
         let call = match kind {
@@ -108,8 +132,8 @@ fn open(
         };
         let responses = rpc::start(&channel, Some(&token), &call);
         if matches!(kind, "lock" | "campaign") {
-            // These calls respond only when they get the lock, which never happens. So the test assumes
-            // that after 500 ms the call is waiting in the server.
+            // These calls respond only when they get the lock, which never happens. The pause lets
+            // the call read the keys of the others, before it starts to wait.
             let (responses, ()) = tokio::join!(responses, async {
                 tokio::time::sleep(Duration::from_millis(500)).await;
                 let _ = open_sender.send(());
@@ -119,8 +143,8 @@ fn open(
         let mut responses = responses.await?;
         responses.message().await?;
         let _ = open_sender.send(());
-        // Give `end_reason` time to make its change, then continue reading.
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        // `end_reason` drops the sender after its change.
+        let _ = resumed.await;
         while responses.message().await?.is_some() {}
         Ok(())
     })

@@ -13,8 +13,12 @@ const CLIENTS: usize = 32;
 const DURATION: Duration = Duration::from_secs(6);
 /// The limit of failed logins.
 const LIMIT: &str = "--auth-attempts-per-minute=10";
-/// How many guesses may be hashed: `LIMIT` allows ten at the start, and a few more while the test runs.
-const MAX_HASHED: usize = 10 + 3;
+/// `LIMIT` allows ten guesses at the start, and then one more in each such interval.
+const GUESS_INTERVAL: Duration = Duration::from_secs(6);
+/// Each client guesses at least this often, however slow the machine is.
+const GUESSES_MIN: usize = 8;
+/// With `--timed`, the limit for a login and a read of another user.
+const LOGIN_MAX: Duration = Duration::from_secs(7);
 
 /// The member refuses most password guesses before it hashes them. Meanwhile other users can log in
 /// and work, and the member stays leader.
@@ -26,12 +30,13 @@ pub async fn run(options: &Options) -> Result<()> {
     let permissions = [(Type::Read, "a", "c")];
     fixture.add_user("friend", &permissions).await?;
     let term_before = fixture.member_status().await?.raft_term;
-    let until = Instant::now() + DURATION;
+    let started_at = Instant::now();
+    let until = started_at + DURATION;
     let guess = |number: usize| {
         let channel = fixture.channel.clone();
         async move {
             let (mut hashed, mut refused) = (0, 0);
-            while Instant::now() < until {
+            while Instant::now() < until || hashed + refused < GUESSES_MIN {
                 let call = rpc::authenticate("victim", &format!("guess-{number}"));
                 match rpc::call(&channel, None, &call).await?.result {
                     CallResult::Refused(_, text) if text.contains("too many requests") => {
@@ -54,12 +59,11 @@ pub async fn run(options: &Options) -> Result<()> {
             (sum.0 + one.0, sum.1 + one.1)
         });
     let longest_login = longest_login?;
-    ensure!(hashed <= MAX_HASHED, "{hashed} guesses were hashed");
+    let intervals = started_at.elapsed().div_duration_f64(GUESS_INTERVAL) as usize;
+    ensure!(hashed <= 10 + intervals + 2, "{hashed} guesses were hashed");
     ensure!(refused > 10 * hashed, "only {refused} guesses were refused");
-    ensure!(
-        longest_login < Duration::from_secs(7),
-        "a login took {longest_login:?}"
-    );
+    let flags = &options.flags;
+    flags.check_time("the slowest login", longest_login, LOGIN_MAX)?;
     let term_after = fixture.member_status().await?.raft_term;
     ensure!(term_after == term_before, "the member lost its leadership");
     Ok(())

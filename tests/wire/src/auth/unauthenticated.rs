@@ -1,4 +1,5 @@
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -6,6 +7,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::fixture::{self, Fixture, PASSWORD};
 use super::rpc::{self, CallResult};
+use crate::client::poll;
 use crate::cluster::stop;
 use crate::options::Options;
 use crate::plain_http;
@@ -20,7 +22,10 @@ const NAME_LENGTHS: [(usize, &str); 2] = [
 const ATTEMPTS: usize = 20;
 /// Number of concurrent clients that guess passwords from one address.
 const CLIENTS: usize = 16;
-const DURATION: Duration = Duration::from_secs(8);
+/// Other users log in after this many guesses were refused because of the limit of their address.
+const REFUSALS: usize = 240;
+/// With `--timed`, the limit for such a login.
+const LOGIN_MAX: Duration = Duration::from_secs(5);
 
 /// Unauthenticated clients can neither fill the log nor prevent other users from logging in.
 pub async fn run(options: &Options) -> Result<()> {
@@ -70,37 +75,40 @@ async fn flood(options: &Options) -> Result<()> {
         fixture.call_as_root(&add).await?;
     }
     let port = fixture.cluster.members[0].client_port;
-    let until = Instant::now() + DURATION;
+    let refusals = &AtomicUsize::new(0);
     let guess = |number: usize| async move {
         let channel = connect_from([127, 0, 0, 2], port).await?;
-        let mut guesses = 0_usize;
-        while Instant::now() < until {
-            let call = rpc::authenticate(&format!("{number}-{guesses}"), "guess");
+        for guess in 0_u64.. {
+            let call = rpc::authenticate(&format!("{number}-{guess}"), "guess");
             let result = rpc::call(&channel, None, &call).await?.result;
             ensure!(result != CallResult::Allowed, "a guess succeeded");
-            guesses += 1;
+            if result.text().contains("too many requests") {
+                refusals.fetch_add(1, Ordering::Relaxed);
+            }
         }
-        Ok(guesses)
+        Ok(())
     };
     let log_in = async {
-        // Wait until the guessing clients have reached the limit of login attempts for their address.
-        tokio::time::sleep(DURATION / 2).await;
+        poll("refusals of the guessing address", async || {
+            Ok((refusals.load(Ordering::Relaxed) > REFUSALS).then_some(()))
+        })
+        .await?;
         for (at, name) in new_users.iter().enumerate() {
             let channel = connect_from([127, 0, 0, 3 + at as u8], port).await?;
             let since = Instant::now();
             rpc::log_in(&channel, name, PASSWORD)
                 .await
                 .context("login of a new user")?;
-            let elapsed = since.elapsed().as_secs();
-            ensure!(elapsed < 5, "{name} waited {elapsed} s");
+            let flags = &options.flags;
+            flags.check_time("a login", since.elapsed(), LOGIN_MAX)?;
         }
-        anyhow::Ok(())
+        Ok(())
     };
-    let guessing = futures::future::try_join_all((0..CLIENTS).map(guess));
-    let (guesses, logged_in) = tokio::join!(guessing, log_in);
-    let guesses: usize = guesses?.into_iter().sum();
-    ensure!(guesses > 240, "only {guesses} guesses");
-    logged_in
+    // The guesses continue until all users have logged in.
+    tokio::select! {
+        guessed = futures::future::try_join_all((0..CLIENTS).map(guess)) => guessed.map(drop),
+        logged_in = log_in => logged_in,
+    }
 }
 
 /// Connects from this local address.

@@ -10,7 +10,7 @@ use mainstay_harness::ports::free_port;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Fixture, put_with_retries, wait_for};
+use super::{Fixture, WAIT, put_with_retries, wait_for};
 
 /// A proxy between a client and a member. The proxy can drop all responses.
 struct LossyProxy {
@@ -78,7 +78,7 @@ pub async fn responses(fixture: &mut Fixture<'_>) -> Result<()> {
     let proxy = LossyProxy::start(fixture.cluster.members[0].client_port).await?;
     let through_proxy = || Client::builder().endpoint(format!("127.0.0.1:{}", proxy.port));
     let client = through_proxy().deadline(Duration::from_secs(3)).build()?;
-    client.put("k", "before").await?;
+    client.put("k", "before").within(WAIT).await?;
     proxy.drop_responses.store(true, Ordering::SeqCst);
     match client.put("k", "lost").await {
         Err(error @ Error::OutcomeUnknown { .. }) => ensure!(error.may_have_happened()),
