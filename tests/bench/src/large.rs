@@ -49,6 +49,9 @@ pub struct Options {
     /// Restore Mainstay's backup with etcdutl, and compare the hashes
     #[arg(long)]
     restore: bool,
+    /// With --restore, also fail if the backup's client gets no message for 5 s; needs an idle machine
+    #[arg(long)]
+    timed: bool,
     /// Run three members of Mainstay under updates and faults for this time
     #[arg(long)]
     soak_seconds: Option<u64>,
@@ -156,6 +159,7 @@ fn measure(product: &Product, pods: &Pods, options: &Options) -> Result<Figures>
             &members,
             &traffic,
             options.restore && product.name == "mainstay",
+            options.timed,
             &mut figures,
         )?;
     }
@@ -178,6 +182,7 @@ fn back_up(
     members: &Members,
     traffic: &Traffic,
     restore: bool,
+    timed: bool,
     figures: &mut Figures,
 ) -> Result<()> {
     let file = restore.then(|| members.folder.join("backup.db"));
@@ -187,7 +192,7 @@ fn back_up(
     figures.add("backup: longest time without a message, s", gap);
     if let Some(file) = file {
         ensure!(
-            gap <= BACKUP_GAP_MAX,
+            !timed || gap <= BACKUP_GAP_MAX,
             "the client of the backup got no message for {gap:.1} s"
         );
         let etcdutl = || Ok::<_, anyhow::Error>(Command::new(paths::peers()?.join("etcdutl")));
