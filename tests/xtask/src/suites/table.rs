@@ -58,7 +58,6 @@ pub const SUITES: &[Suite] = &[
         .after("etcd")
         .long_after("other-clients")
         .root_part("volumes of other owners, full disks"),
-    demanding("quorum", 8, 30, "mainstay-chaos quorum --seconds 10").long("mainstay-chaos quorum"),
     suite("backup-resources", 15, 20, "mainstay-charts backups").after("etcd api-server helm"),
     suite("resources", 15, 40, "mainstay-charts mistakes && mainstay-charts releases").after("etcd api-server helm"),
     suite("upgrade", 10, 60, "mainstay-chaos upgrade").after("old-servers"),
@@ -69,7 +68,9 @@ pub const SUITES: &[Suite] = &[
         .root_part("a volume that grows"),
     suite("archive", 10, 30, "mainstay-wire archive").long("mainstay-wire archive --long").after("etcd api-server s3"),
     suite("member", 10, 20, "mainstay-wire member").long("mainstay-wire member --long").after("etcd").root_part("SRV records"),
-    suite("auth", 9, 30, "mainstay-wire auth").long("mainstay-wire auth --long && mainstay-wire auth --tls").after("etcd"),
+    demanding("auth", 9, 30, "mainstay-wire auth")
+        .long("mainstay-wire auth --long --timed && mainstay-wire auth --tls")
+        .after("etcd"),
     suite("json", 7, 40, "mainstay-wire json && mainstay-wire json --tls").after("etcd").tier(All),
     suite("clients", 5, 60, "mainstay-wire clients --plain && mainstay-wire clients").after("etcd other-clients").tier(All),
     suite("apiserver", 8, 60, "mainstay-wire apiserver --tls --objects 1000")
@@ -81,7 +82,7 @@ pub const SUITES: &[Suite] = &[
         .after("etcd"),
     suite("etcdctl", 5, 40, "mainstay-wire etcdctl").after("etcd").tier(All),
     suite("http", 3, 20, "mainstay-wire http").after("etcd"),
-    suite("bootstrap", 5, 20, "mainstay-chaos bootstrap"),
+    demanding("bootstrap", 5, 20, "mainstay-chaos bootstrap").long("mainstay-chaos bootstrap --timed"),
     suite("disk-full", 4, 40, "mainstay-chaos disk-full").requires(Root),
     suite("go-client", 4, 100, "mainstay-wire go-client").after("etcd").tier(All),
     suite("installed", 30, 60, "xtask installed").long("xtask installed --from-git"),
@@ -92,22 +93,23 @@ pub const SUITES: &[Suite] = &[
     suite("rust-client", 3, 20, "mainstay-wire rust-client").after("etcd").tier(All),
 
     demanding("chaos", 6, 60, "mainstay-chaos run --seconds 45")
-        .long("mainstay-chaos run --seconds 300 && mainstay-chaos run --seconds 120 --members 5")
+        .long("mainstay-chaos run --seconds 300 --timed && mainstay-chaos run --seconds 120 --members 5 --timed")
         .root_part("power cuts"),
     demanding("store-faults", 8, 60, "mainstay-chaos stores --seconds 20")
         .long("mainstay-chaos stores --seconds 300")
         .after("old-servers"),
     demanding("patterns", 6, 80, "mainstay-chaos patterns --break cut --jobs 3")
-        .long("mainstay-chaos patterns --pattern all --break cut --jobs 3 && \
-            mainstay-chaos patterns --break black-hole --break slow --break lossy --jobs 3"),
-    demanding("disks", 8, 140, "mainstay-chaos disks --skip slow").long("mainstay-chaos disks --long").requires(Root),
+        .long("mainstay-chaos patterns --pattern all --break cut --jobs 3 --timed && \
+            mainstay-chaos patterns --break black-hole --break slow --break lossy --jobs 3 --timed"),
+    demanding("disks", 8, 140, "mainstay-chaos disks --skip slow").long("mainstay-chaos disks --long --timed").requires(Root),
     demanding("half", 8, 140, "mainstay-chaos half --seconds 20 --seed 1 --seeds 4 --jobs 4")
         .long("mainstay-chaos half --seconds 20 --seeds 200 --jobs 4")
         .root_part("faults of disks and name servers"),
     demanding("files", 6, 60, "mainstay-chaos files --jobs 3"),
-    demanding("names", 3, 40, "mainstay-chaos names").requires(Root),
-    demanding("members", 8, 50, "mainstay-chaos members --skip without").long("mainstay-chaos members"),
-    demanding("replace", 6, 60, "mainstay-chaos replace --rounds 6"),
+    demanding("names", 3, 40, "mainstay-chaos names").long("mainstay-chaos names --timed").requires(Root),
+    demanding("members", 8, 50, "mainstay-chaos members --skip without").long("mainstay-chaos members --timed"),
+    demanding("replace", 6, 60, "mainstay-chaos replace --rounds 6").long("mainstay-chaos replace --rounds 6 --timed"),
+    demanding("quorum", 8, 140, "mainstay-chaos quorum --seconds 10").long("mainstay-chaos quorum --timed"),
     demanding("unauthenticated", 6, 200, "mainstay-chaos unauthenticated").tier(All),
     demanding("abuse", 10, 200, "mainstay-chaos abuse").tier(All),
     demanding("snapshot", 8, 100, "mainstay-chaos snapshot --megabytes 32").long("mainstay-chaos snapshot"),
@@ -115,6 +117,9 @@ pub const SUITES: &[Suite] = &[
     demanding("large", 10, 140, "mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
         --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
         --flag --memory-bytes=134217728 --flag --election-timeout=3000")
+        .long("mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
+            --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
+            --flag --memory-bytes=134217728 --flag --election-timeout=3000 --timed")
         .after("etcd"),
     demanding("node", 10, 100, "xtask kube test && xtask kube test --datastore mainstay")
         .after("etcd api-server node-peers")
