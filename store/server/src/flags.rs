@@ -12,6 +12,7 @@ mod command_line;
 mod config_file;
 mod discovery;
 mod env;
+mod error;
 mod gates;
 mod go;
 pub mod help;
@@ -29,6 +30,7 @@ mod values;
 
 use std::io::Write;
 
+use self::error::FlagError;
 use crate::settings::Settings;
 
 /// What `main` must do.
@@ -41,32 +43,24 @@ pub enum Action {
 /// Exit code for wrong flags and for settings that contradict each other.
 const EXIT_USAGE: i32 = 2;
 
-/// An invalid flag. The message is one line that names the flag.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct FlagError(String);
-
-impl FlagError {
-    fn new(what: impl Into<String>) -> FlagError {
-        FlagError(what.into())
-    }
-}
-
 /// Reads the arguments and environment of this process. Prints help, version or an error.
-pub fn from_process() -> Action {
+/// The help lists `commands`, and the message about a wrong argument suggests one of them.
+pub fn from_process(commands: clap::Command) -> Action {
     let mut arguments = Vec::new();
     for argument in std::env::args_os().skip(1) {
         match argument.into_string() {
             Ok(argument) => arguments.push(argument),
             Err(invalid) => {
-                return print_error(&FlagError(format!("argument {invalid:?} is not UTF-8")));
+                return print_error(&FlagError::new(format!(
+                    "argument {invalid:?} is not UTF-8"
+                )));
             }
         }
     }
     // Skip variables that are not UTF-8. The variables of etcd are always UTF-8.
     let environment = std::env::vars_os()
         .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)));
-    match read(&arguments, environment) {
+    match read(&arguments, environment, commands) {
         Ok(ParsedArguments::Settings(settings)) => Action::Run(settings),
         Ok(ParsedArguments::Text(text)) => {
             // Ignore errors: stdout may be closed.
@@ -87,9 +81,10 @@ enum ParsedArguments {
 fn read(
     arguments: &[String],
     environment: impl Iterator<Item = (String, String)>,
+    commands: clap::Command,
 ) -> Result<ParsedArguments, FlagError> {
-    let mut values = match command_line::read(arguments)? {
-        command_line::CommandLine::Help => return Ok(ParsedArguments::Text(help::help())),
+    let mut values = match command_line::read(arguments, &commands)? {
+        command_line::CommandLine::Help => return Ok(ParsedArguments::Text(help::help(commands))),
         command_line::CommandLine::Version => return Ok(ParsedArguments::Text(help::version())),
         command_line::CommandLine::Values(values) => values,
     };
@@ -120,7 +115,7 @@ mod tests {
         let pairs = environment
             .iter()
             .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
-        match read(&arguments, pairs) {
+        match read(&arguments, pairs, crate::offline::commands()) {
             Ok(ParsedArguments::Settings(settings)) => Ok(*settings),
             Ok(ParsedArguments::Text(text)) => Err(text),
             Err(error) => Err(error.to_string()),

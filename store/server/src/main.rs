@@ -46,7 +46,7 @@ fn main() {
     if let Some(code) = offline::run_if_requested() {
         std::process::exit(code);
     }
-    let settings = match flags::from_process() {
+    let settings = match flags::from_process(offline::commands()) {
         flags::Action::Run(settings) => *settings,
         flags::Action::Exit(code) => std::process::exit(code),
     };

@@ -24,6 +24,7 @@ use std::ffi::OsStr;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 
+use crate::flags::help;
 use crate::settings;
 
 /// If the first argument is one of these, etcd starts a proxy. Mainstay has no proxy.
@@ -134,8 +135,10 @@ pub fn run_if_requested() -> Option<i32> {
         Command::Inspect(arguments) => inspect::run(&arguments),
         Command::Usage(arguments) => usage::run(arguments),
         Command::Certs(arguments) => certs::run(&arguments),
-        Command::Completion { shell } => documents::print_completion(shell),
-        Command::ManPages { dir } => documents::write_man_pages(&dir),
+        Command::Completion { shell } => {
+            documents::print_completion(help::command(commands()), shell)
+        }
+        Command::ManPages { dir } => documents::write_man_pages(help::command(commands()), &dir),
     };
     Some(match result {
         Ok(()) => 0,

@@ -2,8 +2,9 @@
 
 use mainstay_api::{AllowList, HttpAccess};
 
+use super::error::FlagError;
+use super::urls;
 use super::values::Values;
-use super::{FlagError, urls};
 
 const ALL: &str = "*";
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use mainstay_api::{Jwt, LoginSettings, PasswordAlgorithm, SIGN_METHODS, TokenKind};
 
+use super::error::FlagError;
+use super::go;
 use super::values::Values;
-use super::{FlagError, go};
 
 /// The costs that bcrypt supports.
 const BCRYPT_COSTS: std::ops::RangeInclusive<u64> = 4..=31;

@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use mainstay_raft::MembershipPolicy;
 
+use super::error::FlagError;
 use super::gates::{self, Gates};
 use super::table::find;
 use super::values::Values;
-use super::{
-    FlagError, access, auth, cluster, discovery, go, memory, rotation, telemetry, tls, urls,
-};
+use super::{access, auth, cluster, discovery, go, memory, rotation, telemetry, tls, urls};
 use crate::settings::{
     AutoCompaction, CorruptionChecks, Keepalive, LogOutput, LogSettings, Memory, Settings,
 };

@@ -2,7 +2,7 @@
 
 use mainstay_raft::same_urls::{UrlComparison, compare_text};
 
-use super::FlagError;
+use super::error::FlagError;
 use super::urls;
 use super::values::Values;
 use crate::settings::{DEFAULT_INITIAL_CLUSTER, DEFAULT_NAME};

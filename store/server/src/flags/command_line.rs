@@ -1,9 +1,10 @@
 //! Parses the command line by the rules of Go's flag package: a flag begins with one or two dashes. Its value follows
 //! an equals sign or is the next argument. A boolean flag never takes the next argument; without a value it is true.
 
+use super::error::FlagError;
+use super::suggest;
 use super::table::{Kind, find};
 use super::values::Values;
-use super::{FlagError, suggest};
 
 /// The result of parsing the command line.
 #[derive(Debug)]
@@ -13,13 +14,13 @@ pub enum CommandLine {
     Version,
 }
 
-pub fn read(arguments: &[String]) -> Result<CommandLine, FlagError> {
+pub fn read(arguments: &[String], commands: &clap::Command) -> Result<CommandLine, FlagError> {
     let mut values = Values::default();
     let mut wants_version = false;
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
         let Some(flag) = without_dashes(argument)? else {
-            let advice = suggest::command(argument);
+            let advice = suggest::command(argument, commands);
             let error = format!("'{argument}' is not a valid flag{advice}");
             return Err(FlagError::new(error));
         };
@@ -79,7 +80,7 @@ mod tests {
 
     fn values(arguments: &[&str]) -> Result<Values, String> {
         let arguments: Vec<String> = arguments.iter().map(|a| (*a).to_owned()).collect();
-        match read(&arguments) {
+        match read(&arguments, &crate::offline::commands()) {
             Ok(CommandLine::Values(values)) => Ok(values),
             Ok(other) => Err(format!("{other:?}")),
             Err(error) => Err(error.to_string()),

@@ -15,9 +15,10 @@ mod yaml;
 
 use std::path::Path;
 
+use super::error::FlagError;
 use super::table::{Flag, Kind, find};
 use super::values::Values;
-use super::{FlagError, env, go, suggest};
+use super::{env, go, suggest};
 use crate::settings::DEFAULT_INITIAL_CLUSTER;
 pub use keys::CLIENT_ALLOWED_CN;
 use yaml::{Map, Node};

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use mainstay_transport::ClientFiles;
 
-use super::FlagError;
+use super::error::FlagError;
 use super::urls;
 use super::values::Values;
 use crate::settings::{Discovery, Registry};

@@ -1,7 +1,7 @@
 //! Reads flags from environment variables. The name of a variable is `ETCD_` followed by the flag's name in upper case, with
 //! `_` instead of `-`.
 
-use super::FlagError;
+use super::error::FlagError;
 use super::table;
 use super::values::Values;
 

@@ -3,8 +3,9 @@
 
 use mainstay_api::Feature;
 
+use super::error::FlagError;
+use super::go;
 use super::values::Values;
-use super::{FlagError, go};
 
 /// The gates of etcd 3.7 with their stages and defaults.
 const GATES: &[(&str, &str, bool)] = &[

@@ -14,9 +14,9 @@ pub const RULES: &str = "\
     such as `500ms`, `10s` or `1h30m`. To turn a switch off, write `--pre-vote=false`.";
 
 /// Describes the whole program for the help, the manual pages and the completions. It parses nothing:
-/// the flags of a member follow Go's rules (`command_line.rs`).
-pub fn command() -> Command {
-    let mut command = crate::offline::commands()
+/// the flags of a member follow Go's rules (`command_line.rs`). `commands` is the program without these flags.
+pub fn command(commands: Command) -> Command {
+    let mut command = commands
         .about(ABOUT)
         .long_about(format!("{ABOUT}\n\n{RULES}"))
         .override_usage("mainstay [FLAGS]\n       mainstay <COMMAND> [--help]")
@@ -64,8 +64,8 @@ pub fn description(flag: &Flag) -> String {
     }
 }
 
-pub fn help() -> String {
-    command().render_long_help().to_string()
+pub fn help(commands: Command) -> String {
+    command(commands).render_long_help().to_string()
 }
 
 /// The four lines that `etcd --version` prints, then the version of Mainstay.

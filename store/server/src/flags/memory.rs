@@ -4,7 +4,7 @@ use std::num::NonZeroUsize;
 
 use mainstay_threads::ClientThreads;
 
-use super::FlagError;
+use super::error::FlagError;
 use super::values::Values;
 use crate::settings::Memory;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use super::FlagError;
+use super::error::FlagError;
 use super::values::Values;
 use crate::settings::{LogOutput, Rotation};
 

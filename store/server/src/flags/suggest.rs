@@ -20,8 +20,7 @@ pub fn advice(name: &str, spell: impl Fn(&str) -> String) -> String {
 }
 
 /// Like [`advice`], for an argument without dashes.
-pub fn command(argument: &str) -> String {
-    let program = crate::offline::commands();
+pub fn command(argument: &str, program: &clap::Command) -> String {
     let mut commands = program.get_subcommands();
     if let Some(parent) = commands.find(|command| command.find_subcommand(argument).is_some()) {
         return question(Some(format!("`mainstay {parent} {argument}`")));

@@ -2,43 +2,13 @@
 //! it has an effect in Mainstay.
 
 mod cluster;
+mod definition;
 mod ignored;
 mod member;
 mod monitoring;
 mod security;
 
-/// The kind of a flag's value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    Bool,
-    Int,
-    Uint,
-    Duration,
-    Text,
-    /// Any value, or none.
-    Any,
-}
-
-/// Whether a flag has an effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Status {
-    Used,
-    /// Accepted without effect. A warning is logged if the value is not the default.
-    Ignored,
-    /// Like `Ignored`, with a text that names an alternative.
-    Replaced(&'static str),
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct Flag {
-    pub name: &'static str,
-    pub default: &'static str,
-    pub kind: Kind,
-    pub status: Status,
-    /// Stands for the value in the help, and names its unit. Empty if the flag needs no value.
-    pub value_name: &'static str,
-    pub help: &'static str,
-}
+pub use definition::{Flag, Kind, Status, flag};
 
 /// The flags under their headings, in the order of the help.
 pub const TOPICS: &[(&str, &[Flag])] = &[
@@ -63,36 +33,6 @@ pub fn all() -> impl Iterator<Item = &'static Flag> {
 
 pub fn find(name: &str) -> Option<&'static Flag> {
     all().find(|flag| flag.name == name)
-}
-
-/// A flag that has an effect.
-pub const fn flag(
-    name: &'static str,
-    default: &'static str,
-    kind: Kind,
-    value_name: &'static str,
-    help: &'static str,
-) -> Flag {
-    Flag {
-        name,
-        default,
-        kind,
-        status: Status::Used,
-        value_name,
-        help,
-    }
-}
-
-impl Flag {
-    const fn ignored(mut self) -> Flag {
-        self.status = Status::Ignored;
-        self
-    }
-
-    const fn replaced(mut self, alternative: &'static str) -> Flag {
-        self.status = Status::Replaced(alternative);
-        self
-    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! `--distributed-tracing-*`. These flags are checked only if `--enable-distributed-tracing` is set, as in etcd.
 
-use super::FlagError;
+use super::error::FlagError;
 use super::values::Values;
 use crate::settings::Tracing;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use mainstay_transport::{MemberTlsFiles, TlsPolicy, TlsVersion, supports_cipher_suite};
 
-use super::FlagError;
+use super::error::FlagError;
 use super::values::Values;
 use crate::settings::{ListenUrl, TlsCertificate, TlsSettings};
 

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use mainstay_transport::{HostUrl, ListenAddress, unix_path};
 
-use super::FlagError;
+use super::error::FlagError;
 use super::table::find;
 use super::values::Values;
 use crate::settings::{ListenUrl, Settings};

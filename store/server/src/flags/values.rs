@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::error::FlagError;
+use super::go;
 use super::table::{self, Flag, Kind, Status, find};
-use super::{FlagError, go};
 
 /// The values that were set by flags, environment variables or a config file. If a method takes the name of a flag, this
 /// name must be in the table of flags.

@@ -4,18 +4,17 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
+use clap::Command;
 use clap_complete::Shell;
 
-use crate::flags::help;
-
-pub fn print_completion(shell: Shell) -> Result<()> {
+pub fn print_completion(mut program: Command, shell: Shell) -> Result<()> {
     // The generator panics if it cannot write, so it writes into memory.
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut help::command(), "mainstay", &mut script);
+    clap_complete::generate(shell, &mut program, "mainstay", &mut script);
     Ok(io::stdout().write_all(&script)?)
 }
 
-pub fn write_man_pages(dir: &Path) -> Result<()> {
-    clap_mangen::generate_to(help::command(), dir)
+pub fn write_man_pages(program: Command, dir: &Path) -> Result<()> {
+    clap_mangen::generate_to(program, dir)
         .with_context(|| format!("cannot write to {}", dir.display()))
 }

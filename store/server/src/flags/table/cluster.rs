@@ -1,7 +1,7 @@
 //! The flags with which members find each other and elect a leader.
 
-use super::Kind::{Bool, Duration, Int, Text, Uint};
-use super::{Flag, flag};
+use super::definition::Kind::{Bool, Duration, Int, Text, Uint};
+use super::definition::{Flag, flag};
 
 #[rustfmt::skip]
 pub const CLUSTER: &[Flag] = &[

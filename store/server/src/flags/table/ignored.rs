@@ -1,7 +1,7 @@
 //! The flags of etcd that Mainstay accepts without effect.
 
-use super::Kind::{Any, Bool, Duration, Int, Text, Uint};
-use super::{Flag, flag};
+use super::definition::Kind::{Any, Bool, Duration, Int, Text, Uint};
+use super::definition::{Flag, flag};
 
 /// `perf` works because the release binary has symbols.
 const PPROF: &str = "there is no /debug/pprof; use `perf record -g -p PID` for a CPU profile, and the \

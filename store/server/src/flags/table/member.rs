@@ -1,7 +1,7 @@
 //! The flags of one member: its files, listeners and limits.
 
-use super::Kind::{Bool, Duration, Int, Text, Uint};
-use super::{Flag, flag};
+use super::definition::Kind::{Bool, Duration, Int, Text, Uint};
+use super::definition::{Flag, flag};
 
 #[rustfmt::skip]
 pub const MEMBER: &[Flag] = &[

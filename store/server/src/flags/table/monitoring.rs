@@ -1,7 +1,7 @@
 //! The flags for logs, metrics and traces.
 
-use super::Kind::{Bool, Duration, Int, Text};
-use super::{Flag, flag};
+use super::definition::Kind::{Bool, Duration, Int, Text};
+use super::definition::{Flag, flag};
 
 #[rustfmt::skip]
 pub const LOGS: &[Flag] = &[

@@ -1,7 +1,7 @@
 //! The flags for TLS and logins.
 
-use super::Kind::{Bool, Text, Uint};
-use super::{Flag, flag};
+use super::definition::Kind::{Bool, Text, Uint};
+use super::definition::{Flag, flag};
 
 #[rustfmt::skip]
 pub const CLIENT_TLS: &[Flag] = &[
