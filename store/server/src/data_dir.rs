@@ -3,6 +3,9 @@
 //! The server sets the mode of a directory only when it creates it. A volume may belong to another user and be shared
 //! with a group (`fsGroup` in Kubernetes); then the server has no permission to change the mode.
 
+pub mod foreign_data;
+pub mod new_dir;
+
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -11,7 +14,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use rustix::fs::{FlockOperation, flock};
 
-use crate::foreign_data::is_own_segment;
+use self::foreign_data::is_own_segment;
 
 /// Mode of new directories: only the owner may read the keys and the hashes of passwords.
 pub const MODE: u32 = 0o700;

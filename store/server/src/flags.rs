@@ -17,6 +17,7 @@ mod gates;
 mod go;
 pub mod help;
 mod memory;
+mod memory_limit;
 #[cfg(test)]
 mod reference;
 mod removed;

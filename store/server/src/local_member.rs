@@ -4,11 +4,8 @@
 use std::fs;
 use std::io::ErrorKind;
 
-use anyhow::{Context as _, Result, bail};
-use mainstay_raft::same_urls::{RESOLVE_TIMEOUT, same_urls};
+use anyhow::{Context as _, Result};
 use mainstay_raft::{Dialler, Identity, InitialCluster, JoinError, Peer, identity, join};
-use mainstay_transport::Resolver;
-use tokio::time::Instant;
 
 use crate::data_dir::DataDir;
 use crate::discovery;
@@ -82,7 +79,7 @@ pub async fn determine(
             if is_from_flags && use_saved_list {
                 let advertised = &settings.advertised_peer_urls;
                 let listed = &settings.initial_cluster;
-                check_advertised_urls(&settings.name, listed, advertised, &dialler.resolver)
+                cluster::check_resolved_urls(&settings.name, listed, advertised, &dialler.resolver)
                     .await?;
             }
             let identity = initial.identity(&settings.name);
@@ -98,27 +95,6 @@ pub async fn determine(
         joined,
         initial_cluster: initial,
     }))
-}
-
-/// Fails if the initial cluster lists other URLs for this member than the member advertises. Compares the addresses
-/// that host names resolve to.
-pub async fn check_advertised_urls(
-    name: &str,
-    members: &Members,
-    advertised: &[String],
-    resolver: &Resolver,
-) -> Result<()> {
-    let listed = members.iter().find(|(member, _)| member == name);
-    let listed = listed.map_or(&[][..], |(_, urls)| urls);
-    let deadline = Instant::now() + RESOLVE_TIMEOUT;
-    match same_urls(listed, advertised, resolver, deadline).await {
-        Ok(true) => Ok(()),
-        Ok(false) => bail!(cluster::url_mismatch(name, listed, advertised)),
-        Err(reason) => bail!(
-            "{} ({reason})",
-            cluster::url_mismatch(name, listed, advertised)
-        ),
-    }
 }
 
 /// The initial cluster with the discovered members, or else with those of the flags.

@@ -5,15 +5,16 @@
 //! A new data directory appears only when it is complete.
 
 mod archive;
+mod backup_file;
 mod certs;
 mod connect;
 mod documents;
+mod download;
 mod import;
 mod inspect;
-pub mod new_dir;
-mod progress;
+mod new_cluster;
 mod replay;
-pub mod restore;
+mod restore;
 mod save;
 mod status;
 mod stopped;
@@ -22,10 +23,9 @@ mod usage;
 
 use std::ffi::OsStr;
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::flags::help;
-use crate::settings;
 
 /// If the first argument is one of these, etcd starts a proxy. Mainstay has no proxy.
 const PROXIES: [&str; 2] = ["gateway", "grpc-proxy"];
@@ -84,26 +84,6 @@ enum Snapshot {
     Status(status::Arguments),
     /// Creates a data directory from a backup.
     Restore(restore::Arguments),
-}
-
-/// The cluster of the new data directory.
-#[derive(Debug, Args)]
-pub struct NewCluster {
-    /// Directory to create; `<name>.etcd` by default.
-    #[arg(long)]
-    data_dir: Option<std::path::PathBuf>,
-    /// Name of this member.
-    #[arg(long, default_value = settings::DEFAULT_NAME)]
-    name: String,
-    /// All members with their peer URLs: `name=url,name=url`.
-    #[arg(long, default_value = settings::DEFAULT_INITIAL_CLUSTER)]
-    initial_cluster: String,
-    /// A text that makes the cluster id unique.
-    #[arg(long, default_value = settings::DEFAULT_TOKEN)]
-    initial_cluster_token: String,
-    /// This member's peer URLs, the same as in `--initial-cluster`.
-    #[arg(long, default_value = settings::DEFAULT_PEER_URL)]
-    initial_advertise_peer_urls: String,
 }
 
 /// The program with its offline commands, without the flags of a member.

@@ -16,11 +16,10 @@ use rustix::fs::statvfs;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use crate::data_dir::new_dir::NewDir;
 use crate::data_dir::parent;
 use crate::intent;
 use crate::local_member;
-use crate::offline::new_dir::NewDir;
-use crate::offline::restore::{import, open};
 use crate::settings::Settings;
 
 /// Restores the snapshot. The error is the reason why the member is not ready.
@@ -47,14 +46,14 @@ fn restore(mut settings: Settings, intent: &Intent, snapshot: &Path) -> Result<(
     if let Some(members) = intent::members(intent).map_err(anyhow::Error::msg)? {
         settings.initial_cluster = members;
     }
-    let file = open(snapshot)?;
+    let file = fs::File::open(snapshot).with_context(|| snapshot.display().to_string())?;
     trailer::verify(&file)?;
     let initial = local_member::initial_cluster(&settings, None);
     let dir = NewDir::of(settings.data_dir, &initial, &settings.name)?;
     if let Some(reason) = intent.cluster_mismatch(dir.identity().cluster) {
         bail!(reason);
     }
-    let imported = import(&dir, file, intent.bump_revision.unwrap_or(0))?;
+    let imported = dir.import(file, intent.bump_revision.unwrap_or(0))?;
     intent::save_incarnation(&dir.member(), intent.incarnation)?;
     dir.finish()?;
     tracing::info!(

@@ -26,8 +26,10 @@ use rustix::fs::{
     AtFlags, CWD, FlockOperation, RenameFlags, StatxFlags, flock, renameat_with, statx,
 };
 
+use crate::data_dir::foreign_data::{
+    self, ETCD_DB, ETCD_SNAP, ForeignData, is_etcd_segment, is_own_segment,
+};
 use crate::data_dir::{MEMBER, MODE, STORE, WAL, parent, sync, sync_parent};
-use crate::foreign_data::{self, ETCD_DB, ETCD_SNAP, ForeignData, is_etcd_segment, is_own_segment};
 use crate::settings::Settings;
 
 const IMPORTING_SUFFIX: &str = "importing";

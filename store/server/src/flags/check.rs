@@ -10,11 +10,13 @@ use super::error::FlagError;
 use super::gates::{self, Gates};
 use super::table::find;
 use super::values::Values;
-use super::{access, auth, cluster, discovery, go, memory, rotation, telemetry, tls, urls};
+use super::{
+    access, auth, cluster, discovery, go, memory, memory_limit, rotation, telemetry, tls, urls,
+};
+use crate::data_dir::foreign_data;
 use crate::settings::{
     AutoCompaction, CorruptionChecks, Keepalive, LogOutput, LogSettings, Memory, Settings,
 };
-use crate::{foreign_data, memory_limit};
 
 /// Largest `--election-timeout`, as in etcd.
 const ELECTION_MS_MAX: u64 = 50_000;

@@ -1,6 +1,9 @@
 //! `--initial-cluster`: the members of a new cluster, including this one.
 
-use mainstay_raft::same_urls::{UrlComparison, compare_text};
+use anyhow::bail;
+use mainstay_raft::same_urls::{RESOLVE_TIMEOUT, UrlComparison, compare_text, same_urls};
+use mainstay_transport::Resolver;
+use tokio::time::Instant;
 
 use super::error::FlagError;
 use super::urls;
@@ -68,8 +71,26 @@ pub fn check_advertised_urls(
     }
 }
 
+/// Fails if the initial cluster lists other URLs for this member than the member advertises. Compares the addresses
+/// that host names resolve to.
+pub async fn check_resolved_urls(
+    name: &str,
+    members: &Members,
+    advertised: &[String],
+    resolver: &Resolver,
+) -> anyhow::Result<()> {
+    let listed = members.iter().find(|(member, _)| member == name);
+    let listed = listed.map_or(&[][..], |(_, urls)| urls);
+    let deadline = Instant::now() + RESOLVE_TIMEOUT;
+    match same_urls(listed, advertised, resolver, deadline).await {
+        Ok(true) => Ok(()),
+        Ok(false) => bail!(url_mismatch(name, listed, advertised)),
+        Err(reason) => bail!("{} ({reason})", url_mismatch(name, listed, advertised)),
+    }
+}
+
 /// The error message if the URLs of this member in `--initial-cluster` differ from its advertised URLs.
-pub fn url_mismatch(name: &str, listed: &[String], advertised: &[String]) -> String {
+fn url_mismatch(name: &str, listed: &[String], advertised: &[String]) -> String {
     format!(
         "--initial-cluster has {name}={} but --initial-advertise-peer-urls={}",
         listed.join(","),

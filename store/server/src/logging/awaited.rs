@@ -3,8 +3,8 @@
 //! Bitnami's entry point deletes the data directory when it sees some of these texts anywhere in
 //! the log. So the member writes them only where it means them, and a client cannot write them.
 
+use crate::data_dir::foreign_data::{self, ETCD_DB, ETCD_SNAP};
 use crate::data_dir::{DataDirError, MEMBER};
-use crate::foreign_data::{self, ETCD_DB, ETCD_SNAP};
 use crate::settings::Settings;
 
 /// The target of an error that ends the process. Its line has the level `fatal`.

@@ -13,10 +13,11 @@ use mainstay_mvcc::{Options, Store};
 use mainstay_snapshot::{LogEntry, LogTail, Origin, origin, read_log_tail, v2_warning};
 use rustix::fs::{FlockOperation, flock};
 
-use super::new_dir::NewDir;
+use super::backup_file::open;
+use super::new_cluster::NewCluster;
 use super::replay::{self, NO_QUOTA};
-use super::restore::{open, report};
-use super::{NewCluster, progress};
+use super::restore::report;
+use crate::progress;
 
 /// Number of entries that are applied in one batch.
 const BATCH_ENTRIES: usize = 256;
@@ -50,7 +51,7 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         eprintln!("warning: {warning}");
     }
     let entries = committed_entries(&origin, tail);
-    let dir = NewDir::begin(&arguments.cluster)?;
+    let dir = arguments.cluster.begin()?;
     let options = Options::new(dir.store());
     let start_position = match entries.is_empty() {
         true => dir.applied.clone(),

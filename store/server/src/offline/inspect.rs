@@ -17,8 +17,8 @@ use mainstay_mvcc::Inspector;
 use rustix::fs::{FlockOperation, flock};
 use tempfile::TempDir;
 
+use crate::data_dir::foreign_data::{ETCD_DB, ETCD_SNAP};
 use crate::data_dir::{MEMBER, STORE};
-use crate::foreign_data::{ETCD_DB, ETCD_SNAP};
 
 #[derive(Debug, Args)]
 #[command(

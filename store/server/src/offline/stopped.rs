@@ -17,9 +17,10 @@ use mainstay_snapshot::{Cancel, export, origin, trailer};
 use mainstay_wal::{MarkOptions, Wal};
 
 use super::inspect::lock_member;
-use super::{progress, replay};
+use super::replay;
+use crate::data_dir::foreign_data::is_own_segment;
 use crate::data_dir::{LOG_DIR_FILE, LOG_MARK, MODE, STORE, WAL};
-use crate::foreign_data::is_own_segment;
+use crate::progress;
 
 /// Entries are applied in batches of this size.
 const BATCH_BYTES: usize = 4 << 20;

@@ -13,8 +13,10 @@ use mainstay_client::Client;
 use mainstay_client::stores::{RestoreOptions, Store, StoreSettings, Stores};
 
 use self::limits::Limits;
+use super::backup_file;
 use super::connect::Server;
-use super::{progress, restore, save};
+use super::download::download;
+use crate::progress;
 
 /// The member accepts requests of at least this size, whatever its flags are.
 const UPLOAD_PART_BYTES: u64 = 256 << 10;
@@ -145,16 +147,16 @@ async fn call(action: Action) -> Result<String> {
         Action::Restore(arguments) => table(&[upload(arguments).await?]),
         Action::Backup { target, file } => {
             visit(&target.server.client()?, &target.name).await?;
-            let part = save::part_of(&file);
-            let saved = save::download(&target.server, Some(&target.name), &part).await;
-            save::finish(saved, &part, &file)?;
+            let part = backup_file::part_of(&file);
+            let saved = download(&target.server, Some(&target.name), &part).await;
+            backup_file::finish(saved, &part, &file)?;
             String::new()
         }
     })
 }
 
 async fn upload(arguments: Restore) -> Result<Store> {
-    let file = restore::open(&arguments.file)?;
+    let file = backup_file::open(&arguments.file)?;
     let advice = || {
         format!(
             "{} must be a complete file of `snapshot save` or `store backup`",
@@ -162,7 +164,7 @@ async fn upload(arguments: Restore) -> Result<Store> {
         )
     };
     progress::verify(&file).with_context(advice)?;
-    let (bytes, file) = (file.metadata()?.len(), restore::open(&arguments.file)?);
+    let (bytes, file) = (file.metadata()?.len(), backup_file::open(&arguments.file)?);
     let bar = progress::bytes("uploading", bytes);
     let uploaded = bar.clone();
     // After an error of this file, the member finds that the checksum is missing.

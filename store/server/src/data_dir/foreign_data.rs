@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use mainstay_mvcc::POINTER_FILE;
 
-use crate::data_dir::{MEMBER, STORE, WAL, parent};
+use super::{MEMBER, STORE, WAL, parent};
 
 /// How many levels of subdirectories are searched. This is enough to find a member that was copied
 /// into a subdirectory, such as `a/b/member/snap/db`.
