@@ -2,7 +2,7 @@
 //! layer follows version 1.40 of OpenTelemetry's semantic conventions.
 //!
 //! A call with a W3C `traceparent` continues that trace. The sampler decides which calls are
-//! traced. The exporter (`telemetry.rs` in `store/server`) sends finished spans in the background,
+//! traced. The exporter (`member/telemetry.rs` in `store/server`) sends finished spans in the background,
 //! so nothing in this file waits.
 
 mod requests;

@@ -65,7 +65,7 @@ pub(crate) fn set_cluster_version(
     Ok(Outcome::Done)
 }
 
-/// Starts or ends a downgrade job. `server/src/cluster_version.rs` then changes the cluster version.
+/// Starts or ends a downgrade job. `server/src/member/upkeep/cluster_version.rs` then changes the cluster version.
 pub(crate) fn set_downgrade(
     context: &mut Context<'_, '_, '_>,
     members: &mut Members,

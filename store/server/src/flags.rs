@@ -116,7 +116,7 @@ mod tests {
         let pairs = environment
             .iter()
             .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
-        match read(&arguments, pairs, crate::offline::commands()) {
+        match read(&arguments, pairs, crate::commands::definitions()) {
             Ok(ParsedArguments::Settings(settings)) => Ok(*settings),
             Ok(ParsedArguments::Text(text)) => Err(text),
             Err(error) => Err(error.to_string()),

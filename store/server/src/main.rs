@@ -1,40 +1,18 @@
-//! The `mainstay` binary. It runs a member, or one of the offline commands (`offline.rs`).
+//! The `mainstay` binary. It runs a member, or one of the commands (`commands.rs`).
 
 // The future of a connection contains types of openraft, hyper and tokio. With some versions of
 // these crates, the proof that it is `Send` is deeper than the default limit (error E0275).
 #![recursion_limit = "256"]
 
-mod apply_observer;
-mod cluster_version;
-mod compactor;
-mod components;
-mod corruption;
+mod commands;
 mod data_dir;
 mod dial;
-mod discovery;
 mod flags;
-mod intent;
-mod listeners;
-mod local_member;
 mod logging;
 mod member;
-mod not_ready;
-mod notify;
-mod offline;
-mod open_files;
-mod panics;
-mod planted;
+mod process;
 mod progress;
-mod restoration;
 mod settings;
-mod signals;
-mod stall;
-mod start;
-mod takeover;
-mod telemetry;
-mod threads;
-mod tls;
-mod wal_observer;
 
 /// The allocator for Rust and RocksDB. It causes less fragmentation than the C library's allocator.
 #[cfg(feature = "jemalloc")]
@@ -42,24 +20,24 @@ mod wal_observer;
 static HEAP: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() {
-    if let Some(code) = offline::run_if_requested() {
+    if let Some(code) = commands::run_if_requested() {
         std::process::exit(code);
     }
-    let settings = match flags::from_process(offline::commands()) {
+    let settings = match flags::from_process(commands::definitions()) {
         flags::Action::Run(settings) => *settings,
         flags::Action::Exit(code) => std::process::exit(code),
     };
     let log = logging::start(&settings.log);
-    panics::abort_on_panic();
-    // The main thread starts and stops the member, accepts client connections and runs periodic tasks. `threads.rs`
-    // starts the threads for requests and for raft.
+    process::panics::abort_on_panic();
+    // The main thread starts and stops the member, accepts client connections and runs periodic tasks.
+    // `member/threads.rs` starts the threads for requests and for raft.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .thread_name(mainstay_threads::names::BLOCKING)
         .max_blocking_threads(mainstay_threads::BLOCKING_THREADS_MAX)
         .build();
     let outcome = match runtime {
-        Ok(runtime) => runtime.block_on(start::run(settings.clone(), &log)),
+        Ok(runtime) => runtime.block_on(member::start::run(settings.clone(), &log)),
         Err(error) => Err(error.into()),
     };
     if let Err(error) = outcome {

@@ -80,7 +80,7 @@ mod tests {
 
     fn values(arguments: &[&str]) -> Result<Values, String> {
         let arguments: Vec<String> = arguments.iter().map(|a| (*a).to_owned()).collect();
-        match read(&arguments, &crate::offline::commands()) {
+        match read(&arguments, &crate::commands::definitions()) {
             Ok(CommandLine::Values(values)) => Ok(values),
             Ok(other) => Err(format!("{other:?}")),
             Err(error) => Err(error.to_string()),

@@ -14,7 +14,7 @@ fn page() -> String {
             page += &row(usage.trim_end(), flag.default, &description(flag));
         }
     }
-    let mut program = crate::offline::commands();
+    let mut program = crate::commands::definitions();
     program.build();
     program
         .get_subcommands()

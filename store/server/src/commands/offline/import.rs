@@ -13,10 +13,10 @@ use mainstay_mvcc::{Options, Store};
 use mainstay_snapshot::{LogEntry, LogTail, Origin, origin, read_log_tail, v2_warning};
 use rustix::fs::{FlockOperation, flock};
 
-use super::backup_file::open;
 use super::new_cluster::NewCluster;
 use super::replay::{self, NO_QUOTA};
 use super::restore::report;
+use crate::commands::backup_file::open;
 use crate::progress;
 
 /// Number of entries that are applied in one batch.

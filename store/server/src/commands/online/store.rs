@@ -13,9 +13,9 @@ use mainstay_client::Client;
 use mainstay_client::stores::{RestoreOptions, Store, StoreSettings, Stores};
 
 use self::limits::Limits;
-use super::backup_file;
 use super::connect::Server;
 use super::download::download;
+use crate::commands::backup_file;
 use crate::progress;
 
 /// The member accepts requests of at least this size, whatever its flags are.

@@ -9,7 +9,7 @@ use mainstay_archive::{Archive, Key, archiver, commands};
 use tokio::sync::watch;
 
 use super::connect::Server;
-use crate::signals;
+use crate::process::signals;
 
 #[derive(Debug, Args)]
 pub struct Location {

@@ -7,7 +7,7 @@ use mainstay_api::StorageMetrics;
 use mainstay_apply::{CommittedEntry, RequestCounts, describe};
 use mainstay_raft::Observer;
 
-use crate::stall::StallMonitor;
+use super::stall::StallMonitor;
 
 pub struct ApplyObserver {
     pub metrics: Arc<StorageMetrics>,

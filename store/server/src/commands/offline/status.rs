@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 use mainstay_snapshot::{Status, status};
 
-use super::backup_file::open;
+use crate::commands::backup_file::open;
 
 #[derive(Debug, Args)]
 pub struct Arguments {

@@ -8,8 +8,8 @@ use anyhow::{Context as _, Result};
 use mainstay_proto::etcdserverpb::SnapshotRequest;
 use mainstay_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 
-use super::backup_file::create_private;
 use super::connect::Server;
+use crate::commands::backup_file::create_private;
 use crate::progress;
 
 /// Timeout for the next message of the snapshot stream. It is long, because a member of the first releases writes the

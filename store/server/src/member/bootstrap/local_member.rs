@@ -7,8 +7,8 @@ use std::io::ErrorKind;
 use anyhow::{Context as _, Result};
 use mainstay_raft::{Dialler, Identity, InitialCluster, JoinError, Peer, identity, join};
 
+use super::discovery;
 use crate::data_dir::DataDir;
-use crate::discovery;
 use crate::flags::cluster::{self, Members};
 use crate::settings::{Discovery, Settings};
 

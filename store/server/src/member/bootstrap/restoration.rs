@@ -16,10 +16,10 @@ use rustix::fs::statvfs;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use super::intent;
+use super::local_member;
 use crate::data_dir::new_dir::NewDir;
 use crate::data_dir::parent;
-use crate::intent;
-use crate::local_member;
 use crate::settings::Settings;
 
 /// Restores the snapshot. The error is the reason why the member is not ready.

@@ -1,4 +1,4 @@
-//! `mainstay snapshot save`: gets a backup from a running member, or from a stopped one (`stopped.rs`).
+//! `mainstay snapshot save`: gets a backup from a running member, or from a stopped one (`offline/stopped.rs`).
 
 use std::path::{Path, PathBuf};
 
@@ -6,9 +6,9 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 
 use super::backup_file::{create_private, finish, part_of};
-use super::connect::Server;
-use super::download::download;
-use super::stopped::Stopped;
+use super::offline::stopped::Stopped;
+use super::online::connect::Server;
+use super::online::download::download;
 use crate::data_dir;
 
 #[derive(Debug, Args)]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser;
 
-use crate::offline::{Command, CommandLine};
+use crate::commands::{Command, CommandLine};
 
 fn certs(dir: &Path, flags: &[&str]) -> Result<(), String> {
     let line = ["mainstay", "certs", "--dir", dir.to_str().unwrap()];

@@ -6,8 +6,8 @@ use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use mainstay_snapshot::ImportSummary;
 
-use super::backup_file::open;
 use super::new_cluster::NewCluster;
+use crate::commands::backup_file::open;
 use crate::data_dir::new_dir::NewDir;
 use crate::progress;
 

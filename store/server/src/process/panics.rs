@@ -73,7 +73,7 @@ mod tests {
             return;
         }
         let survives_panic_on = |thread: &str| {
-            let test = "panics::tests::a_background_thread_that_panics_ends_the_process";
+            let test = "process::panics::tests::a_background_thread_that_panics_ends_the_process";
             let program = std::env::current_exe().unwrap();
             let mut command = Command::new(program);
             let output = command

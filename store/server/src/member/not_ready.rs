@@ -15,7 +15,7 @@ use mainstay_transport::{RemoteAddress, Socket};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::listeners::{self, ACCEPT_PAUSE, BoundListener, ClientStream, OpenTimeouts, Security};
+use super::listeners::{self, ACCEPT_PAUSE, BoundListener, ClientStream, OpenTimeouts, Security};
 
 /// A step of the start is slow if it takes longer than this. Probes wait five seconds for a response.
 const SLOW_STEP: Duration = Duration::from_secs(1);

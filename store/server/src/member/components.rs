@@ -1,6 +1,11 @@
 //! Opens the components of a member (log, store, watches, leases, users, apply) and connects them. The member does
 //! not take part in its cluster yet.
 
+mod apply_observer;
+mod planted;
+mod stall;
+mod wal_observer;
+
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
@@ -13,13 +18,12 @@ use mainstay_raft::{
 use mainstay_wal::Wal;
 use mainstay_watch::HeaderIds;
 
-use crate::apply_observer::ApplyObserver;
+use self::apply_observer::ApplyObserver;
+use self::stall::StallMonitor;
+use self::wal_observer::WalObserver;
+use super::bootstrap::local_member::ActiveMember;
 use crate::data_dir::DataDir;
-use crate::local_member::ActiveMember;
-use crate::planted;
 use crate::settings::Settings;
-use crate::stall::StallMonitor;
-use crate::wal_observer::WalObserver;
 
 /// The number of entries between two flushes of the store is `--snapshot-count` multiplied by this factor. etcd writes a
 /// snapshot record every `--snapshot-count` entries. Our interval is longer, because a flush of RocksDB costs more than

@@ -1,30 +1,20 @@
-//! Commands that run instead of a member: save, show and restore backups, import a data directory of etcd, inspect a
-//! data directory of Mainstay, and write certificates. Flags and defaults are those of etcdutl; for `save`, those of etcdctl.
+//! Commands that run instead of a member. Those in `online/` are clients of a cluster, and those in `offline/` work on
+//! files. `snapshot save` can do both. Flags and defaults are those of etcdutl; for `save`, those of etcdctl.
 //!
 //! After an error, a command prints one line on stderr and exits with code 1. With wrong flags, it exits with code 2.
 //! A new data directory appears only when it is complete.
 
-mod archive;
 mod backup_file;
-mod certs;
-mod connect;
-mod documents;
-mod download;
-mod import;
-mod inspect;
-mod new_cluster;
-mod replay;
-mod restore;
+mod offline;
+mod online;
 mod save;
-mod status;
-mod stopped;
-mod store;
-mod usage;
 
 use std::ffi::OsStr;
 
 use clap::{CommandFactory, Parser, Subcommand};
 
+use self::offline::{certs, documents, import, inspect, restore, status};
+use self::online::{archive, store, usage};
 use crate::flags::help;
 
 /// If the first argument is one of these, etcd starts a proxy. Mainstay has no proxy.
@@ -86,12 +76,12 @@ enum Snapshot {
     Restore(restore::Arguments),
 }
 
-/// The program with its offline commands, without the flags of a member.
-pub fn commands() -> clap::Command {
+/// The program with its commands, without the flags of a member.
+pub fn definitions() -> clap::Command {
     CommandLine::command()
 }
 
-/// Runs an offline command if the arguments name one, and returns its exit code.
+/// Runs a command if the arguments name one, and returns its exit code.
 pub fn run_if_requested() -> Option<i32> {
     let first = std::env::args_os().nth(1)?;
     if let Some(proxy) = PROXIES.iter().find(|proxy| OsStr::new(proxy) == first) {
@@ -101,7 +91,7 @@ pub fn run_if_requested() -> Option<i32> {
         );
         return Some(EXIT_USAGE);
     }
-    commands().find_subcommand(first)?;
+    definitions().find_subcommand(first)?;
     let line = CommandLine::parse();
     let result = match line.command {
         Command::Snapshot { action } => match action {
@@ -116,9 +106,9 @@ pub fn run_if_requested() -> Option<i32> {
         Command::Usage(arguments) => usage::run(arguments),
         Command::Certs(arguments) => certs::run(&arguments),
         Command::Completion { shell } => {
-            documents::print_completion(help::command(commands()), shell)
+            documents::print_completion(help::command(definitions()), shell)
         }
-        Command::ManPages { dir } => documents::write_man_pages(help::command(commands()), &dir),
+        Command::ManPages { dir } => documents::write_man_pages(help::command(definitions()), &dir),
     };
     Some(match result {
         Ok(()) => 0,

@@ -7,7 +7,7 @@ use mainstay_api::RefusalCounters;
 use mainstay_transport::{ConnectionLimit, ConnectionLimiter};
 
 use super::handshake::OpenTimeouts;
-use crate::open_files;
+use crate::process::open_files;
 
 /// Largest number of client connections that have received a response. The limit is lower if the process is not
 /// allowed to open enough files.

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use mainstay_wal::Observer;
 
+use super::stall::{SLOW_OPERATION, StallMonitor};
 use crate::logging;
-use crate::stall::{SLOW_OPERATION, StallMonitor};
 
 /// Exit code when the raft log cannot be written.
 const EXIT_DISK_FAILED: i32 = 70;

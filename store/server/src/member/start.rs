@@ -12,14 +12,17 @@ use mainstay_raft::{DataError, identity};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use super::bootstrap::{intent, restoration, takeover};
+use super::listeners::ClientListeners;
+use super::not_ready;
+use super::running::{self, StopReason, WatchedIntent};
+use super::tls::{self, TlsConfigs};
 use crate::data_dir::{DataDir, MEMBER, WAL};
 use crate::flags::cluster::Members;
-use crate::listeners::ClientListeners;
-use crate::member::{self, StopReason, WatchedIntent};
+use crate::logging;
+use crate::process::open_files;
+use crate::process::signals::{self, ShutdownSignals};
 use crate::settings::Settings;
-use crate::signals::{self, ShutdownSignals};
-use crate::tls::{self, TlsConfigs};
-use crate::{intent, logging, not_ready, open_files, restoration, takeover};
 
 /// Time between two attempts to join a cluster that does not accept this member. An operator may write the intent
 /// before it adds the member to the cluster.
@@ -41,7 +44,7 @@ pub async fn run(settings: Settings, log: &logging::Guard) -> Result<()> {
     takeover::prepare(&settings, settings.join)?;
     let dir = DataDir::open(&settings.data_dir, settings.wal_dir.as_deref())?;
     let tls = tls::open(&settings)?;
-    match member::run(&settings, dir, &tls, &mut signals, None).await? {
+    match running::run(&settings, dir, &tls, &mut signals, None).await? {
         // A removed member exits with code 0, as in etcd.
         StopReason::Signal | StopReason::Removed | StopReason::IntentChanged => Ok(()),
         StopReason::Refused(reason) => bail!(reason),
@@ -106,7 +109,7 @@ async fn follow_intent(
             intent: intent.clone(),
             file: file.to_owned(),
         };
-        let outcome = member::run(&settings, dir, tls, signals, Some(&watched_intent)).await;
+        let outcome = running::run(&settings, dir, tls, signals, Some(&watched_intent)).await;
         let (stop_reason, retry_interval) = match outcome {
             Ok(stop_reason) => (stop_reason, JOIN_RETRY_INTERVAL),
             Err(error) => (refusal_of_data(error)?, DATA_RETRY_INTERVAL),
@@ -169,7 +172,7 @@ async fn check_data_directory(
     not_ready::during_step(checking, probes).await?
 }
 
-/// Imports etcd's data if that is requested (`takeover.rs`), then decides what the intent means for this directory.
+/// Imports etcd's data if that is requested (`bootstrap/takeover.rs`), then decides what the intent means for this directory.
 fn prepare_and_decide(settings: &Settings, intent: &Intent) -> Result<Decision> {
     let member = settings.data_dir.join(MEMBER);
     if let Some(reason) = member_list_mismatch(settings, intent) {

@@ -1,0 +1,11 @@
+//! The commands that work on files, and need no running member.
+
+pub mod certs;
+pub mod documents;
+pub mod import;
+pub mod inspect;
+mod new_cluster;
+mod replay;
+pub mod restore;
+pub mod status;
+pub mod stopped;

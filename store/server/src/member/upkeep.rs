@@ -1,0 +1,5 @@
+//! The periodic tasks of a running member.
+
+pub mod cluster_version;
+pub mod compactor;
+pub mod corruption;
