@@ -1,5 +1,7 @@
 //! The client. Create one per process and clone it for each task.
 
+mod builder;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,19 +9,18 @@ use bytes::Bytes;
 use mainstay_proto::etcdserverpb::LeaseTimeToLiveRequest;
 use mainstay_proto::etcdserverpb::kv_client::KvClient;
 use mainstay_proto::etcdserverpb::lease_client::LeaseClient;
-use mainstay_transport::ClientFiles;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 use crate::calls::{CallKind, Calls, MemberChannel};
-use crate::endpoint::{self, Address};
 use crate::error::Error;
 use crate::keys::Namespace;
 use crate::kv::{Delete, Get, Put, Txn};
 use crate::lease::{self, Lease};
-use crate::tls::{Tls, TlsPem};
-use crate::token::{Tokens, User};
+use crate::token::Tokens;
 use crate::watch::WatchBuilder;
+
+pub use builder::Builder;
 
 /// The default deadline of a call. With default flags, a member responds with a timeout error when a write
 /// has taken seven seconds. The client's deadline is longer, so that this response can arrive.
@@ -46,111 +47,6 @@ impl std::fmt::Debug for Client {
             .field("namespace", &self.namespace)
             .field("deadline", &self.deadline)
             .finish_non_exhaustive()
-    }
-}
-
-/// The settings of a [`Client`].
-#[must_use]
-#[derive(Default)]
-pub struct Builder {
-    endpoints: Vec<String>,
-    tls: Option<TlsSource>,
-    user: Option<User>,
-    namespace: Vec<u8>,
-    deadline: Option<Duration>,
-    max_response_bytes: Option<usize>,
-}
-
-/// The source of certificates.
-enum TlsSource {
-    Files(ClientFiles),
-    Pem(TlsPem),
-}
-
-impl Builder {
-    /// Adds the address of a member: `https://host:port`, `http://host:port` or `host:port`. Add all
-    /// members: when one does not respond, the client tries the next.
-    pub fn endpoint(mut self, endpoint: impl Into<String>) -> Builder {
-        self.endpoints.push(endpoint.into());
-        self
-    }
-
-    pub fn endpoints<E: Into<String>>(mut self, endpoints: impl IntoIterator<Item = E>) -> Builder {
-        self.endpoints.extend(endpoints.into_iter().map(Into::into));
-        self
-    }
-
-    /// Sets the trusted CAs and the client certificate. The files are read again for each connection.
-    pub fn tls(mut self, files: ClientFiles) -> Builder {
-        self.tls = Some(TlsSource::Files(files));
-        self
-    }
-
-    /// Like [`Builder::tls`], with PEM data from a Kubernetes Secret. When the Secret changes, build a
-    /// new client.
-    pub fn tls_pem(mut self, pem: TlsPem) -> Builder {
-        self.tls = Some(TlsSource::Pem(pem));
-        self
-    }
-
-    pub fn user(mut self, name: impl Into<String>, password: impl Into<String>) -> Builder {
-        self.user = Some(User {
-            name: name.into(),
-            password: password.into(),
-        });
-        self
-    }
-
-    /// Adds this prefix to each key in requests, and removes it from keys in responses.
-    pub fn namespace(mut self, prefix: impl AsRef<[u8]>) -> Builder {
-        self.namespace = prefix.as_ref().to_vec();
-        self
-    }
-
-    /// Sets the default deadline of a call. The default is 10 s.
-    pub fn deadline(mut self, deadline: Duration) -> Builder {
-        self.deadline = Some(deadline);
-        self
-    }
-
-    /// Limits the size of a response to a read or a transaction, in bytes. The default is no limit. A
-    /// larger response is not read into memory: the call fails with [`Error::Refused`] and `OutOfRange`.
-    pub fn max_response_bytes(mut self, bytes: usize) -> Builder {
-        self.max_response_bytes = Some(bytes);
-        self
-    }
-
-    /// # Errors
-    /// [`Error::Setting`] and [`Error::Tls`] if a setting is invalid. `build` does not connect to a member.
-    pub fn build(self) -> Result<Client, Error> {
-        if self.endpoints.is_empty() {
-            return Err(Error::Setting {
-                what: "list of endpoints",
-                value: String::new(),
-                reason: "it is empty".to_owned(),
-            });
-        }
-        let addresses = self.endpoints.iter();
-        let addresses: Vec<Address> = addresses
-            .map(|text| Address::parse(text, self.tls.is_some()))
-            .collect::<Result<_, _>>()?;
-        let tls = match (addresses.iter().any(Address::is_tls), self.tls) {
-            (false, _) => None,
-            (true, Some(TlsSource::Pem(pem))) => Some(Arc::new(Tls::of_pem(&pem)?)),
-            (true, Some(TlsSource::Files(files))) => Some(Arc::new(Tls::open(files)?)),
-            // Trust the CAs of the system.
-            (true, None) => Some(Arc::new(Tls::open(ClientFiles::default())?)),
-        };
-        let channels = addresses.iter();
-        let channels = channels
-            .map(|address| endpoint::open(address, tls.clone()))
-            .collect::<Result<_, _>>()?;
-        Ok(Client {
-            calls: Calls::new(channels, Tokens::new(self.user), true),
-            namespace: Namespace::new(&self.namespace),
-            deadline: self.deadline.unwrap_or(DEADLINE),
-            max_response_bytes: self.max_response_bytes.unwrap_or(usize::MAX),
-        })
     }
 }
 
