@@ -1,9 +1,11 @@
 //! The address of a member and the connection to it.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use mainstay_transport::{Socket, unix_host, unix_path};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint as Transport};
@@ -23,12 +25,17 @@ const PING_WAIT: Duration = Duration::from_secs(5);
 /// The client port of etcd.
 const DEFAULT_PORT: u16 = 2379;
 
-/// The client URL of a member: `https://host:port`, `http://host:port` or `host:port`.
+/// The client URL of a member: see [`crate::Builder::endpoint`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Address {
-    host: String,
-    port: u16,
+    target: Target,
     tls: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Target {
+    Host(String, u16),
+    UnixSocket(PathBuf),
 }
 
 impl Address {
@@ -39,6 +46,13 @@ impl Address {
             value: text.to_owned(),
             reason: reason.to_owned(),
         };
+        if text.starts_with("unix://") || text.starts_with("unixs://") {
+            let path = unix_path(text).ok_or_else(|| invalid("it names no socket file"))?;
+            return Ok(Address {
+                target: Target::UnixSocket(path.to_owned()),
+                tls: text.starts_with("unixs://"),
+            });
+        }
         let with_scheme = match (text.contains("://"), tls) {
             (true, _) => text.to_owned(),
             (false, true) => format!("https://{text}"),
@@ -48,7 +62,7 @@ impl Address {
         let tls = match url.scheme() {
             "https" => true,
             "http" => false,
-            _ => return Err(invalid("its scheme is neither http nor https")),
+            _ => return Err(invalid("its scheme is not http, https, unix or unixs")),
         };
         if !matches!(url.path(), "" | "/") || url.query().is_some() {
             return Err(invalid("it has a path or a query"));
@@ -67,7 +81,10 @@ impl Address {
             None if without_slash.ends_with(":80") => 80,
             None => DEFAULT_PORT,
         };
-        Ok(Address { host, port, tls })
+        Ok(Address {
+            target: Target::Host(host, port),
+            tls,
+        })
     }
 
     pub(crate) fn is_tls(&self) -> bool {
@@ -77,18 +94,23 @@ impl Address {
 
 impl std::fmt::Display for Address {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
+        match &self.target {
+            Target::Host(host, port) if host.contains(':') => write!(f, "[{host}]:{port}"),
+            Target::Host(host, port) => write!(f, "{host}:{port}"),
+            Target::UnixSocket(path) => path.display().fmt(f),
         }
     }
 }
 
 /// Returns a channel that connects at its first use and reconnects when the connection has ended.
 pub(crate) fn open(address: &Address, tls: Option<Arc<Tls>>) -> Result<Channel, Error> {
+    let authority = match address.target {
+        Target::Host(..) => address.to_string(),
+        Target::UnixSocket(_) => "localhost".to_owned(),
+    };
     // `dial` adds TLS, so tonic sees a plain connection.
     let transport =
-        Transport::from_shared(format!("http://{address}")).map_err(|error| Error::Setting {
+        Transport::from_shared(format!("http://{authority}")).map_err(|error| Error::Setting {
             what: "endpoint",
             value: address.to_string(),
             reason: error.to_string(),
@@ -120,13 +142,19 @@ async fn dial(
     address: &Address,
     tls: Option<&Tls>,
 ) -> std::io::Result<TokioIo<Box<dyn Connection>>> {
-    let stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
-    stream.set_nodelay(true)?;
+    let (stream, server_name) = match &address.target {
+        Target::Host(host, port) => {
+            let stream = TcpStream::connect((host.as_str(), *port)).await?;
+            stream.set_nodelay(true)?;
+            (Socket::Tcp(stream), host.clone())
+        }
+        Target::UnixSocket(path) => (Socket::connect_unix(path).await?, unix_host(path)),
+    };
     let Some(tls) = tls else {
         return Ok(TokioIo::new(Box::new(stream)));
     };
     let tls = tls.current().await.map_err(std::io::Error::other)?;
-    let tls_stream = tls.connect(stream, &address.host).await;
+    let tls_stream = tls.connect(stream, &server_name).await;
     let tls_stream = tls_stream.map_err(std::io::Error::other)?;
     Ok(TokioIo::new(Box::new(tls_stream)))
 }
@@ -147,6 +175,20 @@ mod tests {
         assert_eq!(parsed("http://[::1]:9", true), ("[::1]:9".into(), false));
         assert_eq!(parsed("https://db:443/", false), ("db:443".into(), true));
         assert_eq!(parsed("http://db:80", false), ("db:80".into(), false));
+    }
+
+    #[test]
+    fn a_unix_url_names_a_file_and_its_scheme_decides_on_tls() {
+        assert_eq!(
+            parsed("unix:///run/a.sock", true),
+            ("/run/a.sock".into(), false)
+        );
+        assert_eq!(parsed("unixs://db:2379", false), ("db:2379".into(), true));
+        assert_eq!(parsed("unix:2379", false), ("unix:2379".into(), false));
+        for text in ["unix://", "unixs:///run/"] {
+            let error = Address::parse(text, false).unwrap_err().to_string();
+            assert!(error.contains("names no socket file"), "{error}");
+        }
     }
 
     #[test]

@@ -34,6 +34,9 @@ enum TlsSource {
 impl Builder {
     /// Adds the address of a member: `https://host:port`, `http://host:port` or `host:port`. Add all
     /// members: when one does not respond, the client tries the next.
+    ///
+    /// A unix socket is `unix:///run/db.sock`, or `unixs:///run/db.sock` with TLS. As in etcd, `unix://db:2379` is the
+    /// file `db:2379` in the working directory, and the member's certificate must have the file's name up to the first colon.
     pub fn endpoint(mut self, endpoint: impl Into<String>) -> Builder {
         self.endpoints.push(endpoint.into());
         self
@@ -117,3 +120,6 @@ impl Builder {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,51 @@
+//! Tests of the ways to connect, with servers in this process.
+
+use std::path::Path;
+
+use tokio::io::AsyncReadExt as _;
+use tokio::net::UnixListener;
+use tokio_stream::wrappers::UnixListenerStream;
+use tonic::service::Routes;
+use tonic::transport::Server;
+
+use super::*;
+
+/// Starts a gRPC server without services, which responds `Unimplemented` to every call. Returns its URL.
+fn serve(path: &Path) -> String {
+    let incoming = UnixListenerStream::new(UnixListener::bind(path).unwrap());
+    let router = Server::builder().add_routes(Routes::default());
+    tokio::spawn(router.serve_with_incoming(incoming));
+    format!("unix://{}", path.display())
+}
+
+#[tokio::test]
+async fn a_call_reaches_a_server_on_a_unix_socket() {
+    let dir = tempfile::tempdir().unwrap();
+    let url = serve(&dir.path().join("db.sock"));
+    let client = Client::builder().endpoint(url).build().unwrap();
+    let error = client.get("k").await.unwrap_err();
+    assert!(error.is_unimplemented(), "{error}");
+}
+
+#[tokio::test]
+async fn tls_on_a_unix_socket_asks_for_the_name_of_the_file() {
+    const TLS_HANDSHAKE: u8 = 22;
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("db.example:2379");
+    let listener = UnixListener::bind(&path).unwrap();
+    let files = ClientFiles {
+        skip_verify: true,
+        ..ClientFiles::default()
+    };
+    let url = format!("unixs://{}", path.display());
+    let client = Client::builder().endpoint(url).tls(files).build().unwrap();
+    tokio::spawn(client.get("k").into_future());
+
+    let (mut stream, _) = listener.accept().await.unwrap();
+    assert_eq!(stream.read_u8().await.unwrap(), TLS_HANDSHAKE);
+    let _version = stream.read_u16().await.unwrap();
+    let mut hello = vec![0; stream.read_u16().await.unwrap().into()];
+    stream.read_exact(&mut hello).await.unwrap();
+    let name_after_its_length = "\x00\x0adb.example";
+    assert!(String::from_utf8_lossy(&hello).contains(name_after_its_length));
+}
