@@ -26,6 +26,7 @@ const RETRY_FIRST: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_millis(500);
 /// The client waits at least this long for the response to a read before it tries the next member.
 const READ_ATTEMPT_MIN: Duration = Duration::from_secs(1);
+const LOGIN_CALL: &str = "Authenticate";
 
 /// A connection to one member. It adds [`CallMetadata`] to each request.
 pub(crate) type MemberChannel = InterceptedService<Channel, CallMetadata>;
@@ -140,6 +141,19 @@ impl Calls {
             channel,
             token,
         })
+    }
+
+    /// Logs in at the current member if the client has a user, with one attempt.
+    pub(crate) async fn log_in(&self, within: Duration) -> Result<(), Error> {
+        match tokio::time::timeout(within, self.select(false)).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err((_, status))) => Err(unprocessed(LOGIN_CALL, &status)),
+            Err(_) => Err(Error::Deadline {
+                call: LOGIN_CALL,
+                within,
+                reason: "the member did not respond".to_owned(),
+            }),
+        }
     }
 
     /// Makes the next member the current one, if the member at `index` is still the current one.
@@ -301,9 +315,10 @@ impl CallState {
         self.last_failure = status_text(status);
         match ErrorClass::of(status) {
             ErrorClass::Refused | ErrorClass::TokenStale => {
-                NextStep::Fail(refused("Authenticate", status))
+                NextStep::Fail(refused(LOGIN_CALL, status))
             }
-            ErrorClass::NotProcessed | ErrorClass::Unknown => NextStep::RetryOtherMember(index),
+            _ if self.retries => NextStep::RetryOtherMember(index),
+            _ => NextStep::Fail(unprocessed(LOGIN_CALL, status)),
         }
     }
 

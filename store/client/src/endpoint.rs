@@ -1,11 +1,12 @@
 //! The address of a member and the connection to it.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use mainstay_transport::{Socket, unix_host, unix_path};
+use mainstay_transport::{HostUrl, Resolver, Socket, root_cause, unix_host, unix_path};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint as Transport};
@@ -15,8 +16,6 @@ use url::Url;
 use crate::error::Error;
 use crate::tls::Tls;
 
-/// The timeout for connecting, including the TLS handshake.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval of HTTP/2 pings. It must be longer than etcd's `--grpc-keepalive-min-time`, 5 s by
 /// default; otherwise members close the connection.
 const PING_EVERY: Duration = Duration::from_secs(10);
@@ -58,7 +57,17 @@ impl Address {
             (false, true) => format!("https://{text}"),
             (false, false) => format!("http://{text}"),
         };
-        let url = Url::parse(&with_scheme).map_err(|error| invalid(&error.to_string()))?;
+        let url = match Url::parse(&with_scheme) {
+            Ok(url) => url,
+            // The rules of `Url` refuse some host names that members accept, such as `etcd.1`.
+            Err(error) => {
+                let url = HostUrl::parse(&with_scheme).map_err(|_| invalid(&error.to_string()))?;
+                return Ok(Address {
+                    target: Target::Host(url.host, url.port.unwrap_or(DEFAULT_PORT)),
+                    tls: url.tls,
+                });
+            }
+        };
         let tls = match url.scheme() {
             "https" => true,
             "http" => false,
@@ -102,62 +111,87 @@ impl std::fmt::Display for Address {
     }
 }
 
-/// Returns a channel that connects at its first use and reconnects when the connection has ended.
-pub(crate) fn open(address: &Address, tls: Option<Arc<Tls>>) -> Result<Channel, Error> {
-    let authority = match address.target {
-        Target::Host(..) => address.to_string(),
-        Target::UnixSocket(_) => "localhost".to_owned(),
-    };
-    // `dial` adds TLS, so tonic sees a plain connection.
-    let transport =
-        Transport::from_shared(format!("http://{authority}")).map_err(|error| Error::Setting {
+/// Opens the connections of a client.
+#[derive(Clone)]
+pub(crate) struct Dialler {
+    pub(crate) tls: Option<Arc<Tls>>,
+    /// If `None`, the C library resolves host names.
+    pub(crate) resolver: Option<Resolver>,
+    /// The timeout for connecting, including the TLS handshake.
+    pub(crate) timeout: Duration,
+}
+
+impl Dialler {
+    /// Returns a channel that connects at its first use and reconnects when the connection has ended.
+    pub(crate) fn open(&self, address: &Address) -> Result<Channel, Error> {
+        let transport = transport(address).map_err(|error| Error::Setting {
             what: "endpoint",
             value: address.to_string(),
             reason: error.to_string(),
         })?;
-    let transport = transport
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(PING_EVERY)
-        .keep_alive_timeout(PING_WAIT)
-        .keep_alive_while_idle(true);
-    let (address, tls) = (address.clone(), tls.filter(|_| address.is_tls()));
-    Ok(transport.connect_with_connector_lazy(service_fn(move |_| {
-        let (address, tls) = (address.clone(), tls.clone());
-        async move {
-            let attempt = tokio::time::timeout(CONNECT_TIMEOUT, dial(&address, tls.as_deref()));
-            attempt.await.unwrap_or_else(|_| {
-                Err(std::io::Error::new(
-                    std::io::ErrorKind::TimedOut,
-                    "the connection took too long",
-                ))
-            })
+        let transport = transport
+            .connect_timeout(self.timeout)
+            .http2_keep_alive_interval(PING_EVERY)
+            .keep_alive_timeout(PING_WAIT)
+            .keep_alive_while_idle(true);
+        let dialler = self.clone();
+        let address = address.clone();
+        let connector = service_fn(move |_| dialler.clone().dial_in_time(address.clone()));
+        Ok(transport.connect_with_connector_lazy(connector))
+    }
+
+    /// Like [`Dialler::open`], but connects now, and sends no pings. The error is the reason.
+    pub(crate) async fn connect(&self, address: Address) -> Result<Channel, String> {
+        let transport = transport(&address).map_err(|error| root_cause(&error))?;
+        let dialler = self.clone();
+        let connector = service_fn(move |_| dialler.clone().dial_in_time(address.clone()));
+        let channel = transport.connect_with_connector(connector).await;
+        channel.map_err(|error| root_cause(&error))
+    }
+
+    async fn dial_in_time(self, address: Address) -> io::Result<TokioIo<Box<dyn Connection>>> {
+        match tokio::time::timeout(self.timeout, self.dial(&address)).await {
+            Ok(connection) => connection.map(TokioIo::new),
+            Err(_) => Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                "the connection took too long",
+            )),
         }
-    })))
+    }
+
+    async fn dial(&self, address: &Address) -> io::Result<Box<dyn Connection>> {
+        let (stream, server_name) = match &address.target {
+            Target::Host(host, port) => (self.dial_tcp(host, *port).await?, host.clone()),
+            Target::UnixSocket(path) => (Socket::connect_unix(path).await?, unix_host(path)),
+        };
+        let Some(tls) = self.tls.as_ref().filter(|_| address.is_tls()) else {
+            return Ok(Box::new(stream));
+        };
+        let tls = tls.current().await.map_err(io::Error::other)?;
+        let tls_stream = tls.connect(stream, &server_name).await;
+        Ok(Box::new(tls_stream.map_err(io::Error::other)?))
+    }
+
+    async fn dial_tcp(&self, host: &str, port: u16) -> io::Result<Socket> {
+        if let Some(resolver) = &self.resolver {
+            return resolver.connect(host, port).await.map(Socket::Tcp);
+        }
+        let stream = TcpStream::connect((host, port)).await?;
+        stream.set_nodelay(true)?;
+        Ok(Socket::Tcp(stream))
+    }
+}
+
+fn transport(address: &Address) -> Result<Transport, tonic::transport::Error> {
+    // `Dialler::dial` adds TLS, so tonic sees a plain connection.
+    Transport::from_shared(match address.target {
+        Target::Host(..) => format!("http://{address}"),
+        Target::UnixSocket(_) => "http://localhost".to_owned(),
+    })
 }
 
 trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
-
-async fn dial(
-    address: &Address,
-    tls: Option<&Tls>,
-) -> std::io::Result<TokioIo<Box<dyn Connection>>> {
-    let (stream, server_name) = match &address.target {
-        Target::Host(host, port) => {
-            let stream = TcpStream::connect((host.as_str(), *port)).await?;
-            stream.set_nodelay(true)?;
-            (Socket::Tcp(stream), host.clone())
-        }
-        Target::UnixSocket(path) => (Socket::connect_unix(path).await?, unix_host(path)),
-    };
-    let Some(tls) = tls else {
-        return Ok(TokioIo::new(Box::new(stream)));
-    };
-    let tls = tls.current().await.map_err(std::io::Error::other)?;
-    let tls_stream = tls.connect(stream, &server_name).await;
-    let tls_stream = tls_stream.map_err(std::io::Error::other)?;
-    Ok(TokioIo::new(Box::new(tls_stream)))
-}
 
 #[cfg(test)]
 mod tests {
@@ -175,6 +209,12 @@ mod tests {
         assert_eq!(parsed("http://[::1]:9", true), ("[::1]:9".into(), false));
         assert_eq!(parsed("https://db:443/", false), ("db:443".into(), true));
         assert_eq!(parsed("http://db:80", false), ("db:80".into(), false));
+    }
+
+    #[test]
+    fn a_host_name_may_end_with_a_number() {
+        assert_eq!(parsed("https://etcd.1:9", false), ("etcd.1:9".into(), true));
+        assert_eq!(parsed("etcd.1", false), ("etcd.1:2379".into(), false));
     }
 
     #[test]

@@ -18,6 +18,9 @@ pub enum Error {
     /// A certificate, a key or a CA bundle is invalid.
     #[error(transparent)]
     Tls(#[from] mainstay_transport::Error),
+    /// [`crate::Builder::connect_to_first`] could not connect to any endpoint. This is the last one that it tried.
+    #[error("{endpoint}: {reason}")]
+    Connect { endpoint: String, reason: String },
     /// A write did not reach a member before the deadline, or the connection of a call that is not retried
     /// has failed. Nothing was changed.
     #[error("{call}: no member is reachable: {reason}")]

@@ -65,6 +65,7 @@ pub use mainstay_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 pub use mainstay_proto::mvccpb::event::EventType;
 pub use mainstay_proto::mvccpb::{Event, KeyValue};
 pub use mainstay_transport::ClientFiles as TlsFiles;
+pub use mainstay_transport::Resolver;
 pub use tls::TlsPem;
 /// The gRPC status code that [`Error::code`] returns.
 pub use tonic::Code;

@@ -3,15 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mainstay_transport::ClientFiles;
+use mainstay_transport::{ClientFiles, Resolver};
+use tonic::transport::Channel;
 
 use super::{Client, DEADLINE};
 use crate::calls::Calls;
-use crate::endpoint::{self, Address};
+use crate::endpoint::{Address, Dialler};
 use crate::error::Error;
 use crate::keys::Namespace;
 use crate::tls::{Tls, TlsPem};
 use crate::token::{Tokens, User};
+
+/// The default of [`Builder::connect_timeout`].
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The settings of a [`Client`].
 #[must_use]
@@ -22,6 +26,8 @@ pub struct Builder {
     user: Option<User>,
     namespace: Vec<u8>,
     deadline: Option<Duration>,
+    connect_timeout: Option<Duration>,
+    resolver: Option<Resolver>,
     max_response_bytes: Option<usize>,
 }
 
@@ -80,6 +86,18 @@ impl Builder {
         self
     }
 
+    /// Sets the time limit for opening one connection, including the TLS handshake. The default is 3 s.
+    pub fn connect_timeout(mut self, timeout: Duration) -> Builder {
+        self.connect_timeout = Some(timeout);
+        self
+    }
+
+    /// Resolves host names like a member does, without the C library. [`Resolver::system`] creates a resolver.
+    pub fn resolver(mut self, resolver: Resolver) -> Builder {
+        self.resolver = Some(resolver);
+        self
+    }
+
     /// Limits the size of a response to a read or a transaction, in bytes. The default is no limit. A
     /// larger response is not read into memory: the call fails with [`Error::Refused`] and `OutOfRange`.
     pub fn max_response_bytes(mut self, bytes: usize) -> Builder {
@@ -90,34 +108,79 @@ impl Builder {
     /// # Errors
     /// [`Error::Setting`] and [`Error::Tls`] if a setting is invalid. `build` does not connect to a member.
     pub fn build(self) -> Result<Client, Error> {
-        if self.endpoints.is_empty() {
-            return Err(Error::Setting {
-                what: "list of endpoints",
-                value: String::new(),
-                reason: "it is empty".to_owned(),
+        let addresses = self.addresses()?;
+        let dialler = self.dialler(&addresses)?;
+        let channels = addresses.iter().map(|address| dialler.open(address));
+        Ok(self.client(channels.collect::<Result<_, _>>()?, true))
+    }
+
+    /// Connects now to the first endpoint that accepts a connection, in their order, and logs in there.
+    ///
+    /// This is for programs that retry by themselves, or must report a failure at once. The client uses only
+    /// this member, and gives each call one attempt. It sends no pings, so only a deadline ends the wait for a
+    /// silent member.
+    ///
+    /// # Errors
+    /// Those of [`Builder::build`], [`Error::Connect`] for the last endpoint, and the error of the login.
+    pub async fn connect_to_first(self) -> Result<Client, Error> {
+        let addresses = self.addresses()?;
+        let dialler = self.dialler(&addresses)?;
+        let mut channel = Err(no_endpoints());
+        for (endpoint, address) in self.endpoints.iter().zip(addresses) {
+            let connected = dialler.connect(address).await;
+            channel = connected.map_err(|reason| Error::Connect {
+                endpoint: endpoint.clone(),
+                reason,
             });
+            if channel.is_ok() {
+                break;
+            }
         }
-        let addresses = self.endpoints.iter();
-        let addresses: Vec<Address> = addresses
+        let client = self.client(vec![channel?], false);
+        client.calls.log_in(client.deadline).await?;
+        Ok(client)
+    }
+
+    fn addresses(&self) -> Result<Vec<Address>, Error> {
+        if self.endpoints.is_empty() {
+            return Err(no_endpoints());
+        }
+        let endpoints = self.endpoints.iter();
+        endpoints
             .map(|text| Address::parse(text, self.tls.is_some()))
-            .collect::<Result<_, _>>()?;
-        let tls = match (addresses.iter().any(Address::is_tls), self.tls) {
+            .collect()
+    }
+
+    fn dialler(&self, addresses: &[Address]) -> Result<Dialler, Error> {
+        let tls = match (addresses.iter().any(Address::is_tls), &self.tls) {
             (false, _) => None,
-            (true, Some(TlsSource::Pem(pem))) => Some(Arc::new(Tls::of_pem(&pem)?)),
-            (true, Some(TlsSource::Files(files))) => Some(Arc::new(Tls::open(files)?)),
+            (true, Some(TlsSource::Pem(pem))) => Some(Tls::of_pem(pem)?),
+            (true, Some(TlsSource::Files(files))) => Some(Tls::open(files.clone())?),
             // Trust the CAs of the system.
-            (true, None) => Some(Arc::new(Tls::open(ClientFiles::default())?)),
+            (true, None) => Some(Tls::open(ClientFiles::default())?),
         };
-        let channels = addresses.iter();
-        let channels = channels
-            .map(|address| endpoint::open(address, tls.clone()))
-            .collect::<Result<_, _>>()?;
-        Ok(Client {
-            calls: Calls::new(channels, Tokens::new(self.user), true),
+        Ok(Dialler {
+            tls: tls.map(Arc::new),
+            resolver: self.resolver.clone(),
+            timeout: self.connect_timeout.unwrap_or(CONNECT_TIMEOUT),
+        })
+    }
+
+    fn client(self, channels: Vec<Channel>, retries: bool) -> Client {
+        Client {
+            calls: Calls::new(channels, Tokens::new(self.user), retries),
             namespace: Namespace::new(&self.namespace),
             deadline: self.deadline.unwrap_or(DEADLINE),
             max_response_bytes: self.max_response_bytes.unwrap_or(usize::MAX),
-        })
+        }
+    }
+}
+
+fn no_endpoints() -> Error {
+    Error::Setting {
+        what: "list of endpoints",
+        value: String::new(),
+        reason: "it is empty".to_owned(),
     }
 }
 

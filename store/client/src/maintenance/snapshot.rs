@@ -17,6 +17,8 @@ pub struct Snapshot {
     stream: Streaming<SnapshotResponse>,
     within: Duration,
     failure: Option<String>,
+    remaining_bytes: u64,
+    version: String,
 }
 
 impl Snapshot {
@@ -25,6 +27,8 @@ impl Snapshot {
             stream,
             within,
             failure: None,
+            remaining_bytes: 0,
+            version: String::new(),
         }
     }
 
@@ -40,13 +44,28 @@ impl Snapshot {
         }
     }
 
+    /// How many bytes follow the last piece, without the checksum. 0 before the first piece.
+    pub fn remaining_bytes(&self) -> u64 {
+        self.remaining_bytes
+    }
+
+    /// The version of etcd that the member sent with the last piece, such as `3.7.0`. Empty if it sent none.
+    pub fn version(&self) -> &str {
+        &self.version
+    }
+
     async fn next_message(&mut self) -> Result<Option<Bytes>, Error> {
         // After an error, the stream would report a normal end.
         if let Some(reason) = self.failure.clone() {
             return Err(Error::Unreachable { call: CALL, reason });
         }
         match tokio::time::timeout(self.within, self.stream.message()).await {
-            Ok(Ok(message)) => Ok(message.map(|message| message.blob)),
+            Ok(Ok(Some(message))) => {
+                self.remaining_bytes = message.remaining_bytes;
+                self.version = message.version;
+                Ok(Some(message.blob))
+            }
+            Ok(Ok(None)) => Ok(None),
             Ok(Err(status)) => {
                 self.failure = Some(status_text(&status));
                 Err(unprocessed(CALL, &status))

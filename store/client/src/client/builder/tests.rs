@@ -49,3 +49,47 @@ async fn tls_on_a_unix_socket_asks_for_the_name_of_the_file() {
     let name_after_its_length = "\x00\x0adb.example";
     assert!(String::from_utf8_lossy(&hello).contains(name_after_its_length));
 }
+
+#[tokio::test]
+async fn connecting_skips_endpoints_that_are_down_and_logs_in() {
+    let dir = tempfile::tempdir().unwrap();
+    let down = format!("unix://{}/down.sock", dir.path().display());
+    let up = serve(&dir.path().join("up.sock"));
+    let builder = || Client::builder().endpoints([&down, &up, &down]);
+
+    let client = builder().connect_to_first().await.unwrap();
+    assert!(client.get("k").await.unwrap_err().is_unimplemented());
+    let error = builder()
+        .user("u", "p")
+        .connect_to_first()
+        .await
+        .unwrap_err();
+    assert!(error.is_unimplemented(), "{error}");
+    assert!(error.to_string().starts_with("Authenticate: "), "{error}");
+}
+
+#[tokio::test]
+async fn a_failure_to_connect_names_the_last_endpoint_and_its_reason() {
+    let dir = tempfile::tempdir().unwrap();
+    let url = |name| format!("unix://{}/{name}", dir.path().display());
+    let builder = Client::builder().endpoints([url("first"), url("last")]);
+    let error = builder.connect_to_first().await.unwrap_err().to_string();
+    let expected = format!("{}: No such file or directory", url("last"));
+    assert!(error.starts_with(&expected), "{error}");
+}
+
+#[tokio::test]
+async fn the_connect_timeout_ends_a_handshake_without_response() {
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let files = ClientFiles {
+        skip_verify: true,
+        ..ClientFiles::default()
+    };
+    let builder = Client::builder()
+        .endpoint(silent.local_addr().unwrap().to_string())
+        .tls(files)
+        .resolver(Resolver::system().unwrap())
+        .connect_timeout(Duration::from_millis(10));
+    let error = builder.connect_to_first().await.unwrap_err().to_string();
+    assert!(error.ends_with("the connection took too long"), "{error}");
+}
