@@ -3,17 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 use clap::Args;
-use mainstay_client::Client;
-use mainstay_proto::etcdserverpb::AuthenticateRequest;
-use mainstay_proto::etcdserverpb::auth_client::AuthClient;
-use mainstay_transport::{ClientFiles, ClientTls, Resolver};
-use tonic::metadata::AsciiMetadataValue;
-use tonic::transport::Channel;
+use mainstay_client::{Builder, Client, Resolver, TlsFiles};
 use zeroize::Zeroizing;
-
-use crate::dial;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -59,28 +52,31 @@ impl std::fmt::Debug for Secret {
 }
 
 impl Server {
-    /// Connects to the member, and logs in if a user is set. If a token is returned, each request must include it.
-    pub async fn connect(&self) -> Result<(Channel, Option<AsciiMetadataValue>)> {
+    /// Connects to the only endpoint, and logs in if a user is set. Each call has one attempt, with this deadline.
+    pub async fn connect(&self, deadline: Duration) -> Result<Client> {
         let url = self.url()?;
-        let tls = match url.starts_with("https://") {
-            true => Some(ClientTls::open(&self.files(), &[b"h2"])?),
-            false => None,
-        };
-        let channel = dial::channel(&url, tls, CONNECT_TIMEOUT, Resolver::system()?).await?;
-        let token = self.token(&channel).await?;
-        Ok((channel, token))
+        let builder = self.credentials()?.endpoint(url).deadline(deadline);
+        let builder = builder
+            .connect_timeout(CONNECT_TIMEOUT)
+            .resolver(Resolver::system()?);
+        Ok(builder.connect_to_first().await?)
     }
 
     /// A client of all endpoints.
     pub fn client(&self) -> Result<Client> {
-        let mut builder = Client::builder().endpoints(self.endpoints.split(',').map(str::trim));
-        if self.files() != ClientFiles::default() {
+        let endpoints = self.endpoints.split(',').map(str::trim);
+        Ok(self.credentials()?.endpoints(endpoints).build()?)
+    }
+
+    fn credentials(&self) -> Result<Builder> {
+        let mut builder = Client::builder();
+        if self.files() != TlsFiles::default() {
             builder = builder.tls(self.files());
         }
         if let Some((name, password)) = self.login()? {
             builder = builder.user(name, password);
         }
-        Ok(builder.build()?)
+        Ok(builder)
     }
 
     fn url(&self) -> Result<String> {
@@ -93,13 +89,13 @@ impl Server {
             // As in etcdctl, a certificate flag enables TLS.
             None if secure => Ok(format!("https://{endpoints}")),
             None => Ok(format!("http://{endpoints}")),
-            Some(("http" | "https", _)) => Ok(endpoints.to_owned()),
-            Some(_) => bail!("--endpoints: a URL must be http or https: {endpoints}"),
+            Some(("http" | "https" | "unix" | "unixs", _)) => Ok(endpoints.to_owned()),
+            Some(_) => bail!("--endpoints: a URL must be http, https, unix or unixs: {endpoints}"),
         }
     }
 
-    fn files(&self) -> ClientFiles {
-        ClientFiles {
+    fn files(&self) -> TlsFiles {
+        TlsFiles {
             trusted_ca: self.cacert.clone(),
             pair: self.cert.clone().zip(self.key.clone()),
             skip_verify: self.insecure_skip_tls_verify,
@@ -119,25 +115,6 @@ impl Server {
                 user.as_str()
             ),
         }))
-    }
-
-    async fn token(&self, channel: &Channel) -> Result<Option<AsciiMetadataValue>> {
-        let Some((name, password)) = self.login()? else {
-            return Ok(None);
-        };
-        let request = AuthenticateRequest {
-            name: name.to_owned(),
-            password: password.to_owned(),
-        };
-        let response = AuthClient::new(channel.clone())
-            .authenticate(request)
-            .await?;
-        let token = response.into_inner().token;
-        Ok(Some(
-            token
-                .parse()
-                .context("the member's token is not ASCII text")?,
-        ))
     }
 }
 
@@ -167,6 +144,7 @@ mod tests {
             url(&["--endpoints=h:1", "--cacert=c"]).unwrap(),
             "https://h:1"
         );
+        assert_eq!(url(&["--endpoints=unixs:///a"]).unwrap(), "unixs:///a");
         assert!(url(&["--endpoints=ftp://h:1"]).is_err());
         let two = url(&["--endpoints=h:1,i:1"]).unwrap_err();
         assert!(two.to_string().contains("one selected"));

@@ -5,8 +5,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use mainstay_proto::etcdserverpb::SnapshotRequest;
-use mainstay_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 
 use super::connect::Server;
 use crate::commands::backup_file::create_private;
@@ -18,41 +16,29 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Downloads a backup into a new file, verifies the checksum and syncs the file. Returns the member's version.
 pub async fn download(server: &Server, store: Option<&str>, part: &Path) -> Result<String> {
-    let (channel, token) = server.connect().await?;
-    let mut bar = progress::step("the member prepares the backup");
-    let mut request = tonic::Request::new(SnapshotRequest {});
-    if let Some(token) = token {
-        request.metadata_mut().insert("token", token);
-    }
+    let mut client = server.connect(MESSAGE_TIMEOUT).await?;
     if let Some(store) = store {
-        request
-            .metadata_mut()
-            .insert("mainstay-store", store.parse()?);
+        client = client.in_store(store);
     }
-    let mut stream = MaintenanceClient::new(channel)
-        .snapshot(request)
-        .await?
-        .into_inner();
+    let mut bar = progress::step("the member prepares the backup");
+    let mut snapshot = client.maintenance().snapshot().await?;
     let path_for_error = || part.display().to_string();
     // The file contains all keys and values, so only the owner may read it.
     let mut file = create_private(part).with_context(path_for_error)?;
-    let mut version = String::new();
-    loop {
-        let message = tokio::time::timeout(MESSAGE_TIMEOUT, stream.message()).await;
-        let Some(message) = message.context("the member has stopped sending data")?? else {
-            break;
-        };
-        let bytes = message.blob.len() as u64;
-        if bar.length().is_none() && bytes > 0 {
+    while let Some(piece) = snapshot.next().await? {
+        let bytes = piece.len() as u64;
+        if bar.length().is_none() {
             bar.finish_and_clear();
-            bar = progress::bytes("downloading", message.remaining_bytes.saturating_add(bytes));
+            bar = progress::bytes(
+                "downloading",
+                snapshot.remaining_bytes().saturating_add(bytes),
+            );
         }
         bar.inc(bytes);
-        file.write_all(&message.blob).with_context(path_for_error)?;
-        version = message.version;
+        file.write_all(&piece).with_context(path_for_error)?;
     }
     drop(bar);
     progress::verify(&file).context("the backup is incomplete")?;
     file.sync_all().with_context(path_for_error)?;
-    Ok(version)
+    Ok(snapshot.version().to_owned())
 }
