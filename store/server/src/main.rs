@@ -6,7 +6,6 @@
 
 mod commands;
 mod data_dir;
-mod dial;
 mod flags;
 mod logging;
 mod member;

@@ -12,17 +12,11 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use mainstay_api::Error;
-use mainstay_proto::etcdserverpb::{
-    AuthenticateRequest, PutRequest, RangeRequest, auth_client::AuthClient, kv_client::KvClient,
-};
+use mainstay_client::{Client, Error};
 use mainstay_raft::{InitialCluster, Peer};
 use mainstay_transport::{ClientTls, Resolver};
-use tokio::time::{sleep, timeout};
-use tonic::metadata::MetadataValue;
-use tonic::transport::Channel;
+use tokio::time::sleep;
 
-use crate::dial;
 use crate::flags::cluster::Members;
 use crate::settings::{Registry, Settings};
 
@@ -39,8 +33,10 @@ pub async fn join(
     settings: &Settings,
     resolver: &Resolver,
 ) -> Result<Members> {
-    let tls = registry.tls.as_ref();
-    let tls = tls.map(|files| ClientTls::open(files, &[b"h2"]));
+    // The loop below would retry for ever with invalid files.
+    if let Some(files) = &registry.tls {
+        ClientTls::open(files, &[]).context("TLS with the discovery service")?;
+    }
     let id = own_id(registry, settings);
     let own_urls: Vec<String> = settings
         .initial_cluster
@@ -50,7 +46,6 @@ pub async fn join(
     let mut registrar = Registrar {
         registry,
         resolver,
-        tls: tls.transpose().context("TLS with the discovery service")?,
         own_key: format!("{PREFIX}/{}/members/{id:x}", registry.token),
         own_urls: own_urls.join(","),
         is_registered: false,
@@ -112,9 +107,15 @@ enum RegistryError {
     Permanent(&'static str),
 }
 
-impl RegistryError {
-    fn timed_out() -> RegistryError {
-        RegistryError::Temporary("the discovery service did not respond in time".to_owned())
+impl From<Error> for RegistryError {
+    fn from(error: Error) -> RegistryError {
+        let wrong_password = mainstay_api::Error::AuthFailed.text();
+        match error {
+            Error::Refused { message, .. } if message == wrong_password => {
+                RegistryError::Permanent(wrong_password)
+            }
+            error => RegistryError::Temporary(error.to_string()),
+        }
     }
 }
 
@@ -122,32 +123,31 @@ impl RegistryError {
 struct Registrar<'a> {
     registry: &'a Registry,
     resolver: &'a Resolver,
-    tls: Option<ClientTls>,
     own_key: String,
     own_urls: String,
     is_registered: bool,
     /// The connection is reused until a request fails, because the service computes a password hash for each login.
-    service: Option<Service>,
+    service: Option<Client>,
 }
 
 impl Registrar<'_> {
     /// Reads the size and the members, and registers this member if the cluster is not full.
     async fn attempt(&mut self) -> Result<Registrations, RegistryError> {
-        let mut service = match self.service.take() {
+        let service = match self.service.take() {
             Some(service) => service,
-            None => Service::open(self.registry, self.tls.as_ref(), self.resolver).await?,
+            None => connect(self.registry, self.resolver).await?,
         };
         let token = &self.registry.token;
-        let size = service.size(token).await?;
-        let mut members = service.members(token).await?;
+        let size = read_size(&service, token).await?;
+        let mut members = read_members(&service, token).await?;
         if !self.is_registered {
             let is_listed = members.iter().any(|(key, _)| *key == self.own_key);
             if !is_listed && members.len() >= size {
                 return Err(RegistryError::Permanent("discovery: cluster is full"));
             }
-            service.register(&self.own_key, &self.own_urls).await?;
+            service.put(&self.own_key, self.own_urls.as_str()).await?;
             self.is_registered = true;
-            members = service.members(token).await?;
+            members = read_members(&service, token).await?;
         }
         self.service = Some(service);
         Ok(Registrations { size, members })
@@ -169,117 +169,42 @@ fn complete_list(registered: &Registrations, own_key: &str) -> Result<Option<Str
     Ok(Some(values.join(",")))
 }
 
-/// A connection to the discovery service, with the token from the login if `--discovery-user` is set.
-struct Service {
-    kv: KvClient<Channel>,
-    auth_token: Option<MetadataValue<tonic::metadata::Ascii>>,
-    request_timeout: Duration,
+/// Connects to the discovery service, and logs in if `--discovery-user` is set.
+async fn connect(registry: &Registry, resolver: &Resolver) -> Result<Client, Error> {
+    let mut builder = Client::builder()
+        .endpoints(&registry.endpoints)
+        .resolver(resolver.clone())
+        .connect_timeout(registry.dial_timeout)
+        .deadline(registry.request_timeout);
+    if let Some(files) = &registry.tls {
+        builder = builder.tls(files.clone());
+    }
+    if let Some((name, password)) = &registry.login {
+        builder = builder.user(name, password);
+    }
+    builder.connect_to_first().await
 }
 
-impl Service {
-    async fn open(
-        registry: &Registry,
-        tls: Option<&ClientTls>,
-        resolver: &Resolver,
-    ) -> Result<Service, RegistryError> {
-        let mut last_error = "no endpoint is set".to_owned();
-        for url in &registry.endpoints {
-            let limit = registry.dial_timeout;
-            match dial::channel(url, tls.cloned(), limit, resolver.clone()).await {
-                Ok(channel) => return Service::log_in(registry, channel).await,
-                Err(error) => last_error = format!("{error:#}"),
-            }
-        }
-        Err(RegistryError::Temporary(last_error))
-    }
-
-    async fn log_in(registry: &Registry, channel: Channel) -> Result<Service, RegistryError> {
-        let mut auth_token = None;
-        if let Some((name, password)) = registry.login.clone() {
-            let mut auth = AuthClient::new(channel.clone());
-            let response = auth.authenticate(AuthenticateRequest { name, password });
-            let response = timeout(registry.request_timeout, response).await;
-            auth_token = match response.map_err(|_| RegistryError::timed_out())? {
-                Ok(response) => {
-                    let token = MetadataValue::try_from(response.into_inner().token);
-                    let token = token.map_err(|_| "discovery: the auth token from the discovery service is not ASCII text");
-                    Some(token.map_err(RegistryError::Permanent)?)
-                }
-                // The service has authentication disabled, so requests need no token.
-                Err(status) if status.message() == Error::AuthNotEnabled.text() => None,
-                Err(status) if status.message() == Error::AuthFailed.text() => {
-                    return Err(RegistryError::Permanent(Error::AuthFailed.text()));
-                }
-                Err(status) => return Err(RegistryError::Temporary(status.to_string())),
-            };
-        }
-        Ok(Service {
-            kv: KvClient::new(channel),
-            auth_token,
-            request_timeout: registry.request_timeout,
-        })
-    }
-
-    fn request<T>(&self, message: T) -> tonic::Request<T> {
-        let mut request = tonic::Request::new(message);
-        if let Some(token) = &self.auth_token {
-            request.metadata_mut().insert("token", token.clone());
-        }
-        request
-    }
-
-    async fn size(&mut self, token: &str) -> Result<usize, RegistryError> {
-        let key = format!("{PREFIX}/{token}/_config/size");
-        let range = self.request(RangeRequest {
-            key: key.into(),
-            ..RangeRequest::default()
-        });
-        let found = within(self.request_timeout, self.kv.range(range)).await?;
-        let found = found.into_inner().kvs;
-        let size = found.first();
-        let size = size.ok_or(RegistryError::Permanent("discovery: size key not found"))?;
-        let size = std::str::from_utf8(&size.value).ok();
-        let size = size
-            .and_then(|text| text.parse().ok())
-            .filter(|size| *size > 0);
-        size.ok_or(RegistryError::Permanent("discovery: size key is bad"))
-    }
-
-    async fn members(&mut self, token: &str) -> Result<Vec<(String, String)>, RegistryError> {
-        // `0` is the next character after `/` in ASCII, so the range has all keys that begin with `.../members/`.
-        let range = self.request(RangeRequest {
-            key: format!("{PREFIX}/{token}/members/").into(),
-            range_end: format!("{PREFIX}/{token}/members0").into(),
-            ..RangeRequest::default()
-        });
-        let found = within(self.request_timeout, self.kv.range(range)).await?;
-        let mut found = found.into_inner().kvs;
-        found.sort_by_key(|kv| kv.create_revision);
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
-        let members = found.iter().map(|kv| (text(&kv.key), text(&kv.value)));
-        // Ignore keys that were not written by a member.
-        Ok(members.filter(|(_, value)| value.contains('=')).collect())
-    }
-
-    async fn register(&mut self, key: &str, urls: &str) -> Result<(), RegistryError> {
-        let put = self.request(PutRequest {
-            key: key.to_owned().into(),
-            value: urls.to_owned().into(),
-            ..PutRequest::default()
-        });
-        within(self.request_timeout, self.kv.put(put)).await?;
-        Ok(())
-    }
+async fn read_size(service: &Client, token: &str) -> Result<usize, RegistryError> {
+    let key = format!("{PREFIX}/{token}/_config/size");
+    let found = service.get(key).await?;
+    let size = found.first();
+    let size = size.ok_or(RegistryError::Permanent("discovery: size key not found"))?;
+    let size = std::str::from_utf8(&size.value).ok();
+    let size = size
+        .and_then(|text| text.parse().ok())
+        .filter(|size| *size > 0);
+    size.ok_or(RegistryError::Permanent("discovery: size key is bad"))
 }
 
-async fn within<T, E: std::fmt::Display>(
-    limit: Duration,
-    call: impl Future<Output = Result<T, E>>,
-) -> Result<T, RegistryError> {
-    match timeout(limit, call).await {
-        Ok(response) => response.map_err(|error| RegistryError::Temporary(error.to_string())),
-        Err(_) => Err(RegistryError::timed_out()),
-    }
+async fn read_members(service: &Client, token: &str) -> Result<Vec<(String, String)>, Error> {
+    let prefix = format!("{PREFIX}/{token}/members/");
+    let mut found = service.get(prefix).prefix().await?.kvs;
+    found.sort_by_key(|kv| kv.create_revision);
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    let members = found.iter().map(|kv| (text(&kv.key), text(&kv.value)));
+    // Ignore keys that were not written by a member.
+    Ok(members.filter(|(_, value)| value.contains('=')).collect())
 }
 
 #[cfg(test)]
