@@ -14,6 +14,9 @@ use crate::{conda, paths, setup, tasks};
 /// The usual Kubernetes. The modules `kubernetes-<version>` pin the oldest and the newest supported version.
 const KUBERNETES: &str = "kubernetes";
 
+/// Programs that have little to do in the tests. They are built without optimisation, which is faster.
+const UNOPTIMISED: &[&str] = &["promtool", "coredns", "versitygw", "helm", "actionlint"];
+
 /// A Go module below `tests/peers`.
 struct Module {
     name: &'static str,
@@ -55,7 +58,8 @@ const MODULES: &[Module] = &[
     },
     Module {
         name: "coredns",
-        programs: &[("coredns", "github.com/coredns/coredns")],
+        // Our own main package, which has only a few plugins.
+        programs: &[("coredns", ".")],
     },
     Module {
         name: "s3",
@@ -243,6 +247,10 @@ fn build(name: &str, package: &str, module: &Path, folder: &Path) -> Result<()> 
             "-ldflags",
             &linker_flags(package, module)?,
         ])
+        .arg(match UNOPTIMISED.contains(&name) {
+            true => "-gcflags=all=-dwarf=false -N -l",
+            false => "-gcflags=all=-dwarf=false",
+        })
         // Without this tag, promtool includes the clients of all cloud providers. Other programs ignore the tag.
         .args(["-tags", "remove_all_sd", "-o"])
         .arg(&partial_path)
