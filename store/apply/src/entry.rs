@@ -18,7 +18,7 @@ use crate::{ApplyError, Error};
 
 /// The newest format of a [`Command`]. Only commands for other stores than the default store need it.
 pub const FORMAT: u32 = 2;
-const FIRST_FORMAT: u32 = 1;
+pub(crate) const FIRST_FORMAT: u32 = 1;
 
 /// One committed entry of the log.
 #[derive(Debug, Clone)]

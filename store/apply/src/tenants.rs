@@ -6,6 +6,7 @@ use std::{
 };
 
 use crate::Tenant;
+use crate::entry::{FIRST_FORMAT, FORMAT};
 
 #[derive(Debug)]
 pub struct Tenants {
@@ -38,6 +39,14 @@ impl Tenants {
             by_id,
             by_name,
             by_client,
+        }
+    }
+
+    /// The format that the data has. The operator lets a cluster go back only to a release that knows it.
+    pub fn format(&self) -> u32 {
+        match self.has_had_others {
+            true => FORMAT,
+            false => FIRST_FORMAT,
         }
     }
 

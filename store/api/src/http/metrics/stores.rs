@@ -12,6 +12,11 @@ pub fn write(context: &Context, text: &mut MetricsText) {
         "Stores that serve, without the default store.",
     )
     .value(tenants.others().count());
+    text.gauge(
+        "mainstay_format_in_use",
+        "The format of the data. A release that does not know it cannot run this member.",
+    )
+    .value(tenants.format());
     for tenant in tenants.others() {
         let (settings, store) = (tenant.settings(), tenant.store());
         let labels = [("store", settings.name.as_str())];
