@@ -1,5 +1,5 @@
-//! Reads values that only the metrics of a member contain: the certificates in use, the compacted revision, and the
-//! free disk space. The page `/metrics` has thousands of lines. The operator parses only the few that it needs.
+//! Reads values that only the metrics of a member contain: the certificates in use, the compacted revision, the free
+//! disk space, and the versions. The page `/metrics` has thousands of lines. The operator parses only the few that it needs.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -16,6 +16,9 @@ const COMPACTED: &str = "etcd_debugging_mvcc_compact_revision ";
 const DISK_SIZE: &str = "mainstay_disk_size_bytes ";
 const DISK_FREE: &str = "mainstay_disk_free_bytes ";
 
+const RELEASE: &str = "mainstay_build_info{version=\"";
+const FORMAT: &str = "mainstay_format_in_use ";
+
 /// The values that the operator uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metrics {
@@ -24,6 +27,10 @@ pub struct Metrics {
     pub compacted: i64,
     /// `None` if the member does not report it.
     pub disk: Option<Disk>,
+    /// The version of Mainstay.
+    pub release: Option<String>,
+    /// The format that the member's data has. Version 0.1 does not report it.
+    pub format: Option<u32>,
 }
 
 /// Size of the file system with the member's data, in bytes.
@@ -68,10 +75,15 @@ fn parse(metrics: &str) -> Metrics {
             free: gauge(metrics, DISK_FREE)? as u64,
         })
     };
+    let release = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix(RELEASE)?.split('"').next());
     Metrics {
         certificates: labels.filter_map(parse_certificate).collect(),
         compacted: gauge(metrics, COMPACTED).map_or(0, |value| value as i64),
         disk: disk(),
+        release: release.map(str::to_owned),
+        format: gauge(metrics, FORMAT).map(|value| value as u32),
     }
 }
 
@@ -119,5 +131,13 @@ mod tests {
         assert_eq!(found.compacted, 7);
         let (size, free) = (1_000_000_000, 250_000_000);
         assert_eq!(found.disk, Some(Disk { size, free }));
+    }
+
+    #[test]
+    fn a_format_that_is_not_reported_is_unknown() {
+        let old = parse("mainstay_build_info{version=\"0.1.0\"} 1\n");
+        assert_eq!(old.release.as_deref(), Some("0.1.0"));
+        assert_eq!(old.format, None);
+        assert_eq!(parse("mainstay_format_in_use 2\n").format, Some(2));
     }
 }

@@ -355,16 +355,16 @@ fn member_status(status: &Status, response: &MemberResponses) -> MemberStatus {
             };
             Some(Alarm { member, kind })
         });
+    let metrics = response.metrics.as_ref().ok();
     MemberStatus {
         version: status.version.clone(),
+        release: metrics.and_then(|metrics| metrics.release.clone()),
+        format: metrics.and_then(|metrics| metrics.format),
         leader: status.leader,
         term: status.raft_term,
         applied: status.raft_applied_index,
         revision: status.revision,
-        compacted: response
-            .metrics
-            .as_ref()
-            .map_or(0, |metrics| metrics.compacted),
+        compacted: metrics.map_or(0, |metrics| metrics.compacted),
         db_size: size(status.db_size),
         db_size_in_use: size(status.db_size_in_use),
         learner: status.is_learner,

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use mainstay_operator_api::MainstayClusterSpec;
 
-use crate::record::Record;
+use crate::record::{Record, Release};
 use crate::{version, volume};
 
 /// Replaces the version and the volume size of `spec` by those that are in effect.
@@ -14,7 +14,8 @@ pub fn effective_spec<'a>(
     record: Option<&Record>,
 ) -> Cow<'a, MainstayClusterSpec> {
     let mut effective = Cow::Borrowed(spec);
-    if let Some(release) = version::fallback_release(spec, record) {
+    let release = record.map(|record| version::release_in_effect(spec, record));
+    if let Some(release) = release.filter(|release| *release != Release::of(spec)) {
         let spec = effective.to_mut();
         (spec.version, spec.image.digest) = (release.version, release.digest);
     }

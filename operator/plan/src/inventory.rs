@@ -30,8 +30,12 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
             member.volume_uid = Some(volume.uid.clone());
         }
     }
-    if view.all_serve() && all_pods_match_spec(view) && version::why_refused(view).is_none() {
-        updated.version = Some(view.observed.spec.version.clone());
+    if view.all_serve() && all_pods_match_spec(view) {
+        let release = version::release_in_effect(&view.observed.spec, record);
+        updated.version = Some(release.version.clone());
+        // With a digest, a new version changes no template, so nothing has recorded it yet.
+        updated.accepted_release = Some(release);
+        updated.abandoned_release = None;
     }
     (updated != *record)
         .then(|| Step::WriteRecord(Box::new(updated)))

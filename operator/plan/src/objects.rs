@@ -65,6 +65,9 @@ pub(crate) fn apply_workload(view: &ClusterView<'_>) -> Option<Decision> {
         )
         .wait();
     }
+    if let Some(step) = version::steer_way_back(view) {
+        return step_without_status(step);
+    }
     let is_postponed = view.is_postponed(ObjectGroup::Part(Part::Workload));
     if !is_missing && !differs || is_postponed || cluster_to_wait_for(view).is_some() {
         return None;
@@ -86,6 +89,7 @@ pub fn is_operator_upgrade(observed: &Observed) -> bool {
     let differs = observed.workload.is_some() && observed.drift.contains(&Part::Workload);
     differs
         && !has_own_change(&view)
+        && !version::asks_way_back(&view)
         && reported_generation == Some(observed.cluster.generation)
         && view.is_settled()
         && view.all_serve()

@@ -230,7 +230,12 @@ pub struct Member {
 /// The response of one member to Status.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct MemberStatus {
+    /// The version of etcd's API.
     pub version: String,
+    /// The version of Mainstay. `None` if its metrics cannot be read.
+    pub release: Option<String>,
+    /// The format that its data has. `None` if its metrics cannot be read, and for version 0.1.
+    pub format: Option<u32>,
     /// The id of its leader. 0 if it has none.
     pub leader: u64,
     pub term: u64,

@@ -68,6 +68,9 @@ pub struct Record {
     /// The last `version` in the spec that the planner has accepted, with the digest of its image. Pods are rendered with it.
     #[serde(rename = "given", default, skip_serializing_if = "Option::is_none")]
     pub accepted_release: Option<Release>,
+    /// While the members go back to an earlier minor version: the release that they leave.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abandoned_release: Option<Release>,
     /// The times of replacements in the last hour.
     #[serde(default)]
     pub replacements: Vec<Timestamp>,

@@ -1,5 +1,10 @@
-//! The rules for upgrades: one minor version at a time, and never back to an older minor version, because the
-//! format on disk may have changed.
+//! The rules for a new version: one minor version at a time, and back only while the cluster uses no format that the
+//! earlier version lacks. `formats.rs` answers the second question.
+//!
+//! Pods are rendered from the spec and the record alone. So the way back begins when the planner has accepted it in
+//! the record, and it ends when the planner takes that back.
+
+mod formats;
 
 use mainstay_operator_api::MainstayClusterSpec;
 
@@ -7,66 +12,162 @@ use crate::record::{Record, Release};
 use crate::step::Step;
 use crate::view::ClusterView;
 
-/// If the version in the spec is refused: the last accepted version, which members run instead.
-pub(crate) fn fallback_release(
-    spec: &MainstayClusterSpec,
-    record: Option<&Record>,
-) -> Option<Release> {
-    let record = record?;
-    let running = record.version.as_deref()?;
-    refusal(running, &spec.version)?;
-    // Records of older operators do not contain the accepted release.
-    let accepted = record.accepted_release.clone();
-    Some(accepted.unwrap_or_else(|| Release {
-        version: running.to_owned(),
+/// A version without its patch number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Series {
+    major: u64,
+    minor: u64,
+}
+
+/// How the version in the spec relates to the versions that members may run.
+enum Change {
+    /// Also a version that does not have the form `major.minor.patch`.
+    Allowed,
+    Refused(String),
+    /// Back by one minor version. The planner has not accepted this yet.
+    Back(Series),
+    AcceptedBack,
+}
+
+impl Change {
+    fn of(spec: &MainstayClusterSpec, record: &Record) -> Change {
+        let Some(running) = record.version.as_deref() else {
+            return Change::Allowed;
+        };
+        let (Some(from), Some(to)) = (parse(running), parse(&spec.version)) else {
+            return Change::Allowed;
+        };
+        // During a rollout, members also run these releases.
+        let others = [&record.accepted_release, &record.abandoned_release];
+        let others = others.into_iter().flatten();
+        let mut versions = [running]
+            .into_iter()
+            .chain(others.map(|release| release.version.as_str()));
+        let mut refusals = versions
+            .clone()
+            .filter_map(|version| refusal(version, &spec.version));
+        if let Some(why) = refusals.next().filter(|_| to != from) {
+            return Change::Refused(why);
+        }
+        if !versions.any(|version| parse(version) > Some(to)) {
+            return Change::Allowed;
+        }
+        match parse(&accepted(spec, record).version) == Some(to) {
+            true => Change::AcceptedBack,
+            false => Change::Back(to),
+        }
+    }
+}
+
+/// The release with which pods are rendered: that of the spec, or else the last accepted one.
+pub(crate) fn release_in_effect(spec: &MainstayClusterSpec, record: &Record) -> Release {
+    match Change::of(spec, record) {
+        Change::Allowed | Change::AcceptedBack => Release::of(spec),
+        Change::Refused(_) | Change::Back(_) => accepted(spec, record),
+    }
+}
+
+/// Records of older operators do not contain the accepted release.
+fn accepted(spec: &MainstayClusterSpec, record: &Record) -> Release {
+    record.accepted_release.clone().unwrap_or_else(|| Release {
+        version: record.version.as_ref().unwrap_or(&spec.version).clone(),
         digest: spec.image.digest.clone(),
-    }))
+    })
 }
 
 /// Records a new version before any pod is rendered with it.
 pub(crate) fn record_release(view: &ClusterView<'_>) -> Option<Step> {
-    let release = Some(Release::of(&view.observed.spec));
-    let is_recorded = view.record()?.accepted_release == release;
-    (!is_recorded && why_refused(view).is_none())
-        .then(|| view.update_record(|record| record.accepted_release = release))
+    let spec = &view.observed.spec;
+    let record = view.record()?;
+    let abandoned = match Change::of(spec, record) {
+        Change::Allowed => None,
+        Change::AcceptedBack => record.abandoned_release.clone(),
+        Change::Refused(_) | Change::Back(_) => return None,
+    };
+    let release = Some(Release::of(spec));
+    (record.accepted_release != release).then(|| {
+        view.update_record(|record| {
+            record.accepted_release = release;
+            record.abandoned_release = abandoned;
+        })
+    })
+}
+
+/// Accepts the way back to the version in the spec. Also cancels it if a newer format has come into use since then,
+/// which is possible until the first member runs the earlier version.
+pub(crate) fn steer_way_back(view: &ClusterView<'_>) -> Option<Step> {
+    let spec = &view.observed.spec;
+    let record = view.record()?;
+    let accepted = accepted(spec, record);
+    if let Some(abandoned) = &record.abandoned_release
+        && parse(&accepted.version).is_some_and(|to| formats::newer_in_use(view, to).is_some())
+    {
+        return Some(view.update_record(|record| {
+            record.accepted_release = Some(abandoned.clone());
+            record.abandoned_release = None;
+        }));
+    }
+    let is_new = matches!(Change::of(spec, record), Change::Back(_));
+    (is_new && why_refused(view).is_none()).then(|| {
+        view.update_record(|record| {
+            record.accepted_release = Some(Release::of(spec));
+            record.abandoned_release = Some(accepted);
+        })
+    })
+}
+
+/// Whether the spec asks for an earlier minor version. Then the template can change without a change of the spec.
+pub(crate) fn asks_way_back(view: &ClusterView<'_>) -> bool {
+    let change = view
+        .record()
+        .map(|record| Change::of(&view.observed.spec, record));
+    matches!(change, Some(Change::Back(_) | Change::AcceptedBack))
 }
 
 /// Why the members cannot be changed to the version in the spec. `None` if they can, or if that version or the running one
 /// does not have the form `major.minor.patch`.
 pub(crate) fn why_refused(view: &ClusterView<'_>) -> Option<String> {
-    refusal(
-        view.record()?.version.as_deref()?,
-        &view.observed.spec.version,
-    )
+    let spec = &view.observed.spec;
+    let record = view.record()?;
+    let to = match Change::of(spec, record) {
+        Change::Allowed | Change::AcceptedBack => return None,
+        Change::Refused(why) => return Some(why),
+        Change::Back(to) => to,
+    };
+    // A new format needs all members to run the new version, and then the record has that version. So an upgrade that
+    // has not come this far needs no proof. Its members may be unable to start, and then cannot give one.
+    let needs_proof = record.version.as_deref().and_then(parse) > Some(to);
+    let reason = formats::newer_in_use(view, to)
+        .or_else(|| formats::why_unknown(view, to).filter(|_| needs_proof))?;
+    let from = accepted(spec, record).version;
+    Some(cannot_follow(&from, &spec.version, &reason))
 }
 
 fn refusal(running: &str, requested: &str) -> Option<String> {
     let (from, to) = (parse(running)?, parse(requested)?);
-    let reason = if to.0 != from.0 {
+    let reason = if to.major != from.major {
         "for another major version, restore a backup into a new cluster"
-    } else if to.1 < from.1 {
-        "a downgrade to an earlier minor version is not possible, because the format on disk may have changed"
-    } else if to.1 > from.1 + 1 {
-        "upgrade by one minor version at a time"
-    } else {
+    } else if to.minor.abs_diff(from.minor) <= 1 {
         return None;
+    } else if to < from {
+        "go back by one minor version at a time"
+    } else {
+        "upgrade by one minor version at a time"
     };
-    Some(format!(
-        "version {requested} cannot follow {running}: {reason}"
-    ))
+    Some(cannot_follow(running, requested, reason))
 }
 
-fn parse(text: &str) -> Option<(u64, u64)> {
+fn cannot_follow(running: &str, requested: &str, reason: &str) -> String {
+    format!("version {requested} cannot follow {running}: {reason}")
+}
+
+fn parse(text: &str) -> Option<Series> {
     let text = text.strip_prefix('v').unwrap_or(text);
     let mut parts = text.splitn(3, '.');
     let major = parts.next()?.parse().ok()?;
-    let minor = parts
-        .next()?
-        .parse()
-        .ok()
-        .filter(|minor| *minor < u64::MAX)?;
+    let minor = parts.next()?.parse().ok()?;
     parts.next()?;
-    Some((major, minor))
+    Some(Series { major, minor })
 }
 
 #[cfg(test)]
@@ -75,8 +176,9 @@ mod tests {
 
     #[test]
     fn versions_are_parsed_or_ignored() {
-        assert_eq!(parse("1.2.3"), Some((1, 2)));
-        assert_eq!(parse("v0.10.0-rc.1"), Some((0, 10)));
+        let series = |major, minor| Some(Series { major, minor });
+        assert_eq!(parse("1.2.3"), series(1, 2));
+        assert_eq!(parse("v0.10.0-rc.1"), series(0, 10));
         for invalid in ["dev", "1.2", "1.x.3", ""] {
             assert_eq!(parse(invalid), None, "{invalid}");
         }

@@ -195,8 +195,12 @@ impl World {
                 .data
                 .as_ref()
                 .map_or(0, |data| data.applied);
+            let release = self.pods[ordinal].revision.split('/').next();
+            let reports_format = release.is_some_and(|release| !release.starts_with("0.1."));
             let status = MemberStatus {
                 version: "3.7.1".to_owned(),
+                release: release.map(str::to_owned),
+                format: reports_format.then_some(self.format),
                 leader: raft.leader,
                 term: raft.term,
                 applied,

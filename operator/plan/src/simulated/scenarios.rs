@@ -25,6 +25,7 @@ mod restores;
 mod security;
 mod stuck_members;
 mod volumes;
+mod way_back;
 mod wrong_sizes;
 
 use crate::simulated::world::World;

@@ -156,6 +156,8 @@ pub struct World {
     pub missing_images: BTreeSet<String>,
     /// Versions that crash at their start.
     pub crashing_versions: BTreeSet<String>,
+    /// The format that the data of the members has.
+    pub format: u32,
     /// Storage classes that do not exist.
     pub absent_classes: BTreeSet<String>,
     /// Ordinals whose pods are unschedulable.
@@ -228,6 +230,7 @@ impl World {
             restore_alarms: BTreeSet::new(),
             missing_images: BTreeSet::new(),
             crashing_versions: BTreeSet::new(),
+            format: 1,
             absent_classes: BTreeSet::new(),
             unschedulable: BTreeSet::new(),
             reachable: true,

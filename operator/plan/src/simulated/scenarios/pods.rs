@@ -120,7 +120,8 @@ fn a_broken_version_affects_one_pod_and_can_be_reverted() {
     assert_eq!(world.run_for(700), Vec::<String>::new());
     assert_eq!(world.condition("Reconciling"), "False RolloutStalled");
     world.spec.version = env!("CARGO_PKG_VERSION").to_owned();
-    assert_steps(&mut world, &steps);
+    // The last step records that no pod has the broken version any more.
+    assert_steps(&mut world, &[&steps[..], &["record 0 1 2"]].concat());
     assert_ready(&world);
 }
 
@@ -171,7 +172,7 @@ fn a_cluster_is_upgraded_by_one_minor_version_at_a_time() {
     world.spec.version = "0.2.0".to_owned();
     world.settle();
     assert_ready(&world);
-    world.spec.version = "0.1.0".to_owned();
+    world.spec.version = "0.0.0".to_owned();
     assert_steps(&mut world, &[]);
     assert_eq!(world.condition("Degraded"), "True VersionRefused");
 }

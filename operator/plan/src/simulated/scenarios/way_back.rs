@@ -1,0 +1,213 @@
+//! Going back to an earlier minor version. Members of 0.1 report no format, and stores need format 2.
+
+use mainstay_operator_api::maintenance::MaintenanceWindow;
+use mainstay_operator_api::{MainstayClusterSpec, annotation};
+
+use super::{assert_ready, assert_steps};
+use crate::simulated::world::World;
+
+fn cluster_of(version: &str, replicas: u32) -> World {
+    let mut world = World::new(MainstayClusterSpec {
+        replicas,
+        ..MainstayClusterSpec::default()
+    });
+    world.spec.version = version.to_owned();
+    world.settle();
+    assert_runs(&world, version);
+    world
+}
+
+fn pods_of(world: &World, version: &str) -> usize {
+    let prefix = format!("{version}/");
+    let pods = world.pods.values();
+    pods.filter(|pod| pod.revision.starts_with(&prefix)).count()
+}
+
+/// Sets the version, and reconciles until this number of pods has it and all pods are ready.
+fn roll_partly(world: &mut World, version: &str, count: usize) {
+    world.spec.version = version.to_owned();
+    for _ in 0..200 {
+        world.reconcile();
+        world.tick();
+        if pods_of(world, version) == count && world.pods.values().all(|pod| pod.ready) {
+            return;
+        }
+    }
+    panic!("{count} pods never ran {version}");
+}
+
+fn assert_runs(world: &World, version: &str) {
+    assert_ready(world);
+    assert_eq!(pods_of(world, version), world.pods.len());
+    let record = world.record().unwrap();
+    assert_eq!(record.version.as_deref(), Some(version));
+    assert_eq!(record.abandoned_release, None);
+}
+
+fn assert_refused(world: &World, reason: &str) {
+    assert_eq!(world.condition("Degraded"), "True VersionRefused");
+    let message = world.message("Degraded");
+    assert!(message.contains(reason), "{message}");
+}
+
+#[test]
+fn a_cluster_goes_back_by_one_minor_version_and_upgrades_again() {
+    let mut world = cluster_of("0.2.0", 3);
+    world.spec.version = "0.1.0".to_owned();
+    assert_steps(
+        &mut world,
+        &[
+            "record 0 1 2",
+            "apply the StatefulSet",
+            "delete pod db-2",
+            "delete pod db-1",
+            "move the leader from db-0 to db-2",
+            "delete pod db-0",
+            "record 0 1 2",
+        ],
+    );
+    assert_runs(&world, "0.1.0");
+    world.spec.version = "0.2.0".to_owned();
+    world.settle();
+    assert_runs(&world, "0.2.0");
+}
+
+#[test]
+fn a_newer_format_closes_the_way_back() {
+    let mut world = cluster_of("0.2.0", 3);
+    world.format = 2;
+    world.spec.version = "0.1.0".to_owned();
+    assert_steps(&mut world, &[]);
+    assert_refused(&world, "the cluster uses format 2");
+    world.annotate(annotation::RESTART, "now");
+    world.settle();
+    assert_eq!(pods_of(&world, "0.2.0"), 3);
+}
+
+#[test]
+fn only_formats_that_the_earlier_version_may_lack_count() {
+    let mut world = cluster_of("0.3.0", 3);
+    world.spec.version = "0.2.0".to_owned();
+    world.format = 3;
+    assert_steps(&mut world, &[]);
+    assert_refused(&world, "the cluster uses format 3");
+    world.format = 2;
+    world.settle();
+    assert_runs(&world, "0.2.0");
+}
+
+#[test]
+fn the_way_back_waits_until_every_member_reports_its_format() {
+    let mut world = cluster_of("0.2.0", 3);
+    world.spec.version = "0.1.0".to_owned();
+    world.reachable = false;
+    assert_steps(&mut world, &[]);
+    world.reachable = true;
+    world.silent_members.insert(1);
+    assert_steps(&mut world, &[]);
+    assert_refused(&world, "db-1 does not report it");
+    world.silent_members.clear();
+    world.settle();
+    assert_runs(&world, "0.1.0");
+}
+
+#[test]
+fn a_hibernated_cluster_goes_back_only_after_it_has_woken() {
+    let mut world = cluster_of("0.2.0", 3);
+    world.spec.hibernated = true;
+    world.settle();
+    world.spec.version = "0.1.0".to_owned();
+    assert_steps(&mut world, &[]);
+    assert!(world.template.starts_with("0.2.0/"));
+    world.spec.hibernated = false;
+    world.settle();
+    assert_runs(&world, "0.1.0");
+}
+
+/// The last builds of 0.1 have stores. A member of 0.1 that still serves proves that this is one of them.
+#[test]
+fn half_an_upgrade_is_taken_back() {
+    for format in [1, 2] {
+        let mut world = cluster_of("0.1.0", 3);
+        world.format = format;
+        roll_partly(&mut world, "0.2.0", 1);
+        world.spec.version = "0.1.0".to_owned();
+        world.settle();
+        assert_runs(&world, "0.1.0");
+    }
+}
+
+#[test]
+fn an_upgrade_that_stops_the_only_member_is_taken_back() {
+    let mut world = cluster_of("0.1.0", 1);
+    world.missing_images.insert("0.2.0".to_owned());
+    world.spec.version = "0.2.0".to_owned();
+    world.settle();
+    assert_eq!(pods_of(&world, "0.2.0"), 1);
+    world.spec.version = "0.1.0".to_owned();
+    world.settle();
+    assert_runs(&world, "0.1.0");
+}
+
+#[test]
+fn a_newer_format_counts_before_the_upgrade_is_recorded() {
+    let mut world = cluster_of("0.1.0", 3);
+    let before = world.record().unwrap().version.clone();
+    world.spec.version = "0.2.0".to_owned();
+    world.settle();
+    world.stored_record.as_mut().unwrap().record.version = before;
+    world.format = 2;
+    world.spec.version = "0.1.0".to_owned();
+    world.settle();
+    assert_refused(&world, "the cluster uses format 2");
+    assert_eq!(pods_of(&world, "0.2.0"), 3);
+    assert_eq!(world.record().unwrap().version.as_deref(), Some("0.2.0"));
+}
+
+#[test]
+fn a_newer_format_cancels_a_way_back_that_waits_for_its_window() {
+    let mut world = cluster_of("0.2.0", 3);
+    world.spec.maintenance_window = Some(MaintenanceWindow {
+        schedule: "0 2 * * 6".to_owned(),
+        duration_minutes: 120,
+    });
+    world.spec.version = "0.1.0".to_owned();
+    let steps = ["record 0 1 2", "apply the StatefulSet"];
+    assert_steps(&mut world, &steps);
+    assert!(world.template.starts_with("0.1.0/"));
+    world.format = 2;
+    world.other_rollout = Some("prod/other".to_owned());
+    assert_steps(&mut world, &steps);
+    assert!(world.template.starts_with("0.2.0/"));
+    assert_refused(&world, "the cluster uses format 2");
+}
+
+/// The first store is created in the moment before the first pod stops.
+#[test]
+fn a_member_that_refuses_its_data_gets_the_newer_version_again() {
+    let mut world = cluster_of("0.2.0", 3);
+    world.crashing_versions.insert("0.1.0".to_owned());
+    world.spec.version = "0.1.0".to_owned();
+    world.settle();
+    assert_eq!(pods_of(&world, "0.1.0"), 1);
+    world.format = 2;
+    world.settle();
+    assert_eq!(pods_of(&world, "0.2.0"), 3);
+    assert_refused(&world, "the cluster uses format 2");
+    assert_eq!(world.record().unwrap().members[&2].incarnation, 1);
+}
+
+#[test]
+fn members_never_differ_by_two_minor_versions() {
+    for (first, second, reason) in [
+        ("0.3.0", "0.1.0", "go back by one minor version at a time"),
+        ("0.1.0", "0.3.0", "upgrade by one minor version at a time"),
+    ] {
+        let mut world = cluster_of("0.2.0", 3);
+        roll_partly(&mut world, first, 1);
+        world.spec.version = second.to_owned();
+        world.settle();
+        assert_refused(&world, reason);
+        assert_eq!(pods_of(&world, first), 3);
+    }
+}
