@@ -51,6 +51,8 @@ pub async fn quota(options: &Options) -> Result<()> {
     ensure!(plain_http::call(&endpoint, "GET", "/health").await?.status == 200);
     let alarms = plain_http::metric(&endpoint, "mainstay_store_alarms{store=\"a\"}").await?;
     ensure!(alarms == Some(1.0), "{alarms:?}");
+    let format = plain_http::metric(&endpoint, "mainstay_format_in_use").await?;
+    ensure!(format == Some(2.0), "{format:?}");
     free(&a).await?;
 
     // The quota of the cluster limits the sum.
