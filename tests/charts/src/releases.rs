@@ -16,7 +16,7 @@ use crate::programs::expect_error;
 use crate::running::{Operator, condition, is_observed};
 use crate::samples::{self, SAMPLES, resource};
 
-/// Resources in addition to the samples: `kind/name`, the spec in the spelling of each release, and a change that stays forbidden.
+/// Resources in addition to the samples: `kind/name`, the spec in the spelling of the first and of later releases, and a change that stays forbidden.
 const RESOURCES: &str = "
 MainstayCluster/classed:
   - {storage: {class: fast}, auth: {rootSecret: orders-root}}
@@ -54,6 +54,10 @@ pub fn check_second(server: &Kubernetes) -> Result<()> {
     check(server, 1)
 }
 
+pub fn check_third(server: &Kubernetes) -> Result<()> {
+    check(server, 2)
+}
+
 fn check(server: &Kubernetes, release: usize) -> Result<()> {
     let resources: Resources = serde_yaml::from_str(RESOURCES)?;
     let folder = tempfile::tempdir()?;
@@ -80,6 +84,9 @@ fn check(server: &Kubernetes, release: usize) -> Result<()> {
         check_meaning(server, operator)?;
         if release == 0 {
             check_notes(operator)?;
+        }
+        if release >= 2 {
+            check_store(server)?;
         }
         // The old manifests are accepted for existing resources and for new ones.
         server.apply(SAMPLES, &manifests)?;
@@ -116,7 +123,7 @@ fn read_samples(source: &Path) -> Result<Vec<Value>> {
 fn spelled(resources: &Resources, release: usize) -> Vec<Value> {
     let build = |(id, specs): (&String, &[Value; 3])| {
         let (kind, name) = id.split_once('/')?;
-        Some(resource(kind, name, specs[release].clone()))
+        Some(resource(kind, name, specs[release.min(1)].clone()))
     };
     resources.iter().filter_map(build).collect()
 }
@@ -150,6 +157,14 @@ fn check_meaning(server: &Kubernetes, operator: &mut Operator<'_>) -> Result<()>
         claim["storageClassName"] == "fast",
         "the claims have {claim}"
     );
+    // The default of `version` has changed, but a stored cluster must not upgrade by itself.
+    let image = &set["spec"]["template"]["spec"]["containers"][0]["image"];
+    ensure!(
+        image
+            .as_str()
+            .is_some_and(|image| image.ends_with(":0.1.0")),
+        "the members have the image {image}"
+    );
     let set = operator.wait_object((SAMPLES, "statefulset/restored"), "exists", |_| true)?;
     let volumes = set["spec"]["template"]["spec"]["volumes"].to_string();
     ensure!(volumes.contains("db-bucket"), "the pods have {volumes}");
@@ -165,6 +180,17 @@ fn check_meaning(server: &Kubernetes, operator: &mut Operator<'_>) -> Result<()>
     ensure!(
         old.is_string() && old == new,
         "Progressing is {old}, Reconciling is {new}"
+    );
+    Ok(())
+}
+
+/// No member runs here, so the store only waits for its cluster.
+fn check_store(server: &Kubernetes) -> Result<()> {
+    let store = server.get(SAMPLES, "mainstaystore/control-plane")?;
+    let secret = &store["spec"]["certificate"]["secretName"];
+    ensure!(
+        secret == "control-plane-etcd" && is_observed(&store),
+        "the store is {store}"
     );
     Ok(())
 }

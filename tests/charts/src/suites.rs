@@ -7,7 +7,7 @@ use anyhow::Result;
 use clap::Args;
 use mainstay_harness::shared::SharedCases;
 use mainstay_harness::suite;
-use xtask::{peers, server};
+use xtask::{peers, release, server};
 
 use crate::helm::Helm;
 use crate::kubernetes::Kubernetes;
@@ -56,7 +56,12 @@ pub const SUITES: &[suite::Suite<Flags, Helm>] = &[
         name: "releases",
         about: "the samples of earlier releases after an upgrade of the CRDs and the operator",
         cases: |_| {
-            let alone = |step| with_server(Ipv4Addr::LOCALHOST.into(), &[step]);
+            let alone = |(commit, step)| {
+                let cases = with_server(Ipv4Addr::LOCALHOST.into(), &[(commit, step)]);
+                let needs =
+                    move |case: Case| case.needs(release::NEED, release::is_available(commit));
+                cases.into_iter().map(needs)
+            };
             RELEASES.iter().copied().flat_map(alone).collect()
         },
     },
@@ -190,8 +195,9 @@ const MISTAKES: &[(&str, Step)] = &[
 
 /// The cases of the suite `releases`. Each has its own API server.
 const RELEASES: &[(&str, Step)] = &[
-    (xtask::release::RELEASES[0], releases::check_first),
-    (xtask::release::RELEASES[1], releases::check_second),
+    (release::RELEASES[0], releases::check_first),
+    (release::RELEASES[1], releases::check_second),
+    (release::RELEASES[2], releases::check_third),
 ];
 
 /// The cases of the suite `platforms`.

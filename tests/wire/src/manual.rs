@@ -12,7 +12,8 @@ use machines::Machines;
 
 pub fn cases(_flags: &Flags) -> Vec<Case> {
     vec![
-        case("three members with TLS, an upgrade, a restore", operate),
+        case("three members with TLS, an upgrade, a restore", operate)
+            .needs(release::NEED, release::is_available(release::PREVIOUS)),
         case("a migration from etcd, and back", migrate),
     ]
 }
@@ -26,7 +27,7 @@ fn page<const COUNT: usize>(name: &str) -> Result<[String; COUNT]> {
 }
 
 async fn operate(options: &Options) -> Result<()> {
-    let machines = Machines::new(options, "https", &release::server(release::BEFORE_STORES)?)?;
+    let machines = Machines::new(options, "https", &release::server(release::PREVIOUS)?)?;
     let [certs, copy, configure, start, connect, users] = page("standalone")?;
     machines.run(0, &certs).await?;
     machines

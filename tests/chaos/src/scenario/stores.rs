@@ -29,7 +29,8 @@ const MIN_RESPONSES_PER_SECOND: u64 = 3;
 pub fn cases(_: &Flags) -> Vec<Case> {
     vec![
         scenario("faults under load", with_faults),
-        scenario("first store after an upgrade", upgrade),
+        scenario("first store after an upgrade", upgrade)
+            .needs(release::NEED, release::is_available(release::BEFORE_STORES)),
     ]
 }
 
@@ -45,7 +46,7 @@ fn setup(setup: Setup) -> Setup {
     }
 }
 
-async fn enable_auth(cluster: &Cluster) -> anyhow::Result<()> {
+pub(super) async fn enable_auth(cluster: &Cluster) -> anyhow::Result<()> {
     let mut auth = AuthClient::new(cluster.probe(0).channel());
     let options = Some(mainstay_proto::authpb::UserAddOptions { no_password: true });
     auth.user_add(pb::AuthUserAddRequest {
@@ -63,7 +64,7 @@ async fn enable_auth(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn create(cluster: &Cluster, name: &str) -> Result<(), Status> {
+pub(super) async fn create(cluster: &Cluster, name: &str) -> Result<(), Status> {
     let settings = Some(StoreSettings {
         name: name.into(),
         clients: vec![name.into()],

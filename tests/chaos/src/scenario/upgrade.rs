@@ -1,8 +1,10 @@
-//! Replaces the members of the previous release one by one under load, goes back, and upgrades
+//! Replaces the members of an earlier release one by one under load, goes back, and upgrades
 //! again. The module `frozen` opens the data of each release.
 
+mod archive;
 mod content;
 mod frozen;
+mod stores;
 
 use std::{path::Path, time::Duration};
 
@@ -13,12 +15,17 @@ use rand::{SeedableRng, rngs::StdRng};
 use tokio::time::sleep;
 use xtask::release;
 
-use super::{Case, scenario};
+use super::{
+    Case, scenario,
+    stores::{create, enable_auth},
+};
 use crate::{
-    cluster::Setup,
+    cluster::{Cluster, Setup},
     load::LoadConfig,
     options::{Flags, Options},
+    recorder::Recorder,
     session::Session,
+    stores::ROOT,
     tally::Tally,
 };
 
@@ -28,15 +35,35 @@ const REVISIONS: i64 = 40;
 
 pub fn cases(_: &Flags) -> Vec<Case> {
     let mut cases = frozen::cases();
-    cases.push(scenario("rolling upgrade and the way back", rolling));
+    for (name, commit, store) in [
+        (
+            "rolling upgrade and the way back",
+            release::BEFORE_STORES,
+            None,
+        ),
+        (
+            "rolling upgrade with a store and the way back",
+            release::PREVIOUS,
+            Some("a"),
+        ),
+    ] {
+        let steps = async move |options: &Options, tally: &mut Tally| {
+            rolling(commit, store, options, tally).await
+        };
+        cases.push(scenario(name, steps).needs(release::NEED, release::is_available(commit)));
+    }
     cases
 }
 
-async fn rolling(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
-    let (old, new) = (
-        release::server(release::BEFORE_STORES)?,
-        options.bin.clone(),
-    );
+/// The clients use `store`, which the earlier release creates, or else the default store.
+async fn rolling(
+    commit: &str,
+    store: Option<&str>,
+    options: &Options,
+    tally: &mut Tally,
+) -> anyhow::Result<()> {
+    let old = release::server(commit)?;
+    let new = options.bin.clone();
     let old_options = Options {
         bin: old.clone(),
         ..options.clone()
@@ -47,6 +74,7 @@ async fn rolling(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
             "--snapshot-count=2".to_owned(),
             "--snapshot-catchup-entries=10".to_owned(),
         ],
+        has_certificates: store.is_some(),
         ..Setup::without_mounts(3)
     };
     let config = LoadConfig {
@@ -54,7 +82,27 @@ async fn rolling(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
         ..LoadConfig::default()
     };
     let mut random = StdRng::seed_from_u64(options.seed);
-    let mut session = Session::start(&old_options, "run", &setup, config, &mut random).await?;
+    let directory = options.directory.join("run");
+    let mut cluster = Cluster::start(&old_options, &setup, &directory).await?;
+    if let Some(store) = store {
+        enable_auth(&cluster).await?;
+        create(&cluster, store).await?;
+        // After this, each member knows the store.
+        cluster.recover().await?;
+        cluster.act_as(store)?;
+    }
+    let mut session = Session::on(
+        cluster,
+        options,
+        directory,
+        Recorder::default(),
+        config,
+        &mut random,
+    )?;
+    if store.is_some() {
+        // Only root may move the leader.
+        session.cluster.act_as(ROOT)?;
+    }
     wait_for_writes(&session).await?;
     for (direction, program) in [
         ("upgrade", &new),
@@ -69,6 +117,9 @@ async fn rolling(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
         if !tally.outcome(&name, rolled) {
             break;
         }
+    }
+    if let Some(store) = store {
+        session.cluster.act_as(store)?;
     }
     // The checkers find each acknowledged write that is missing in the events of a member.
     session.finish(tally).await?;

@@ -16,17 +16,13 @@ use crate::{
 };
 
 /// Ten years, in seconds.
-const TTL: i64 = 315_360_000;
-const PASSWORD: &str = "frozen";
+pub const TTL: i64 = 315_360_000;
+pub const PASSWORD: &str = "frozen";
 
 /// Writes keys with a history, a compaction, leases, a user, a role and a removed member.
 pub async fn write_first_part(member: &Connection) -> anyhow::Result<()> {
     write_keys(member, "first", 1).await?;
-    let compaction = pb::CompactionRequest {
-        revision: 4,
-        physical: true,
-    };
-    member.kv().compact(compaction).await?;
+    compact(member).await?;
     add_user(member, "reader").await?;
     let id = add_learner(member, "http://127.0.0.2:0").await?;
     member
@@ -51,6 +47,19 @@ pub async fn write_second_part(member: &Connection) -> anyhow::Result<()> {
         alarm: pb::AlarmType::Nospace.into(),
     };
     member.maintenance().alarm(alarm).await?;
+    enable_auth(member).await
+}
+
+pub async fn compact(member: &Connection) -> anyhow::Result<()> {
+    let compaction = pb::CompactionRequest {
+        revision: 4,
+        physical: true,
+    };
+    member.kv().compact(compaction).await?;
+    Ok(())
+}
+
+pub async fn enable_auth(member: &Connection) -> anyhow::Result<()> {
     AuthClient::new(member.channel())
         .auth_enable(pb::AuthEnableRequest {})
         .await?;
@@ -58,7 +67,7 @@ pub async fn write_second_part(member: &Connection) -> anyhow::Result<()> {
 }
 
 /// Uses the leases `lease` and `lease + 1`, and revokes the second one.
-async fn write_keys(member: &Connection, prefix: &str, lease: i64) -> anyhow::Result<()> {
+pub async fn write_keys(member: &Connection, prefix: &str, lease: i64) -> anyhow::Result<()> {
     let (mut kv, revoked) = (member.kv(), lease + 1);
     for id in [lease, revoked] {
         member
@@ -97,7 +106,7 @@ async fn write_keys(member: &Connection, prefix: &str, lease: i64) -> anyhow::Re
 }
 
 /// Adds a user, and a role with the same name.
-async fn add_user(member: &Connection, name: &str) -> anyhow::Result<()> {
+pub async fn add_user(member: &Connection, name: &str) -> anyhow::Result<()> {
     let mut auth = AuthClient::new(member.channel());
     let name = || name.to_owned();
     let user = pb::AuthUserAddRequest {
@@ -134,10 +143,13 @@ async fn add_learner(member: &Connection, url: &str) -> anyhow::Result<u64> {
 }
 
 /// The token of a user, for requests.
-struct Login(AsciiMetadataValue);
+pub struct Login(Option<AsciiMetadataValue>);
 
 impl Login {
-    async fn new(member: &Connection, name: &str) -> anyhow::Result<Login> {
+    /// For a store without authentication.
+    pub const NONE: Login = Login(None);
+
+    pub async fn new(member: &Connection, name: &str) -> anyhow::Result<Login> {
         let request = pb::AuthenticateRequest {
             name: name.to_owned(),
             password: PASSWORD.to_owned(),
@@ -145,12 +157,14 @@ impl Login {
         let response = AuthClient::new(member.channel())
             .authenticate(request)
             .await?;
-        Ok(Login(response.into_inner().token.parse()?))
+        Ok(Login(Some(response.into_inner().token.parse()?)))
     }
 
     fn ask<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        request.metadata_mut().insert("token", self.0.clone());
+        if let Some(token) = &self.0 {
+            request.metadata_mut().insert("token", token.clone());
+        }
         request
     }
 }
@@ -158,7 +172,51 @@ impl Login {
 /// Everything that a client can read, one fact in each line.
 pub async fn describe(member: &Connection) -> anyhow::Result<String> {
     let (root, mut out) = (Login::new(member, "root").await?, String::new());
-    describe_keys(member, &root, &mut out).await?;
+    let status = member
+        .maintenance()
+        .status(root.ask(pb::StatusRequest {}))
+        .await?;
+    let header = status.into_inner().header.context("no header")?;
+    writeln!(
+        out,
+        "member {:x} of cluster {:x}",
+        header.member_id, header.cluster_id
+    )?;
+    describe_store(member, &root, History::With, &mut out).await?;
+    let alarms = member
+        .maintenance()
+        .alarm(root.ask(pb::AlarmRequest::default()))
+        .await?;
+    for alarm in alarms.into_inner().alarms {
+        writeln!(out, "alarm {} of {:x}", alarm.alarm, alarm.member_id)?;
+    }
+    let members = member
+        .cluster()
+        .member_list(root.ask(pb::MemberListRequest::default()))
+        .await?;
+    for member in members.into_inner().members {
+        let (id, name, urls, learner) =
+            (member.id, member.name, member.peer_ur_ls, member.is_learner);
+        writeln!(out, "member {id:x}: {name:?}, {urls:?}, learner {learner}")?;
+    }
+    Ok(out)
+}
+
+/// Whether a description has the earlier revisions. A restore from an archive need not have them.
+#[derive(Clone, Copy)]
+pub enum History {
+    With,
+    Without,
+}
+
+/// The keys, leases and users of one store.
+pub async fn describe_store(
+    member: &Connection,
+    root: &Login,
+    history: History,
+    out: &mut String,
+) -> anyhow::Result<()> {
+    describe_keys(member, root, history, out).await?;
     let leases = member
         .lease()
         .lease_leases(root.ask(pb::LeaseLeasesRequest {}))
@@ -179,45 +237,34 @@ pub async fn describe(member: &Connection) -> anyhow::Result<String> {
             .into_inner();
         writeln!(out, "lease {id}: {} s, {:?}", lease.granted_ttl, lease.keys)?;
     }
-    describe_users(member, &root, &mut out).await?;
-    let alarms = member
-        .maintenance()
-        .alarm(root.ask(pb::AlarmRequest::default()))
-        .await?;
-    for alarm in alarms.into_inner().alarms {
-        writeln!(out, "alarm {} of {:x}", alarm.alarm, alarm.member_id)?;
-    }
-    let members = member
-        .cluster()
-        .member_list(root.ask(pb::MemberListRequest::default()))
-        .await?;
-    for member in members.into_inner().members {
-        let (id, name, urls, learner) =
-            (member.id, member.name, member.peer_ur_ls, member.is_learner);
-        writeln!(out, "member {id:x}: {name:?}, {urls:?}, learner {learner}")?;
-    }
-    Ok(out)
+    describe_users(member, root, out).await
 }
 
-async fn describe_keys(member: &Connection, root: &Login, out: &mut String) -> anyhow::Result<()> {
+async fn describe_keys(
+    member: &Connection,
+    root: &Login,
+    history: History,
+    out: &mut String,
+) -> anyhow::Result<()> {
     let hash = member
         .maintenance()
         .hash_kv(root.ask(pb::HashKvRequest::default()))
         .await?
         .into_inner();
     let header = hash.header.context("no header")?;
-    writeln!(
-        out,
-        "member {:x} of cluster {:x}",
-        header.member_id, header.cluster_id
-    )?;
-    writeln!(
-        out,
-        "revision {}, compacted {}, hash {}",
-        header.revision, hash.compact_revision, hash.hash
-    )?;
+    let first = match history {
+        History::With => {
+            writeln!(
+                out,
+                "revision {}, compacted {}, hash {}",
+                header.revision, hash.compact_revision, hash.hash
+            )?;
+            1
+        }
+        History::Without => header.revision,
+    };
     let mut before: Vec<KeyValue> = Vec::new();
-    for revision in 1..=header.revision {
+    for revision in first..=header.revision {
         let all = pb::RangeRequest {
             key: text("\0"),
             range_end: text("\0"),

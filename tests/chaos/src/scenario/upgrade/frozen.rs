@@ -1,15 +1,23 @@
-//! Opens the data directories in `tests/chaos/data`, which earlier releases have written. The
-//! server must report the same content as the release did. To add one, see
-//! `docs/development/releasing.md`.
+//! Opens the data in `tests/chaos/data`, which earlier releases have written. The server must report
+//! the same content as the release did. To add a release, see `docs/development/releasing.md`.
 
-use std::{env, fs, path::Path, process::Command, time::Duration};
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
 
 use anyhow::{Context, ensure};
 use mainstay_harness::{member::Member, process::wait_async};
 use tokio::time::sleep;
 use xtask::paths;
 
-use super::{LIMIT, content};
+use super::{
+    LIMIT, archive,
+    content::{self, History},
+    stores,
+};
 use crate::{
     cluster::{Cluster, Setup},
     options::Options,
@@ -17,24 +25,70 @@ use crate::{
     tally::Tally,
 };
 
-const RELEASES: [&str; 2] = ["1f09a4c6", "2bc161a1"];
+/// Each has a data directory without stores.
+const RELEASES: [&str; 3] = ["1f09a4c6", "2bc161a1", "6f1d977b"];
+/// The releases from this index on also have a data directory with stores, and an archive.
+const FIRST_WITH_STORES: usize = 2;
 const FOLDER: &str = "tests/chaos/data";
 /// Set this variable to the name of a release to write its files, with the server in `MAINSTAY_BIN`.
 const FREEZE: &str = "MAINSTAY_FREEZE";
 
+/// What a release has frozen.
+#[derive(Clone, Copy)]
+enum Kind {
+    Data,
+    Stores,
+    Archive,
+}
+
+impl Kind {
+    /// The name of its files, without an extension.
+    fn name(self, release: &str) -> String {
+        match self {
+            Kind::Data => release.to_owned(),
+            Kind::Stores => format!("{release}-stores"),
+            Kind::Archive => format!("{release}-archive"),
+        }
+    }
+
+    fn open_case(self, title: &str, release: &str) -> Case {
+        let name = self.name(release);
+        let steps = async move |options: &Options, tally: &mut Tally| match self {
+            Kind::Data => open(&name, prepare(options)?, describe, tally).await,
+            Kind::Stores => {
+                let cluster = prepare_with_stores(options, &options.directory)?;
+                open(&name, cluster, describe_stores, tally).await
+            }
+            Kind::Archive => archive::open(&name, options, tally).await,
+        };
+        scenario(&format!("{title} of {release}"), steps)
+    }
+
+    fn freeze_case(self, title: &str, release: &str) -> Case {
+        let name = self.name(release);
+        let steps = async move |options: &Options, tally: &mut Tally| match self {
+            Kind::Data => freeze(&name, options, tally).await,
+            Kind::Stores => freeze_stores(&name, options, tally).await,
+            Kind::Archive => archive::freeze(&name, options, tally).await,
+        };
+        scenario(title, steps)
+    }
+}
+
 pub fn cases() -> Vec<Case> {
     if let Ok(release) = env::var(FREEZE) {
-        let steps = async move |options: &Options, tally: &mut Tally| {
-            freeze(&release, options, tally).await
-        };
-        return vec![scenario("freeze", steps)];
+        return vec![
+            Kind::Data.freeze_case("freeze", &release),
+            Kind::Stores.freeze_case("freeze stores", &release),
+            Kind::Archive.freeze_case("freeze archive", &release),
+        ];
     }
-    let cases = RELEASES.map(|release| {
-        let steps =
-            async move |options: &Options, tally: &mut Tally| open(release, options, tally).await;
-        scenario(&format!("data of {release}"), steps)
-    });
-    cases.into()
+    let mut cases = Vec::from(RELEASES.map(|release| Kind::Data.open_case("data", release)));
+    for release in &RELEASES[FIRST_WITH_STORES..] {
+        cases.push(Kind::Stores.open_case("stores", release));
+        cases.push(Kind::Archive.open_case("archive", release));
+    }
+    cases
 }
 
 fn prepare(options: &Options) -> anyhow::Result<Cluster> {
@@ -44,13 +98,31 @@ fn prepare(options: &Options) -> anyhow::Result<Cluster> {
     Ok(cluster)
 }
 
-async fn open(release: &str, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
-    let files = paths::checkout()?.join(FOLDER).join(release);
-    let expected = fs::read_to_string(files.with_extension("txt"))?;
-    let mut cluster = prepare(options)?;
+/// The certificates are new in each run. The data has only their common names.
+pub fn prepare_with_stores(options: &Options, directory: &Path) -> anyhow::Result<Cluster> {
+    let setup = Setup {
+        has_certificates: true,
+        ..Setup::without_mounts(1)
+    };
+    Cluster::prepare(options, &setup, directory)
+}
+
+async fn describe(cluster: &mut Cluster) -> anyhow::Result<String> {
+    content::describe(cluster.probe(0)).await
+}
+
+async fn describe_stores(cluster: &mut Cluster) -> anyhow::Result<String> {
+    stores::describe(cluster, History::With).await
+}
+
+async fn open(
+    name: &str,
+    mut cluster: Cluster,
+    describe: impl AsyncFn(&mut Cluster) -> anyhow::Result<String>,
+    tally: &mut Tally,
+) -> anyhow::Result<()> {
     let data = cluster.members[0].data();
-    fs::create_dir_all(&data)?;
-    tar(&["--extract", "--no-same-owner"], &files, &data, &[])?;
+    let expected = unpack(name, &data)?;
 
     let (log, unmounted) = (data.join("member/wal"), data.join("unmounted"));
     fs::rename(&log, &unmounted)?;
@@ -63,21 +135,25 @@ async fn open(release: &str, options: &Options, tally: &mut Tally) -> anyhow::Re
 
     for start in ["first", "second"] {
         start_member(&mut cluster.members[0]).await?;
-        let found = content::describe(cluster.probe(0)).await?;
-        let mut differences: Vec<String> = (found.lines().zip(expected.lines()))
-            .filter(|(found, expected)| found != expected)
-            .map(|(found, expected)| format!("found {found}, expected {expected}"))
-            .collect();
-        if found.lines().count() != expected.lines().count() {
-            differences.push(format!("another number of lines:\n{found}"));
-        }
+        let found = describe(&mut cluster).await?;
         tally.check(
             &format!("the {start} start has the whole content"),
-            &differences,
+            &differences(&found, &expected),
         );
         cluster.members[0].stop()?;
     }
     Ok(())
+}
+
+pub fn differences(found: &str, expected: &str) -> Vec<String> {
+    let mut differences: Vec<String> = (found.lines().zip(expected.lines()))
+        .filter(|(found, expected)| found != expected)
+        .map(|(found, expected)| format!("found {found}, expected {expected}"))
+        .collect();
+    if found.lines().count() != expected.lines().count() {
+        differences.push(format!("another number of lines:\n{found}"));
+    }
+    differences
 }
 
 async fn is_refused(member: &mut Member) -> anyhow::Result<()> {
@@ -104,22 +180,49 @@ async fn start_member(member: &mut Member) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn freeze(release: &str, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
+async fn freeze(name: &str, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
     let mut cluster = prepare(options)?;
     start_member(&mut cluster.members[0]).await?;
     content::write_first_part(cluster.probe(0)).await?;
-    // A member flushes its store when it stops. The second part is only in the log.
-    cluster.members[0].stop()?;
-    start_member(&mut cluster.members[0]).await?;
+    flush(&mut cluster.members[0]).await?;
     content::write_second_part(cluster.probe(0)).await?;
-    let description = content::describe(cluster.probe(0)).await?;
-    cluster.members[0].kill()?;
+    let description = describe(&mut cluster).await?;
+    let packed = pack_member(name, &mut cluster.members[0], &description);
+    tally.outcome("the data directory is packed", packed);
+    Ok(())
+}
 
-    let files = paths::checkout()?.join(FOLDER).join(release);
-    fs::write(files.with_extension("txt"), description)?;
-    for segment in fs::read_dir(cluster.members[0].data().join("member/wal"))? {
+async fn freeze_stores(name: &str, options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
+    let mut cluster = prepare_with_stores(options, &options.directory)?;
+    start_member(&mut cluster.members[0]).await?;
+    stores::write_first_part(&mut cluster).await?;
+    flush(&mut cluster.members[0]).await?;
+    stores::write_second_part(&mut cluster).await?;
+    let description = describe_stores(&mut cluster).await?;
+    let packed = pack_member(name, &mut cluster.members[0], &description);
+    tally.outcome("the data directory is packed", packed);
+    Ok(())
+}
+
+/// A member flushes its store when it stops.
+async fn flush(member: &mut Member) -> anyhow::Result<()> {
+    member.stop()?;
+    start_member(member).await
+}
+
+/// Kills the member, so that the writes since the last flush are only in the log.
+fn pack_member(name: &str, member: &mut Member, description: &str) -> anyhow::Result<()> {
+    member.kill()?;
+    for segment in fs::read_dir(member.data().join("member/wal"))? {
         make_sparse(&segment?.path())?;
     }
+    pack(name, &member.data(), "member", description)
+}
+
+/// Writes the two files of this name: one with `entry` of `directory`, and one with the description.
+pub fn pack(name: &str, directory: &Path, entry: &str, description: &str) -> anyhow::Result<()> {
+    let files = files(name)?;
+    fs::write(files.with_extension("txt"), description)?;
     // RocksDB's LOG has the paths of this machine.
     let flags = [
         "--create",
@@ -131,9 +234,19 @@ async fn freeze(release: &str, options: &Options, tally: &mut Tally) -> anyhow::
         "--exclude=*.spare",
         "--exclude=LOG*",
     ];
-    let packed = tar(&flags, &files, &cluster.members[0].data(), &["member"]);
-    tally.outcome("the data directory is packed", packed);
-    Ok(())
+    tar(&flags, &files, directory, &[entry])
+}
+
+/// Creates `directory` with the frozen files of this name. Returns their description.
+pub fn unpack(name: &str, directory: &Path) -> anyhow::Result<String> {
+    let files = files(name)?;
+    fs::create_dir_all(directory)?;
+    tar(&["--extract", "--no-same-owner"], &files, directory, &[])?;
+    Ok(fs::read_to_string(files.with_extension("txt"))?)
+}
+
+fn files(name: &str) -> anyhow::Result<PathBuf> {
+    Ok(paths::checkout()?.join(FOLDER).join(name))
 }
 
 /// Replaces the zeros at the end of a file with a hole, which takes no space in the archive.
