@@ -7,7 +7,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -506,7 +506,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -1067,7 +1067,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -3254,7 +3254,7 @@ spec:
                 - message: tls.renewBeforeDays must be at most half of tls.certificateDays
                   rule: self.renewBeforeDays * 2 <= self.certificateDays
               version:
-                default: 0.1.0
+                default: 0.2.0
                 description: 'Version of the server, which is the tag of its image. Default: the version of the operator.'
                 maxLength: 128
                 minLength: 1
@@ -3500,7 +3500,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -3934,7 +3934,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -4132,7 +4132,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:
@@ -4395,7 +4395,7 @@ metadata:
   labels:
     app.kubernetes.io/component: operator
     app.kubernetes.io/instance: mainstay-operator
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
     app.kubernetes.io/name: mainstay-operator
     app.kubernetes.io/part-of: mainstay
 spec:

@@ -10,7 +10,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -22,7 +22,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 rules:
 - apiGroups:
   - mainstay.dev
@@ -283,7 +283,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 rules:
 - apiGroups:
   - ''
@@ -314,7 +314,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
 rules:
@@ -349,7 +349,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
     rbac.authorization.k8s.io/aggregate-to-edit: 'true'
     rbac.authorization.k8s.io/aggregate-to-admin: 'true'
     rbac.authorization.k8s.io/aggregate-to-view: 'true'
@@ -387,7 +387,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -406,7 +406,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -426,7 +426,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 rules:
 - apiGroups:
   - coordination.k8s.io
@@ -454,7 +454,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -474,7 +474,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   type: ClusterIP
   selector:
@@ -497,7 +497,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   replicas: 1
   strategy:
@@ -517,7 +517,7 @@ spec:
         app.kubernetes.io/instance: mainstay-operator
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: mainstay
-        app.kubernetes.io/version: 0.1.0
+        app.kubernetes.io/version: 0.2.0
     spec:
       serviceAccountName: mainstay-operator
       automountServiceAccountToken: true
@@ -542,7 +542,7 @@ spec:
                   app.kubernetes.io/component: operator
       containers:
       - name: operator
-        image: registry.invalid/mainstay-operator:0.1.0
+        image: registry.invalid/mainstay-operator:0.2.0
         imagePullPolicy: IfNotPresent
         args:
         - --listen=[::]:8080
@@ -555,7 +555,7 @@ spec:
         - name: SERVER_REPOSITORY
           value: registry.invalid/mainstay
         - name: OPERATOR_IMAGE
-          value: registry.invalid/mainstay-operator:0.1.0
+          value: registry.invalid/mainstay-operator:0.2.0
         ports:
         - name: http
           containerPort: 8080
@@ -601,7 +601,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -646,7 +646,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -683,7 +683,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -716,7 +716,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -752,7 +752,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -779,7 +779,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   failurePolicy: Ignore
   paramKind:
@@ -809,7 +809,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -839,7 +839,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   failurePolicy: Ignore
   paramKind:
@@ -872,7 +872,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   policyName: mainstay-operator-mainstayclusters
   validationActions:
@@ -887,7 +887,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   policyName: mainstay-operator-mainstaybackups
   validationActions:
@@ -902,7 +902,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   policyName: mainstay-operator-mainstayusers
   validationActions:
@@ -917,7 +917,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   policyName: mainstay-operator-mainstaykeysets
   validationActions:
@@ -932,7 +932,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   policyName: mainstay-operator-deletion
   validationActions:
@@ -947,7 +947,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   policyName: mainstay-operator-namespace-deletion
   paramRef:
@@ -965,7 +965,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   policyName: mainstay-operator-claim-deletion
   validationActions:
@@ -980,7 +980,7 @@ metadata:
     app.kubernetes.io/instance: mainstay-operator
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: mainstay
-    app.kubernetes.io/version: 0.1.0
+    app.kubernetes.io/version: 0.2.0
 spec:
   policyName: mainstay-operator-member-claim-deletion
   paramRef:

@@ -34,7 +34,7 @@ pub use scenarios::Platform;
 
 /// The version to which scenarios update the members. Only the number is new: the image of this version
 /// contains the current server program.
-const NEXT_VERSION: &str = "0.1.1";
+const NEXT_VERSION: &str = "0.2.1";
 
 /// Programs and files that the tests need in addition to a node.
 #[derive(Clone, Debug)]
