@@ -1,4 +1,4 @@
-# Publishes a release when a tag such as v0.1.0 is pushed: images for amd64 and arm64, the chart, archives of the
+# Publishes a release when a tag such as v0.2.0 is pushed: images for amd64 and arm64, the chart, archives of the
 # programs, their software bills of materials (SBOMs), and checksums.
 #
 # The owner of the repository must set the following in Settings > Secrets and variables > Actions:
