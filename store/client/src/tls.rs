@@ -11,7 +11,7 @@ const ALPN: &[&[u8]] = &[b"h2"];
 
 /// The TLS configuration of a client, and the files that it is read from.
 pub(crate) struct Tls {
-    /// `None` if the configuration came from PEM data and cannot change.
+    /// `None` if the configuration came from PEM data or a pipe, and cannot change.
     files: Option<ClientFiles>,
     /// The last valid configuration. It is used while the files are invalid, for example because the
     /// certificate is already new but its key is still the old one.
@@ -38,8 +38,11 @@ impl std::fmt::Debug for TlsPem {
 impl Tls {
     pub(crate) fn open(files: ClientFiles) -> Result<Tls, Error> {
         let last_valid = Mutex::new(ClientTls::open(&files, ALPN)?);
+        // A pipe gives its content only once, and opening it again can block for ever.
+        let pair = files.pair.iter().flat_map(|(cert, key)| [cert, key]);
+        let can_read_again = pair.chain(&files.trusted_ca).all(|path| path.is_file());
         Ok(Tls {
-            files: Some(files),
+            files: can_read_again.then_some(files),
             last_valid,
         })
     }

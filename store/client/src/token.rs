@@ -11,6 +11,7 @@ use tonic::{Code, Request, Status};
 /// The response to a login while authentication is disabled. Calls then need no token.
 const NOT_ENABLED: &str = "authentication is not enabled";
 
+#[derive(Clone)]
 pub(crate) struct User {
     pub(crate) name: String,
     pub(crate) password: String,

@@ -19,7 +19,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The settings of a [`Client`].
 #[must_use]
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Builder {
     endpoints: Vec<String>,
     tls: Option<TlsSource>,
@@ -32,7 +32,9 @@ pub struct Builder {
 }
 
 /// The source of certificates.
+#[derive(Clone)]
 enum TlsSource {
+    Opened(Arc<Tls>),
     Files(ClientFiles),
     Pem(TlsPem),
 }
@@ -53,10 +55,19 @@ impl Builder {
         self
     }
 
-    /// Sets the trusted CAs and the client certificate. The files are read again for each connection.
+    /// Sets the trusted CAs and the client certificate. The files are read again for each connection, unless one is a pipe.
     pub fn tls(mut self, files: ClientFiles) -> Builder {
         self.tls = Some(TlsSource::Files(files));
         self
+    }
+
+    /// Like [`Builder::tls`], but reads the files now. So several clones of this builder can use a key from a pipe.
+    ///
+    /// # Errors
+    /// If a file cannot be read or is invalid.
+    pub fn open_tls(mut self, files: ClientFiles) -> Result<Builder, Error> {
+        self.tls = Some(TlsSource::Opened(Arc::new(Tls::open(files)?)));
+        Ok(self)
     }
 
     /// Like [`Builder::tls`], with PEM data from a Kubernetes Secret. When the Secret changes, build a
@@ -154,13 +165,14 @@ impl Builder {
     fn dialler(&self, addresses: &[Address]) -> Result<Dialler, Error> {
         let tls = match (addresses.iter().any(Address::is_tls), &self.tls) {
             (false, _) => None,
-            (true, Some(TlsSource::Pem(pem))) => Some(Tls::of_pem(pem)?),
-            (true, Some(TlsSource::Files(files))) => Some(Tls::open(files.clone())?),
+            (true, Some(TlsSource::Pem(pem))) => Some(Arc::new(Tls::of_pem(pem)?)),
+            (true, Some(TlsSource::Opened(tls))) => Some(Arc::clone(tls)),
+            (true, Some(TlsSource::Files(files))) => Some(Arc::new(Tls::open(files.clone())?)),
             // Trust the CAs of the system.
-            (true, None) => Some(Tls::open(ClientFiles::default())?),
+            (true, None) => Some(Arc::new(Tls::open(ClientFiles::default())?)),
         };
         Ok(Dialler {
-            tls: tls.map(Arc::new),
+            tls,
             resolver: self.resolver.clone(),
             timeout: self.connect_timeout.unwrap_or(CONNECT_TIMEOUT),
         })

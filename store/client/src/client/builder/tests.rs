@@ -93,3 +93,30 @@ async fn the_connect_timeout_ends_a_handshake_without_response() {
     let error = builder.connect_to_first().await.unwrap_err().to_string();
     assert!(error.ends_with("the connection took too long"), "{error}");
 }
+
+#[tokio::test]
+async fn tls_files_from_a_pipe_are_read_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let pipe = dir.path().join("ca");
+    let created = std::process::Command::new("mkfifo").arg(&pipe).status();
+    assert!(created.unwrap().success());
+    let files = ClientFiles {
+        trusted_ca: Some(pipe.clone()),
+        ..ClientFiles::default()
+    };
+    let ca = mainstay_pki::Authority::new("ca").unwrap().pem();
+    std::thread::spawn(move || std::fs::write(pipe, ca).unwrap());
+    let builder = Client::builder().open_tls(files).unwrap();
+
+    // Nobody writes to the pipe again, so a second read would never end.
+    let socket = dir.path().join("db.example:2379");
+    let listener = UnixListener::bind(&socket).unwrap();
+    for _ in 0..2 {
+        let client = builder
+            .clone()
+            .endpoint(format!("unixs://{}", socket.display()));
+        tokio::spawn(client.connect_to_first());
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.read_u8().await.unwrap();
+    }
+}

@@ -12,9 +12,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use mainstay_client::{Client, Error};
+use mainstay_client::{Builder, Client, Error};
 use mainstay_raft::{InitialCluster, Peer};
-use mainstay_transport::{ClientTls, Resolver};
+use mainstay_transport::Resolver;
 use tokio::time::sleep;
 
 use crate::flags::cluster::Members;
@@ -33,10 +33,7 @@ pub async fn join(
     settings: &Settings,
     resolver: &Resolver,
 ) -> Result<Members> {
-    // The loop below would retry for ever with invalid files.
-    if let Some(files) = &registry.tls {
-        ClientTls::open(files, &[]).context("TLS with the discovery service")?;
-    }
+    let client = client_settings(registry, resolver)?;
     let id = own_id(registry, settings);
     let own_urls: Vec<String> = settings
         .initial_cluster
@@ -45,7 +42,8 @@ pub async fn join(
         .collect();
     let mut registrar = Registrar {
         registry,
-        resolver,
+        client,
+        endpoints: registry.endpoints.clone(),
         own_key: format!("{PREFIX}/{}/members/{id:x}", registry.token),
         own_urls: own_urls.join(","),
         is_registered: false,
@@ -122,7 +120,9 @@ impl From<Error> for RegistryError {
 /// Registers this member and reads the registered members.
 struct Registrar<'a> {
     registry: &'a Registry,
-    resolver: &'a Resolver,
+    client: Builder,
+    /// In the order in which the next connection tries them.
+    endpoints: Vec<String>,
     own_key: String,
     own_urls: String,
     is_registered: bool,
@@ -135,7 +135,14 @@ impl Registrar<'_> {
     async fn attempt(&mut self) -> Result<Registrations, RegistryError> {
         let service = match self.service.take() {
             Some(service) => service,
-            None => connect(self.registry, self.resolver).await?,
+            None => {
+                let client = self.client.clone().endpoints(&self.endpoints);
+                // An endpoint may accept connections and never respond. So the next attempt begins with another one.
+                if !self.endpoints.is_empty() {
+                    self.endpoints.rotate_left(1);
+                }
+                client.connect_to_first().await?
+            }
         };
         let token = &self.registry.token;
         let size = read_size(&service, token).await?;
@@ -169,20 +176,21 @@ fn complete_list(registered: &Registrations, own_key: &str) -> Result<Option<Str
     Ok(Some(values.join(",")))
 }
 
-/// Connects to the discovery service, and logs in if `--discovery-user` is set.
-async fn connect(registry: &Registry, resolver: &Resolver) -> Result<Client, Error> {
+/// All settings for a connection to the discovery service, except its endpoints.
+fn client_settings(registry: &Registry, resolver: &Resolver) -> Result<Builder> {
     let mut builder = Client::builder()
-        .endpoints(&registry.endpoints)
         .resolver(resolver.clone())
         .connect_timeout(registry.dial_timeout)
         .deadline(registry.request_timeout);
     if let Some(files) = &registry.tls {
-        builder = builder.tls(files.clone());
+        builder = builder
+            .open_tls(files.clone())
+            .context("TLS with the discovery service")?;
     }
     if let Some((name, password)) = &registry.login {
         builder = builder.user(name, password);
     }
-    builder.connect_to_first().await
+    Ok(builder)
 }
 
 async fn read_size(service: &Client, token: &str) -> Result<usize, RegistryError> {
