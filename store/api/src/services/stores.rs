@@ -123,12 +123,27 @@ async fn propose(
 ) -> Result<StoreRow, Status> {
     context.read_barrier().await?;
     // These refusals must not put a command of the newer format into the log: an older release could not start with it.
-    let is_creation = matches!(change, Change::Create(_) | Change::BeginRestore(_));
-    if !is_creation && !context.applied_state.tenants().has_had_others {
+    let new_store = match &change {
+        Change::Create(settings) | Change::BeginRestore(settings) => Some(settings),
+        _ => None,
+    };
+    if new_store.is_none() && !context.applied_state.tenants().has_had_others {
         return Err(Error::StoreNotFound.into());
     }
     if !context.logins.registry().is_enabled() {
         return Err(Error::StoresNeedAuth.into());
+    }
+    if let Some(settings) = new_store {
+        // Only root may learn which users exist.
+        let _ = context.permit(metadata, |check| check.root()).await?;
+        let registry = context.logins.registry();
+        if settings
+            .clients
+            .iter()
+            .any(|client| registry.user(client).is_some())
+        {
+            return Err(Error::StoreClientExists.into());
+        }
     }
     require_format(context).await?;
     match context.propose(metadata, body(change), 0).await? {

@@ -190,6 +190,21 @@ async fn upgrade(options: &Options, tally: &mut Tally) -> anyhow::Result<()> {
             is_right.then_some(()).ok_or(refusal),
         );
     }
+    // The old release would stop at the command of a store that only apply refuses.
+    let user = pb::AuthUserAddRequest {
+        name: "taken".into(),
+        options: Some(mainstay_proto::authpb::UserAddOptions { no_password: true }),
+        ..Default::default()
+    };
+    AuthClient::new(cluster.probe(0).channel())
+        .user_add(user)
+        .await?;
+    let refusal = create(&cluster, "taken").await.err();
+    let refusal = refusal.context("a user became the client of a store")?;
+    ensure!(
+        refusal.message().contains("a user of the default store"),
+        "{refusal}"
+    );
     tally.outcome(
         "the way back is open until a store exists",
         restart(&mut cluster, 1, &old).await,
