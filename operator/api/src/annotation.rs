@@ -1,6 +1,6 @@
 //! Annotations on a `MainstayCluster` that request an action.
 //!
-//! The value of `ROTATE_CA`, `ROTATE_CERTIFICATES` and `RESTART` is any text. The operator acts when the text differs from the
+//! The value of `ROTATE_CA`, `ROTATE_CERTIFICATES`, `RESTART` and `GO_BACK` is any text. The operator acts when the text differs from the
 //! last one that it handled.
 
 use jiff::Timestamp;
@@ -12,6 +12,8 @@ pub const ROTATE_CA: &str = "mainstay.dev/rotate-ca";
 pub const ROTATE_CERTIFICATES: &str = "mainstay.dev/rotate-certificates";
 /// Restarts the members one by one.
 pub const RESTART: &str = "mainstay.dev/restart";
+/// Goes back to the earlier minor version in the spec, without a check of the format that the cluster uses.
+pub const GO_BACK: &str = "mainstay.dev/go-back";
 /// Transfers the leadership to the member with this name, for example `db-2`. Text after a slash is ignored: it makes the
 /// value unique, as in `db-2/again`.
 pub const MOVE_LEADER: &str = "mainstay.dev/move-leader";

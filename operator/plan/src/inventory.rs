@@ -36,6 +36,7 @@ pub(crate) fn next(view: &ClusterView<'_>) -> Option<Decision> {
         // With a digest, a new version changes no template, so nothing has recorded it yet.
         updated.accepted_release = Some(release);
         updated.abandoned_release = None;
+        updated.format_at_way_back = None;
     }
     (updated != *record)
         .then(|| Step::WriteRecord(Box::new(updated)))

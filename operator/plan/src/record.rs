@@ -71,6 +71,10 @@ pub struct Record {
     /// While the members go back to an earlier minor version: the release that they leave.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub abandoned_release: Option<Release>,
+    /// The format in use when the way back was accepted; 0 if no member reported one. A higher format cancels the way back.
+    /// `None` if a person has forced it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub format_at_way_back: Option<u32>,
     /// The times of replacements in the last hour.
     #[serde(default)]
     pub replacements: Vec<Timestamp>,

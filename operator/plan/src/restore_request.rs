@@ -17,7 +17,7 @@ use crate::restore::restoring;
 use crate::step::Step;
 use crate::view::ClusterView;
 use crate::{
-    auth, bootstrap, objects, restore_space, rollout, volume, volume_copies, volume_growth,
+    auth, bootstrap, objects, restore_space, rollout, version, volume, volume_copies, volume_growth,
 };
 
 /// The value of the annotation, if it is for this resource and has not been handled.
@@ -50,6 +50,10 @@ fn check<'a>(view: &ClusterView<'a>, request: &str) -> Result<&'a Backup, (Reaso
     }
     if observed.spec.paused || observed.spec.hibernated {
         return refused("the cluster is paused or hibernated");
+    }
+    // The restored cluster would get the version of the spec, which may be unable to read the backup.
+    if let Some(why) = version::why_refused(view) {
+        return refused(&why);
     }
     let has_foreign_record = observed.record.is_some() && view.record().is_none();
     let has_foreign_objects = observed

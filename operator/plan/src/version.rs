@@ -7,6 +7,7 @@
 mod formats;
 
 use mainstay_operator_api::MainstayClusterSpec;
+use mainstay_operator_api::annotation::GO_BACK;
 
 use crate::record::{Record, Release};
 use crate::step::Step;
@@ -100,6 +101,8 @@ pub(crate) fn steer_way_back(view: &ClusterView<'_>) -> Option<Step> {
     let record = view.record()?;
     let accepted = accepted(spec, record);
     if let Some(abandoned) = &record.abandoned_release
+        && let Some(format) = record.format_at_way_back
+        && formats::in_use(view) > Some(format)
         && parse(&accepted.version).is_some_and(|to| formats::newer_in_use(view, to).is_some())
     {
         return Some(view.update_record(|record| {
@@ -112,8 +115,19 @@ pub(crate) fn steer_way_back(view: &ClusterView<'_>) -> Option<Step> {
         view.update_record(|record| {
             record.accepted_release = Some(Release::of(spec));
             record.abandoned_release = Some(accepted);
+            record.format_at_way_back = Some(formats::in_use(view).unwrap_or(0));
+            if let Some(request) = forcing_request(view) {
+                record.handled.insert(GO_BACK.to_owned(), request.clone());
+                record.format_at_way_back = None;
+            }
         })
     })
+}
+
+/// The value of the annotation that forces the way back, unless an earlier way back has used it.
+fn forcing_request<'a>(view: &ClusterView<'a>) -> Option<&'a String> {
+    let text = view.observed.cluster.annotations.get(GO_BACK)?;
+    (view.record()?.handled.get(GO_BACK) != Some(text)).then_some(text)
 }
 
 /// Whether the spec asks for an earlier minor version. Then the template can change without a change of the spec.
@@ -134,13 +148,23 @@ pub(crate) fn why_refused(view: &ClusterView<'_>) -> Option<String> {
         Change::Refused(why) => return Some(why),
         Change::Back(to) => to,
     };
+    let from = accepted(spec, record);
+    if from.digest.is_some() && from.digest == spec.image.digest {
+        let reason = "image.digest still names the image of the newer version; change or remove it";
+        return Some(cannot_follow(&from.version, &spec.version, reason));
+    }
+    if forcing_request(view).is_some() {
+        return None;
+    }
     // A new format needs all members to run the new version, and then the record has that version. So an upgrade that
     // has not come this far needs no proof. Its members may be unable to start, and then cannot give one.
     let needs_proof = record.version.as_deref().and_then(parse) > Some(to);
     let reason = formats::newer_in_use(view, to)
         .or_else(|| formats::why_unknown(view, to).filter(|_| needs_proof))?;
-    let from = accepted(spec, record).version;
-    Some(cannot_follow(&from, &spec.version, &reason))
+    let reason = format!(
+        "{reason}. If you know that the earlier version can read the data, set the annotation {GO_BACK} to a new value"
+    );
+    Some(cannot_follow(&from.version, &spec.version, &reason))
 }
 
 fn refusal(running: &str, requested: &str) -> Option<String> {

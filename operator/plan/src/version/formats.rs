@@ -7,10 +7,15 @@ use crate::view::ClusterView;
 /// but their version does not say so.
 const FORMATS: [(u32, Series); 1] = [(2, Series { major: 0, minor: 2 })];
 
+/// The newest format that a member reports.
+pub(super) fn in_use(view: &ClusterView<'_>) -> Option<u32> {
+    let statuses = view.members()?.status.values();
+    statuses.filter_map(|status| status.format).max()
+}
+
 /// Names a format that the cluster uses and that `earlier` may lack.
 pub(super) fn newer_in_use(view: &ClusterView<'_>, earlier: Series) -> Option<String> {
-    let statuses = view.members()?.status.values();
-    let used = statuses.filter_map(|status| status.format).max()?;
+    let used = in_use(view)?;
     let formats = FORMATS.iter().filter(|(_, since)| *since <= earlier);
     let known = formats.map(|(format, _)| *format).max().unwrap_or(1);
     (used > known && !serves_with(view, earlier)).then(|| {
@@ -21,31 +26,14 @@ pub(super) fn newer_in_use(view: &ClusterView<'_>, earlier: Series) -> Option<St
     })
 }
 
-/// Why the operator cannot tell whether `earlier` can read the data. One member's report is not enough, because that
-/// member may be behind.
+/// Why the operator cannot tell whether `earlier` can read the data. It needs the report of the leader, because a follower
+/// may be behind. It needs no other report: a member that crashes is a common reason to go back.
 pub(super) fn why_unknown(view: &ClusterView<'_>, earlier: Series) -> Option<String> {
-    if serves_with(view, earlier) {
-        return None;
-    }
-    let cause = match view.confirmed_members() {
-        None => "no quorum of members answers".to_owned(),
-        Some(members) => {
-            let format = |id| view.status(id).and_then(|status| status.format);
-            let mut list = members.list.iter();
-            let silent = list.find(|member| format(member.id).is_none())?;
-            match view.ordinal(silent) {
-                Some(ordinal) => format!(
-                    "{} does not report it",
-                    view.observed.cluster.member(ordinal)
-                ),
-                None => format!("member {:x} does not report it", silent.id),
-            }
-        }
-    };
-    Some(format!(
-        "the operator cannot tell which format the cluster uses, because {cause}. It goes back when all members report a \
-         format that the earlier version knows"
-    ))
+    let leader = view.confirmed_members().and(view.leader());
+    let format = leader.and_then(|id| view.status(id)?.format);
+    (format.is_none() && !serves_with(view, earlier)).then(|| {
+        "the operator cannot tell which format the cluster uses until a leader with a quorum reports it".to_owned()
+    })
 }
 
 /// Whether a voter of this series serves. That proves that the series can read the data.

@@ -97,16 +97,104 @@ fn only_formats_that_the_earlier_version_may_lack_count() {
 }
 
 #[test]
-fn the_way_back_waits_until_every_member_reports_its_format() {
+fn the_way_back_waits_until_the_leader_reports_its_format() {
     let mut world = cluster_of("0.2.0", 3);
     world.spec.version = "0.1.0".to_owned();
     world.reachable = false;
     assert_steps(&mut world, &[]);
     world.reachable = true;
-    world.silent_members.insert(1);
+    world.silent_members.insert(0);
     assert_steps(&mut world, &[]);
-    assert_refused(&world, "db-1 does not report it");
+    assert_refused(&world, "until a leader with a quorum reports it");
     world.silent_members.clear();
+    world.settle();
+    assert_runs(&world, "0.1.0");
+}
+
+/// Lets these members crash from now on while they run 0.2.0.
+fn crash(world: &mut World, ordinals: &[u32]) {
+    world.crashing_versions.insert("0.2.0".to_owned());
+    world.pods.retain(|ordinal, _| !ordinals.contains(ordinal));
+    world.settle();
+}
+
+#[test]
+fn a_follower_that_crashes_with_the_newer_version_goes_back_with_its_volume() {
+    let mut world = cluster_of("0.2.0", 3);
+    crash(&mut world, &[1]);
+    world.spec.version = "0.1.0".to_owned();
+    world.settle();
+    assert_runs(&world, "0.1.0");
+    assert_eq!(world.record().unwrap().members[&1].incarnation, 1);
+}
+
+#[test]
+fn a_person_forces_the_way_back_when_no_quorum_runs() {
+    for (replicas, crashing) in [(1, &[0][..]), (3, &[0, 1])] {
+        let mut world = cluster_of("0.2.0", replicas);
+        crash(&mut world, crashing);
+        world.spec.version = "0.1.0".to_owned();
+        world.settle();
+        assert_eq!(pods_of(&world, "0.1.0"), 0);
+        world.annotate(annotation::GO_BACK, "now");
+        world.settle();
+        assert_runs(&world, "0.1.0");
+    }
+}
+
+#[test]
+fn the_annotation_forces_one_way_back_despite_a_newer_format() {
+    let mut world = cluster_of("0.2.0", 3);
+    world.format = 2;
+    world.annotate(annotation::GO_BACK, "now");
+    for version in ["0.1.0", "0.2.0"] {
+        world.spec.version = version.to_owned();
+        world.settle();
+        assert_runs(&world, version);
+    }
+    world.spec.version = "0.1.0".to_owned();
+    assert_steps(&mut world, &[]);
+    assert_refused(&world, annotation::GO_BACK);
+}
+
+#[test]
+fn a_restore_does_not_bring_a_refused_version_into_effect() {
+    for version in ["0.1.0", "0.4.0"] {
+        let mut world = cluster_of("0.2.0", 3);
+        world.format = 2;
+        world.spec.version = version.to_owned();
+        world.replace_data("nightly");
+        world.settle();
+        assert_eq!(world.condition("Degraded"), "True RestoreRefused");
+        assert_eq!(pods_of(&world, "0.2.0"), 3);
+        assert_eq!(world.clusters_formed, 1);
+    }
+}
+
+#[test]
+fn the_way_back_needs_another_digest() {
+    let mut world = cluster_of("0.2.0", 3);
+    world.spec.image.digest = Some("sha256:new".to_owned());
+    world.settle();
+    world.spec.version = "0.1.0".to_owned();
+    assert_steps(&mut world, &[]);
+    assert_refused(&world, "image.digest");
+    world.spec.image.digest = Some("sha256:old".to_owned());
+    world.settle();
+    assert_runs(&world, "0.1.0");
+}
+
+#[test]
+fn a_format_that_was_in_use_before_does_not_cancel_the_way_back() {
+    let mut world = cluster_of("0.1.0", 3);
+    world.format = 2;
+    roll_partly(&mut world, "0.2.0", 2);
+    world.spec.version = "0.1.0".to_owned();
+    world.reconcile();
+    // Nothing proves any more that 0.1 can read the data.
+    world
+        .pods
+        .retain(|_, pod| !pod.revision.starts_with("0.1.0/"));
     world.settle();
     assert_runs(&world, "0.1.0");
 }
