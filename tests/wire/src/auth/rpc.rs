@@ -14,7 +14,8 @@ use tonic::{Request, Status, Streaming};
 use crate::raw::RawCodec;
 
 /// How long to wait for a response.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// A member hashes passwords at a low priority, so on busy cores a login can wait long.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The result of a call, as a client sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]

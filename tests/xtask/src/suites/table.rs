@@ -2,7 +2,8 @@
 //! stands first. So the builds come first, and then the suites that take longest.
 //!
 //! The two numbers are the time limit in minutes, and the load in percent of one core. To choose a load, divide
-//! the column `cpu` by the column `seconds` after `cargo xtask test --only NAME`.
+//! the column `cpu` by the column `seconds` after `cargo xtask test --only NAME`. The pods of the node are not in that
+//! column. Loads that are too small slow the run down: idle members and nodes use CPU time for as long as they wait.
 
 use super::Requirement::{History, Root};
 use super::Resource::Cargo;
@@ -14,8 +15,8 @@ pub const SUITES: &[Suite] = &[
     suite("fmt", 3, 0, "cargo fmt --all --check -- --color never").tier(Check),
     // The first build also compiles RocksDB and all other dependencies.
     suite(PROGRAMS, 75, 0, "xtask step programs").uses(Cargo),
-    compiler("build", 50, "xtask step build-tests").uses(Cargo).tier(Check),
-    compiler("old-servers", 50, "xtask step old-servers").uses(Cargo).tier(ByName),
+    compiler("build", 100, "xtask step build-tests").uses(Cargo).tier(Check),
+    compiler("old-servers", 100, "xtask step old-servers").uses(Cargo).tier(ByName),
     compiler("clippy", 0, "cargo clippy --locked --workspace --all-targets -- -D warnings").uses(Cargo).tier(Check),
     // The options are those of the suite `build`.
     compiler("doc", 0, "cargo test --locked --workspace --doc --features mainstay-server/planted-faults").uses(Cargo),
@@ -35,86 +36,86 @@ pub const SUITES: &[Suite] = &[
     peers("linters", "xtask peers promtool actionlint"),
     peers("other-clients", "xtask clients"),
 
-    demanding("operator", 35, 60, "xtask kube test operator --core --access")
+    demanding("operator", 45, 100, "xtask kube test operator --core --access")
         .long("xtask kube test operator --long")
         .after("etcd api-server node-peers")
         .on_node(),
-    suite("unit", 15, 100, "xtask step run-tests unit").after("build").tier(Check),
-    suite("tests", 20, 100, "xtask step run-tests integration").after("build"),
-    suite("charts", 20, 40, "mainstay-charts lint && mainstay-charts api-server")
+    suite("unit", 25, 120, "xtask step run-tests unit").after("build").tier(Check),
+    suite("tests", 25, 120, "xtask step run-tests integration").after("build"),
+    suite("charts", 25, 90, "mainstay-charts lint && mainstay-charts api-server")
         .long("mainstay-charts lint && mainstay-charts api-server && mainstay-charts platforms")
         .after("etcd api-server helm linters"),
-    suite("script", 12, 20, "mainstay-wire script")
+    suite("script", 15, 35, "mainstay-wire script")
         .long("mainstay-wire script --long && mainstay-wire script::cluster --tls")
         .after("etcd"),
-    demanding("planted", 25, 60, "mainstay-chaos planted").root_part("power cuts"),
-    suite("client", 12, 20, "mainstay-wire client --skip etcd --skip reflector --skip fleet")
+    demanding("planted", 25, 100, "mainstay-chaos planted").root_part("power cuts"),
+    suite("client", 15, 45, "mainstay-wire client --skip etcd --skip reflector --skip fleet")
         .long("mainstay-wire client --long")
         .after("etcd")
         .long_after("api-server")
         .root_part("disconnected members"),
-    suite("installations", 15, 30, "mainstay-wire installations::etcd")
+    suite("installations", 20, 60, "mainstay-wire installations::etcd")
         .long("mainstay-wire installations --long")
         .after("etcd")
         .long_after("other-clients")
         .root_part("volumes of other owners, full disks"),
-    suite("backup-resources", 15, 20, "mainstay-charts backups").after("etcd api-server helm"),
-    suite("resources", 15, 40, "mainstay-charts mistakes && mainstay-charts releases").after("etcd api-server helm"),
-    suite("upgrade", 10, 60, "mainstay-chaos upgrade").after("old-servers"),
-    suite("manual", 10, 20, "mainstay-wire manual").after("etcd old-servers"),
-    suite("backup", 10, 40, "mainstay-wire snapshot")
+    suite("backup-resources", 20, 50, "mainstay-charts backups").after("etcd api-server helm"),
+    suite("resources", 25, 100, "mainstay-charts mistakes && mainstay-charts releases").after("etcd api-server helm"),
+    suite("upgrade", 20, 80, "mainstay-chaos upgrade").after("old-servers"),
+    suite("manual", 15, 40, "mainstay-wire manual").after("etcd old-servers"),
+    suite("backup", 20, 80, "mainstay-wire snapshot")
         .long("mainstay-wire snapshot --long")
         .after("etcd api-server")
         .root_part("a volume that grows"),
-    suite("archive", 10, 30, "mainstay-wire archive").long("mainstay-wire archive --long").after("etcd api-server s3"),
-    suite("member", 10, 20, "mainstay-wire member").long("mainstay-wire member --long").after("etcd").root_part("SRV records"),
-    demanding("auth", 9, 30, "mainstay-wire auth")
+    suite("archive", 15, 50, "mainstay-wire archive").long("mainstay-wire archive --long").after("etcd api-server s3"),
+    suite("member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd").root_part("SRV records"),
+    demanding("auth", 15, 50, "mainstay-wire auth")
         .long("mainstay-wire auth --long --timed && mainstay-wire auth --tls")
         .after("etcd"),
     suite("json", 7, 40, "mainstay-wire json && mainstay-wire json --tls").after("etcd").tier(All),
     suite("clients", 5, 60, "mainstay-wire clients --plain && mainstay-wire clients").after("etcd other-clients").tier(All),
-    suite("apiserver", 8, 60, "mainstay-wire apiserver --tls --objects 1000")
+    suite("apiserver", 10, 80, "mainstay-wire apiserver --tls --objects 1000")
         .long("mainstay-wire apiserver && mainstay-wire apiserver --tls")
         .after("etcd api-server"),
-    suite("stores", 15, 60, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server"),
-    suite("diff", 10, 40, "mainstay-wire diff --seeds 8")
+    suite("stores", 15, 80, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server"),
+    suite("diff", 15, 50, "mainstay-wire diff --seeds 8")
         .long("mainstay-wire diff --seeds 100 && mainstay-wire diff --tls --seeds 20 --start-seed 101")
         .after("etcd"),
     suite("etcdctl", 5, 40, "mainstay-wire etcdctl").after("etcd").tier(All),
-    suite("http", 3, 20, "mainstay-wire http").after("etcd"),
-    demanding("bootstrap", 5, 20, "mainstay-chaos bootstrap").long("mainstay-chaos bootstrap --timed"),
-    suite("disk-full", 4, 40, "mainstay-chaos disk-full").requires(Root),
+    suite("http", 5, 30, "mainstay-wire http").after("etcd"),
+    demanding("bootstrap", 5, 30, "mainstay-chaos bootstrap").long("mainstay-chaos bootstrap --timed"),
+    suite("disk-full", 8, 60, "mainstay-chaos disk-full").requires(Root),
     suite("go-client", 4, 100, "mainstay-wire go-client").after("etcd").tier(All),
     suite("installed", 30, 60, "xtask installed").long("xtask installed --from-git"),
-    suite("tls", 5, 20, "mainstay-wire tls").after("etcd"),
-    suite("malformed", 3, 30, "mainstay-chaos malformed"),
-    suite("lock", 7, 20, "mainstay-wire lock").long("mainstay-wire lock && mainstay-wire lock --tls").after("etcd"),
+    suite("tls", 5, 40, "mainstay-wire tls").after("etcd"),
+    suite("malformed", 5, 40, "mainstay-chaos malformed"),
+    suite("lock", 7, 40, "mainstay-wire lock").long("mainstay-wire lock && mainstay-wire lock --tls").after("etcd"),
     suite("observe", 4, 20, "mainstay-wire observe").after("etcd").tier(All),
     suite("rust-client", 3, 20, "mainstay-wire rust-client").after("etcd").tier(All),
 
-    demanding("chaos", 6, 60, "mainstay-chaos run --seconds 45")
+    demanding("chaos", 10, 90, "mainstay-chaos run --seconds 45")
         .long("mainstay-chaos run --seconds 300 --timed && mainstay-chaos run --seconds 120 --members 5 --timed")
         .root_part("power cuts"),
-    demanding("store-faults", 8, 60, "mainstay-chaos stores --seconds 20")
+    demanding("store-faults", 12, 90, "mainstay-chaos stores --seconds 20")
         .long("mainstay-chaos stores --seconds 300")
         .after("old-servers"),
-    demanding("patterns", 6, 80, "mainstay-chaos patterns --break cut --jobs 3")
+    demanding("patterns", 12, 100, "mainstay-chaos patterns --break cut --jobs 3")
         .long("mainstay-chaos patterns --pattern all --break cut --jobs 3 --timed && \
             mainstay-chaos patterns --break black-hole --break slow --break lossy --jobs 3 --timed"),
-    demanding("disks", 8, 140, "mainstay-chaos disks --skip slow").long("mainstay-chaos disks --long --timed").requires(Root),
-    demanding("half", 8, 140, "mainstay-chaos half --seconds 20 --seed 1 --seeds 4 --jobs 4")
+    demanding("disks", 12, 170, "mainstay-chaos disks --skip slow").long("mainstay-chaos disks --long --timed").requires(Root),
+    demanding("half", 12, 170, "mainstay-chaos half --seconds 20 --seed 1 --seeds 4 --jobs 4")
         .long("mainstay-chaos half --seconds 20 --seeds 200 --jobs 4")
         .root_part("faults of disks and name servers"),
-    demanding("files", 6, 60, "mainstay-chaos files --jobs 3"),
-    demanding("names", 3, 40, "mainstay-chaos names").long("mainstay-chaos names --timed").requires(Root),
-    demanding("members", 8, 50, "mainstay-chaos members --skip without").long("mainstay-chaos members --timed"),
-    demanding("replace", 6, 60, "mainstay-chaos replace --rounds 6").long("mainstay-chaos replace --rounds 6 --timed"),
-    demanding("quorum", 8, 140, "mainstay-chaos quorum --seconds 10").long("mainstay-chaos quorum --timed"),
+    demanding("files", 12, 100, "mainstay-chaos files --jobs 3"),
+    demanding("names", 6, 60, "mainstay-chaos names").long("mainstay-chaos names --timed").requires(Root),
+    demanding("members", 12, 60, "mainstay-chaos members --skip without").long("mainstay-chaos members --timed"),
+    demanding("replace", 10, 80, "mainstay-chaos replace --rounds 6").long("mainstay-chaos replace --rounds 6 --timed"),
+    demanding("quorum", 12, 170, "mainstay-chaos quorum --seconds 10").long("mainstay-chaos quorum --timed"),
     demanding("unauthenticated", 6, 200, "mainstay-chaos unauthenticated").tier(All),
     demanding("abuse", 10, 200, "mainstay-chaos abuse").tier(All),
-    demanding("snapshot", 8, 100, "mainstay-chaos snapshot --megabytes 32").long("mainstay-chaos snapshot"),
+    demanding("snapshot", 12, 120, "mainstay-chaos snapshot --megabytes 32").long("mainstay-chaos snapshot"),
     // A store of 200 MB whose members need snapshots after 3,000 entries.
-    demanding("large", 10, 140, "mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
+    demanding("large", 15, 170, "mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
         --soak-rate 200 --link-megabytes 10 --flag --snapshot-catchup-entries=3000 --flag --snapshot-count=100 \
         --flag --memory-bytes=134217728 --flag --election-timeout=3000")
         .long("mainstay-bench large --alone --gigabytes 0.2 --seconds 5 --restore --soak-seconds 30 \
