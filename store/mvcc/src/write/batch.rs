@@ -348,8 +348,11 @@ impl Writer {
         self.state
     }
 
-    #[cfg(not(feature = "planted-faults"))]
     pub(crate) fn write(&self, mut batch: RowChanges, applied: &[u8]) -> Result<(), Error> {
+        #[cfg(feature = "planted-faults")]
+        if self.fault_split_applied {
+            return self.write_apart(batch, applied);
+        }
         batch.put_shared(schema::APPLIED, applied);
         self.inner().db.write(batch)
     }
@@ -357,11 +360,7 @@ impl Writer {
     /// With the planted fault, the batch and the applied position are two separate writes. A crash between
     /// them loses the applied position, and the log entries are applied again.
     #[cfg(feature = "planted-faults")]
-    pub(crate) fn write(&self, mut batch: RowChanges, applied: &[u8]) -> Result<(), Error> {
-        if !self.fault_split_applied {
-            batch.put_shared(schema::APPLIED, applied);
-            return self.inner().db.write(batch);
-        }
+    fn write_apart(&self, batch: RowChanges, applied: &[u8]) -> Result<(), Error> {
         self.inner().db.write(batch)?;
         self.inner().db.flush()?;
         let mut second_batch = self.inner().db.begin();
