@@ -51,10 +51,6 @@ fn check<'a>(view: &ClusterView<'a>, request: &str) -> Result<&'a Backup, (Reaso
     if observed.spec.paused || observed.spec.hibernated {
         return refused("the cluster is paused or hibernated");
     }
-    // The restored cluster would get the version of the spec, which may be unable to read the backup.
-    if let Some(why) = version::why_refused(view) {
-        return refused(&why);
-    }
     let has_foreign_record = observed.record.is_some() && view.record().is_none();
     let has_foreign_objects = observed
         .workload
@@ -136,6 +132,7 @@ fn new_record(view: &ClusterView<'_>, backup: &Backup, volumes: BTreeMap<u32, St
         handled: old.handled,
         ..bootstrap::first_record(view, Some(backup))
     };
+    version::keep_newer_release(view, &mut record);
     // The backup may have another password.
     record
         .handled

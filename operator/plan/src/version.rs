@@ -94,6 +94,20 @@ pub(crate) fn record_release(view: &ClusterView<'_>) -> Option<Step> {
     })
 }
 
+/// If the spec asks for an earlier minor version, lets a restore run with the newer one, because only that is sure to
+/// read the backup. The restored data then decides on the way back.
+pub(crate) fn keep_newer_release(view: &ClusterView<'_>, restored: &mut Record) {
+    let spec = &view.observed.spec;
+    let (Some(record), Some(to)) = (view.record(), parse(&spec.version)) else {
+        return;
+    };
+    if record.version.as_deref().and_then(parse) > Some(to) {
+        let abandoned = record.abandoned_release.clone();
+        restored.accepted_release = Some(abandoned.unwrap_or_else(|| accepted(spec, record)));
+        restored.version.clone_from(&record.version);
+    }
+}
+
 /// Accepts the way back to the version in the spec. Also cancels it if a newer format has come into use since then,
 /// which is possible until the first member runs the earlier version.
 pub(crate) fn steer_way_back(view: &ClusterView<'_>) -> Option<Step> {
@@ -111,12 +125,17 @@ pub(crate) fn steer_way_back(view: &ClusterView<'_>) -> Option<Step> {
         }));
     }
     let is_new = matches!(Change::of(spec, record), Change::Back(_));
-    (is_new && why_refused(view).is_none()).then(|| {
+    let is_accepted = is_new && why_refused(view).is_none();
+    let request = forcing_request(view);
+    (is_accepted || request.is_some()).then(|| {
         view.update_record(|record| {
-            record.accepted_release = Some(Release::of(spec));
-            record.abandoned_release = Some(accepted);
-            record.format_at_way_back = Some(formats::in_use(view).unwrap_or(0));
-            if let Some(request) = forcing_request(view) {
+            if is_accepted {
+                record.accepted_release = Some(Release::of(spec));
+                record.abandoned_release = Some(accepted);
+                record.format_at_way_back = Some(formats::in_use(view).unwrap_or(0));
+            }
+            // A request is used up even if it is not needed, so that it cannot force a way back months later.
+            if let Some(request) = request {
                 record.handled.insert(GO_BACK.to_owned(), request.clone());
                 record.format_at_way_back = None;
             }
@@ -124,7 +143,7 @@ pub(crate) fn steer_way_back(view: &ClusterView<'_>) -> Option<Step> {
     })
 }
 
-/// The value of the annotation that forces the way back, unless an earlier way back has used it.
+/// The value of the annotation that forces the way back, unless it was handled.
 fn forcing_request<'a>(view: &ClusterView<'a>) -> Option<&'a String> {
     let text = view.observed.cluster.annotations.get(GO_BACK)?;
     (view.record()?.handled.get(GO_BACK) != Some(text)).then_some(text)
@@ -148,13 +167,14 @@ pub(crate) fn why_refused(view: &ClusterView<'_>) -> Option<String> {
         Change::Refused(why) => return Some(why),
         Change::Back(to) => to,
     };
-    let from = accepted(spec, record);
-    if from.digest.is_some() && from.digest == spec.image.digest {
-        let reason = "image.digest still names the image of the newer version; change or remove it";
-        return Some(cannot_follow(&from.version, &spec.version, reason));
-    }
     if forcing_request(view).is_some() {
         return None;
+    }
+    let from = accepted(spec, record);
+    let has_same_image = from.digest.is_some() && from.digest == spec.image.digest;
+    if has_same_image && !formats::serves_with(view, to) {
+        let reason = "image.digest still names the image of the newer version; change or remove it";
+        return Some(cannot_follow(&from.version, &spec.version, reason));
     }
     // A new format needs all members to run the new version, and then the record has that version. So an upgrade that
     // has not come this far needs no proof. Its members may be unable to start, and then cannot give one.

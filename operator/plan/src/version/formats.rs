@@ -37,7 +37,7 @@ pub(super) fn why_unknown(view: &ClusterView<'_>, earlier: Series) -> Option<Str
 }
 
 /// Whether a voter of this series serves. That proves that the series can read the data.
-fn serves_with(view: &ClusterView<'_>, series: Series) -> bool {
+pub(super) fn serves_with(view: &ClusterView<'_>, series: Series) -> bool {
     view.voters().into_iter().any(|member| {
         let status = view.status(member.id);
         let release = status.and_then(|status| status.release.as_deref());

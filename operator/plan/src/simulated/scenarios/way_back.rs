@@ -158,17 +158,31 @@ fn the_annotation_forces_one_way_back_despite_a_newer_format() {
 }
 
 #[test]
-fn a_restore_does_not_bring_a_refused_version_into_effect() {
-    for version in ["0.1.0", "0.4.0"] {
+fn a_restore_runs_with_the_newer_version_and_its_data_decides_on_the_way_back() {
+    for (format, version) in [(1, "0.1.0"), (2, "0.2.0")] {
         let mut world = cluster_of("0.2.0", 3);
-        world.format = 2;
-        world.spec.version = version.to_owned();
+        world.format = format;
+        world.spec.version = "0.1.0".to_owned();
         world.replace_data("nightly");
+        world.reconcile();
+        let record = world.record().unwrap();
+        assert!(record.old_data.is_some());
+        assert_eq!(record.accepted_release.as_ref().unwrap().version, "0.2.0");
         world.settle();
-        assert_eq!(world.condition("Degraded"), "True RestoreRefused");
-        assert_eq!(pods_of(&world, "0.2.0"), 3);
-        assert_eq!(world.clusters_formed, 1);
+        assert_eq!(world.clusters_formed, 2);
+        assert_eq!(pods_of(&world, version), 3);
     }
+}
+
+#[test]
+fn an_annotation_that_was_not_needed_forces_nothing_later() {
+    let mut world = cluster_of("0.2.0", 3);
+    world.annotate(annotation::GO_BACK, "now");
+    world.settle();
+    world.format = 2;
+    world.spec.version = "0.1.0".to_owned();
+    assert_steps(&mut world, &[]);
+    assert_refused(&world, "the cluster uses format 2");
 }
 
 #[test]
