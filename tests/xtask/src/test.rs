@@ -13,7 +13,8 @@ use std::{fs, thread};
 
 use anyhow::{Context, Result, bail};
 use mainstay_harness::interrupt;
-use xtask::{cache, paths, setup};
+use xtask::setup::{self, Tool};
+use xtask::{cache, paths};
 
 use self::plan::Plan;
 use self::record::Record;
@@ -23,6 +24,8 @@ use crate::suites::Tier;
 
 /// More suites at once would run out of ports.
 const MOST_CORES: usize = 6;
+/// A case of the long forms slows a disk down with it.
+const STRACE: Tool = Tool::new("strace", "strace", || setup::runs("strace -V"));
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -79,6 +82,12 @@ fn execute(plan: &Plan, no_skip: bool) -> Result<()> {
     }
     let folder = folder()?;
     let mut record = Record::of(plan);
+    // Without an earlier record, there is nothing to keep.
+    if !plan.is_whole
+        && let Ok(earlier) = Record::read(&folder)
+    {
+        record.keep_open(earlier);
+    }
     record.write(&folder)?;
     interrupt::listen()?;
     if plan.needs_test_tools() {
@@ -86,13 +95,16 @@ fn execute(plan: &Plan, no_skip: bool) -> Result<()> {
     } else {
         setup::check_unit_test_tools()?;
     }
+    if plan.tier == Tier::All {
+        setup::install_missing(vec![&STRACE])?;
+    }
     let begin = Instant::now();
-    let rows = run_suites(plan, &mut record, &folder)?;
+    let rows = run_suites(plan, &mut record, &folder, no_skip)?;
     report::print(plan, &rows, begin.elapsed(), no_skip)
 }
 
 /// Returns a row for each suite that was started.
-fn run_suites(plan: &Plan, record: &mut Record, folder: &Path) -> Result<Vec<Row>> {
+fn run_suites(plan: &Plan, record: &mut Record, folder: &Path, no_skip: bool) -> Result<Vec<Row>> {
     let cores = thread::available_parallelism()?.get().min(MOST_CORES);
     let mut schedule = Schedule::new(&plan.suites, u32::try_from(cores)?);
     let begin = Instant::now();
@@ -113,7 +125,7 @@ fn run_suites(plan: &Plan, record: &mut Record, folder: &Path) -> Result<Vec<Row
             }
             let row: Row = ended.recv()?;
             schedule.end(row.suite.name, row.outcome);
-            if row.outcome == Outcome::Passed {
+            if row.outcome == Outcome::Passed && (!no_skip || row.skipped.is_empty()) {
                 record.open.retain(|name| name != row.suite.name);
                 record.write(folder)?;
             }

@@ -65,12 +65,12 @@ pub const SUITES: &[Suite] = &[
     suite("manual", 15, 40, "mainstay-wire manual").after("etcd old-servers"),
     suite("backup", 20, 80, "mainstay-wire snapshot")
         .long("mainstay-wire snapshot --long")
-        .after("etcd api-server")
+        .after("etcd")
         .root_part("a volume that grows"),
     suite("archive", 15, 50, "mainstay-wire archive").long("mainstay-wire archive --long").after("etcd api-server s3"),
     suite("member", 15, 50, "mainstay-wire member").long("mainstay-wire member --long").after("etcd").root_part("SRV records"),
     demanding("auth", 15, 50, "mainstay-wire auth")
-        .long("mainstay-wire auth --long --timed && mainstay-wire auth --tls")
+        .long("mainstay-wire auth --long --timed && mainstay-wire auth --tls --timed")
         .after("etcd"),
     suite("json", 7, 40, "mainstay-wire json && mainstay-wire json --tls").after("etcd").tier(All),
     suite("clients", 5, 60, "mainstay-wire clients --plain && mainstay-wire clients").after("etcd other-clients").tier(All),
@@ -81,7 +81,7 @@ pub const SUITES: &[Suite] = &[
     suite("diff", 15, 50, "mainstay-wire diff --seeds 8")
         .long("mainstay-wire diff --seeds 100 && mainstay-wire diff --tls --seeds 20 --start-seed 101")
         .after("etcd"),
-    suite("etcdctl", 5, 40, "mainstay-wire etcdctl").after("etcd").tier(All),
+    suite("etcdctl", 5, 40, "mainstay-wire etcdctl").long("mainstay-wire etcdctl --long").after("etcd").tier(All),
     suite("http", 5, 30, "mainstay-wire http").after("etcd"),
     demanding("bootstrap", 5, 30, "mainstay-chaos bootstrap").long("mainstay-chaos bootstrap --timed"),
     suite("disk-full", 8, 60, "mainstay-chaos disk-full").requires(Root),
@@ -97,14 +97,14 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-chaos run --seconds 300 --timed && mainstay-chaos run --seconds 120 --members 5 --timed")
         .root_part("power cuts"),
     demanding("store-faults", 12, 90, "mainstay-chaos stores --seconds 20")
-        .long("mainstay-chaos stores --seconds 300")
+        .long("mainstay-chaos stores --seconds 300 --timed")
         .after("old-servers"),
     demanding("patterns", 12, 100, "mainstay-chaos patterns --break cut --jobs 3")
         .long("mainstay-chaos patterns --pattern all --break cut --jobs 3 --timed && \
             mainstay-chaos patterns --break black-hole --break slow --break lossy --jobs 3 --timed"),
     demanding("disks", 12, 170, "mainstay-chaos disks --skip slow").long("mainstay-chaos disks --long --timed").requires(Root),
     demanding("half", 12, 170, "mainstay-chaos half --seconds 20 --seed 1 --seeds 4 --jobs 4")
-        .long("mainstay-chaos half --seconds 20 --seeds 200 --jobs 4")
+        .long("mainstay-chaos half --seconds 20 --seeds 200 --jobs 4 --timed")
         .root_part("faults of disks and name servers"),
     demanding("files", 12, 100, "mainstay-chaos files --jobs 3"),
     demanding("names", 6, 60, "mainstay-chaos names").long("mainstay-chaos names --timed").requires(Root),

@@ -8,6 +8,8 @@ use crate::suites::{Requirement, Resource, SUITES, Suite, Tier};
 
 pub struct Plan {
     pub tier: Tier,
+    /// Whether it has all suites that a change must pass.
+    pub is_whole: bool,
     /// The suites to run and those that they need, in the order of the table.
     pub suites: Vec<Suite>,
     /// The chosen suites that cannot run here.
@@ -30,6 +32,7 @@ impl Plan {
         tasks::check_names("suite", only, &names)?;
         let mut plan = Plan {
             tier,
+            is_whole: only.is_empty() && tier >= Tier::Test,
             suites: Vec::new(),
             skipped: Vec::new(),
         };

@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 
 use super::plan::Plan;
-use crate::suites::Tier;
+use crate::suites::{SUITES, Tier};
 
 const FILE: &str = "last-run";
 /// The first line of the file says which form the suites had. Each further line is the name of a suite.
@@ -30,6 +30,17 @@ impl Record {
         Record {
             tier: plan.tier,
             open: suites.map(|suite| suite.name.to_owned()).collect(),
+        }
+    }
+
+    /// Adds the open suites of an earlier run. A run of a few suites must not hide that others have failed.
+    pub fn keep_open(&mut self, earlier: Record) {
+        for name in earlier.open {
+            let exists = SUITES.iter().any(|suite| suite.name == name);
+            if exists && !self.open.contains(&name) {
+                self.open.push(name);
+                self.tier = self.tier.max(earlier.tier);
+            }
         }
     }
 
@@ -64,6 +75,17 @@ impl Record {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_run_of_a_few_suites_keeps_the_other_failures() {
+        let record = |tier, names: &[&str]| Record {
+            tier,
+            open: names.iter().map(|name| (*name).to_owned()).collect(),
+        };
+        let mut new = record(Tier::Test, &["fmt"]);
+        new.keep_open(record(Tier::All, &["half", "fmt", "renamed"]));
+        assert_eq!(new, record(Tier::All, &["fmt", "half"]));
+    }
 
     #[test]
     fn the_record_has_the_form_and_the_suites_that_did_not_pass() -> Result<()> {

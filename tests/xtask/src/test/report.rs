@@ -68,7 +68,7 @@ pub fn print(plan: &Plan, rows: &[Row], total: Duration, no_skip: bool) -> Resul
         "suites: {} passed, {} failed, {} skipped",
         rows.len() - failed.len(),
         failed.len(),
-        plan.skipped.len() + not_started
+        plan.skipped.len()
     );
     let advice = "`cargo xtask test --failed` repeats the suites that did not pass";
     ensure!(failed.is_empty(), "failed: {}\n{advice}", failed.join(", "));

@@ -45,7 +45,7 @@ pub fn run(suite: Suite, start: Duration, folder: &Path) -> Row {
         Ok(output) => {
             let skipped = output
                 .lines()
-                .filter(|line| line.starts_with("skipped, needs "));
+                .filter(|line| line.starts_with("skipped, needs ") || line.contains("skipped: "));
             row.skipped = skipped.map(str::to_owned).collect();
             let results = result_lines(&output);
             let summary = results.unwrap_or_else(|| last_lines(&log, SUCCESS_LINES));
