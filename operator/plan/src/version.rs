@@ -122,6 +122,7 @@ pub(crate) fn steer_way_back(view: &ClusterView<'_>) -> Option<Step> {
         return Some(view.update_record(|record| {
             record.accepted_release = Some(abandoned.clone());
             record.abandoned_release = None;
+            record.format_at_way_back = None;
         }));
     }
     let is_new = matches!(Change::of(spec, record), Change::Back(_));
