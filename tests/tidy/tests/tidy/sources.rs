@@ -200,8 +200,8 @@ fn no_test_is_in_a_target_whose_tests_are_turned_off() -> Result<()> {
             for Source { path, text } in
                 sources.iter().filter(|file| file.path.starts_with(&target))
             {
-                let may_have_tests =
-                    text.contains("test]") || !is_library && text.contains("\nmod ");
+                let has_tests = text.contains("#[test]") || text.contains("#[tokio::test");
+                let may_have_tests = has_tests || !is_library && text.contains("\nmod ");
                 assert!(
                     !may_have_tests,
                     "{path}: remove `test = false` from {}",
