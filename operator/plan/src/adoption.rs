@@ -131,8 +131,16 @@ pub(crate) fn rebuild(view: &ClusterView<'_>) -> Option<Decision> {
     record.recoveries = status.recoveries;
     record.version.clone_from(&status.version);
     if let Some(version) = &status.version {
-        let (version, digest) = (version.clone(), view.observed.spec.image.digest.clone());
-        record.accepted_release = Some(Release { version, digest });
+        let spec = &view.observed.spec;
+        record.accepted_release = Some(Release {
+            version: version.clone(),
+            // With another version, the digest names another image, which may have been refused.
+            digest: spec
+                .image
+                .digest
+                .clone()
+                .filter(|_| spec.version == *version),
+        });
     }
     copy_member_list(view, &mut record);
     let message = "writing the record of the members again, because it was lost";

@@ -132,7 +132,7 @@ fn new_record(view: &ClusterView<'_>, backup: &Backup, volumes: BTreeMap<u32, St
         handled: old.handled,
         ..bootstrap::first_record(view, Some(backup))
     };
-    version::keep_newer_release(view, &mut record);
+    version::keep_release(view, &mut record);
     // The backup may have another password.
     record
         .handled
@@ -151,6 +151,7 @@ pub(crate) fn cancel(view: &ClusterView<'_>) -> Option<Decision> {
     let record = view.record()?;
     let mut former = record.old_data.as_ref()?.record.clone()?;
     former.growth.clone_from(&record.growth);
+    version::keep_handled_request(record, &mut former);
     if view.observed.cluster.annotations.contains_key(REPLACE_DATA) {
         return None;
     }

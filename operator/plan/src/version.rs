@@ -94,17 +94,24 @@ pub(crate) fn record_release(view: &ClusterView<'_>) -> Option<Step> {
     })
 }
 
-/// If the spec asks for an earlier minor version, lets a restore run with the newer one, because only that is sure to
-/// read the backup. The restored data then decides on the way back.
-pub(crate) fn keep_newer_release(view: &ClusterView<'_>, restored: &mut Record) {
+/// Keeps the rules for versions in force during a restore. If the spec asks for an earlier minor version, the restore runs
+/// with the newer one, because only that is sure to read the backup. The restored data then decides on the way back.
+pub(crate) fn keep_release(view: &ClusterView<'_>, restored: &mut Record) {
     let spec = &view.observed.spec;
-    let (Some(record), Some(to)) = (view.record(), parse(&spec.version)) else {
+    let Some(record) = view.record() else {
         return;
     };
-    if record.version.as_deref().and_then(parse) > Some(to) {
-        let abandoned = record.abandoned_release.clone();
-        restored.accepted_release = Some(abandoned.unwrap_or_else(|| accepted(spec, record)));
-        restored.version.clone_from(&record.version);
+    let running = record.version.as_deref().and_then(parse);
+    let goes_back = parse(&spec.version).is_some_and(|to| running > Some(to));
+    let abandoned = record.abandoned_release.clone().filter(|_| goes_back);
+    restored.accepted_release = Some(abandoned.unwrap_or_else(|| release_in_effect(spec, record)));
+    restored.version.clone_from(&record.version);
+}
+
+/// A request that was used up during a cancelled restore was meant for the backup, and must not force the old data back.
+pub(crate) fn keep_handled_request(cancelled: &Record, former: &mut Record) {
+    if let Some(request) = cancelled.handled.get(GO_BACK) {
+        former.handled.insert(GO_BACK.to_owned(), request.clone());
     }
 }
 
@@ -168,14 +175,14 @@ pub(crate) fn why_refused(view: &ClusterView<'_>) -> Option<String> {
         Change::Refused(why) => return Some(why),
         Change::Back(to) => to,
     };
-    if forcing_request(view).is_some() {
-        return None;
-    }
     let from = accepted(spec, record);
     let has_same_image = from.digest.is_some() && from.digest == spec.image.digest;
     if has_same_image && !formats::serves_with(view, to) {
         let reason = "image.digest still names the image of the newer version; change or remove it";
         return Some(cannot_follow(&from.version, &spec.version, reason));
+    }
+    if forcing_request(view).is_some() {
+        return None;
     }
     // A new format needs all members to run the new version, and then the record has that version. So an upgrade that
     // has not come this far needs no proof. Its members may be unable to start, and then cannot give one.

@@ -140,7 +140,7 @@ const ADVICE: &[(Reason, &[Row])] = &[
     (
         Reason::VersionRefused,
         &[(
-            "go back to the version that runs",
+            "go back to the version that runs; if you use image.digest, add that version's digest",
             "kubectl -n NAMESPACE patch msc CLUSTER --type=merge -p '{\"spec\":{\"version\":\"VERSION\"}}'",
         )],
     ),

@@ -4,6 +4,7 @@ use mainstay_operator_api::maintenance::MaintenanceWindow;
 use mainstay_operator_api::{MainstayClusterSpec, annotation};
 
 use super::{assert_ready, assert_steps};
+use crate::simulated::people::MISSING_BACKUP;
 use crate::simulated::world::World;
 
 fn cluster_of(version: &str, replicas: u32) -> World {
@@ -175,6 +176,52 @@ fn a_restore_runs_with_the_newer_version_and_its_data_decides_on_the_way_back() 
 }
 
 #[test]
+fn a_restore_does_not_get_around_a_refusal() {
+    for (before, after) in [("0.2.0", "0.1.0"), ("0.4.0", "0.4.0"), ("2.0.0", "2.0.0")] {
+        let mut world = cluster_of("0.2.0", 3);
+        world.format = 2;
+        world.spec.version = before.to_owned();
+        world.replace_data("nightly");
+        world.reconcile();
+        assert!(world.record().unwrap().old_data.is_some());
+        world.spec.version = after.to_owned();
+        world.settle();
+        assert_eq!(world.clusters_formed, 2);
+        assert_eq!(pods_of(&world, "0.2.0"), 3, "{before}, then {after}");
+        assert_refused(&world, "cannot follow 0.2.0");
+    }
+}
+
+#[test]
+fn an_annotation_for_a_cancelled_restore_forces_nothing_on_the_old_data() {
+    let mut world = cluster_of("0.2.0", 3);
+    world.format = 2;
+    world.spec.version = "0.1.0".to_owned();
+    world.replace_data(MISSING_BACKUP);
+    world.reconcile();
+    world.annotate(annotation::GO_BACK, "now");
+    world.run_for(1200);
+    world.cluster.annotations.remove(annotation::REPLACE_DATA);
+    world.settle();
+    assert_eq!(pods_of(&world, "0.2.0"), 3);
+    assert_refused(&world, "the cluster uses format 2");
+}
+
+#[test]
+fn a_lost_record_does_not_let_a_refused_digest_in() {
+    let mut world = cluster_of("0.2.0", 3);
+    world.format = 2;
+    world.spec.version = "0.1.0".to_owned();
+    world.spec.image.digest = Some("sha256:old".to_owned());
+    world.settle();
+    world.stored_record = None;
+    world.settle();
+    let accepted = world.record().unwrap().accepted_release.clone().unwrap();
+    assert_eq!(accepted.digest, None);
+    assert_refused(&world, "the cluster uses format 2");
+}
+
+#[test]
 fn an_annotation_that_was_not_needed_forces_nothing_later() {
     let mut world = cluster_of("0.2.0", 3);
     world.annotate(annotation::GO_BACK, "now");
@@ -192,6 +239,9 @@ fn the_way_back_needs_another_digest() {
     world.settle();
     world.spec.version = "0.1.0".to_owned();
     assert_steps(&mut world, &[]);
+    assert_refused(&world, "image.digest");
+    world.annotate(annotation::GO_BACK, "now");
+    world.settle();
     assert_refused(&world, "image.digest");
     world.spec.image.digest = Some("sha256:old".to_owned());
     world.settle();
