@@ -3,7 +3,6 @@
 mod stores;
 
 use std::fs::File;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -11,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use jiff::Timestamp;
 use mainstay_intent::revision_after_restore;
-use tempfile::TempPath;
+use tempfile::NamedTempFile;
 
 use crate::backup::Backup;
 use crate::catalogue::{Base, Timeline};
@@ -61,19 +60,10 @@ impl Restore {
             (file, restored.stores) = self.add_stores(archive, file, time, dir).await?;
         }
         let save = || -> Result<()> {
-            // `tempfile` cannot give a name to a file that has none. The next attempt replaces what a crash leaves.
-            let mut part = path.as_os_str().to_owned();
-            part.push(".part");
-            let part = TempPath::try_from_path(part)?;
-            let mut options = File::options();
-            let mut named = options
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .mode(0o600)
-                .open(&part)?;
-            std::io::copy(&mut &file, &mut named)?;
-            named.sync_all()?;
+            // `tempfile` cannot give a name to a file that has none. The name is random, because restores can overlap.
+            let mut part = NamedTempFile::with_suffix_in(".part", dir)?;
+            std::io::copy(&mut &file, part.as_file_mut())?;
+            part.as_file().sync_all()?;
             part.persist(path)?;
             Ok(File::open(dir)?.sync_all()?)
         };

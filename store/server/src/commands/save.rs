@@ -1,11 +1,11 @@
 //! `mainstay snapshot save`: gets a backup from a running member, or from a stopped one (`offline/stopped.rs`).
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::Args;
 
-use super::backup_file::{create_private, finish, part_of};
+use super::backup_file::NewBackup;
 use super::offline::stopped::Stopped;
 use super::online::connect::Server;
 use super::online::download::download;
@@ -22,20 +22,23 @@ pub struct Arguments {
 }
 
 pub fn run(arguments: &Arguments) -> Result<()> {
-    let part = part_of(&arguments.file);
-    finish(write(arguments, &part), &part, &arguments.file)
+    let backup = NewBackup::create(&arguments.file)?;
+    let version = write(arguments, &backup)?;
+    backup.finish(&version)
 }
 
-/// Writes the backup into a new file. Returns the version of the server, if one was asked.
-fn write(arguments: &Arguments, part: &Path) -> Result<String> {
+/// Returns the version of the server, if one was asked.
+fn write(arguments: &Arguments, backup: &NewBackup) -> Result<String> {
     let Some(dir) = &arguments.stopped.data_dir else {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         return runtime
             .enable_all()
             .build()?
-            .block_on(download(&arguments.server, None, part));
+            .block_on(download(&arguments.server, None, backup));
     };
-    let file = create_private(part).with_context(|| part.display().to_string())?;
-    arguments.stopped.save(dir, file, data_dir::parent(part))?;
+    let scratch = data_dir::parent(&arguments.file);
+    arguments
+        .stopped
+        .save(dir, backup.file().try_clone()?, scratch)?;
     Ok(String::new())
 }

@@ -1,30 +1,28 @@
 //! Downloads a backup from a running member, for `snapshot save` and `store backup`.
 
 use std::io::Write;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 
 use super::connect::Server;
-use crate::commands::backup_file::create_private;
+use crate::commands::backup_file::NewBackup;
 use crate::progress;
 
 /// Timeout for the next message of the snapshot stream. It is long, because a member of the first releases writes the
 /// whole backup to disk before it sends the first byte.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Downloads a backup into a new file, verifies the checksum and syncs the file. Returns the member's version.
-pub async fn download(server: &Server, store: Option<&str>, part: &Path) -> Result<String> {
+/// Downloads a backup into its file, verifies the checksum and syncs the file. Returns the member's version.
+pub async fn download(server: &Server, store: Option<&str>, backup: &NewBackup) -> Result<String> {
     let mut client = server.connect(MESSAGE_TIMEOUT).await?;
     if let Some(store) = store {
         client = client.in_store(store);
     }
     let mut bar = progress::step("the member prepares the backup");
     let mut snapshot = client.maintenance().snapshot().await?;
-    let path_for_error = || part.display().to_string();
-    // The file contains all keys and values, so only the owner may read it.
-    let mut file = create_private(part).with_context(path_for_error)?;
+    let path_for_error = || backup.path().display().to_string();
+    let mut file = backup.file();
     while let Some(piece) = snapshot.next().await? {
         let bytes = piece.len() as u64;
         if bar.length().is_none() {
@@ -38,7 +36,7 @@ pub async fn download(server: &Server, store: Option<&str>, part: &Path) -> Resu
         file.write_all(&piece).with_context(path_for_error)?;
     }
     drop(bar);
-    progress::verify(&file).context("the backup is incomplete")?;
+    progress::verify(file).context("the backup is incomplete")?;
     file.sync_all().with_context(path_for_error)?;
     Ok(snapshot.version().to_owned())
 }

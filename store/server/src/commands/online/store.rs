@@ -147,9 +147,9 @@ async fn call(action: Action) -> Result<String> {
         Action::Restore(arguments) => table(&[upload(arguments).await?]),
         Action::Backup { target, file } => {
             visit(&target.server.client()?, &target.name).await?;
-            let part = backup_file::part_of(&file);
-            let saved = download(&target.server, Some(&target.name), &part).await;
-            backup_file::finish(saved, &part, &file)?;
+            let backup = backup_file::NewBackup::create(&file)?;
+            let version = download(&target.server, Some(&target.name), &backup).await?;
+            backup.finish(&version)?;
             String::new()
         }
     })
