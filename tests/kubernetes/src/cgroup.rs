@@ -50,7 +50,22 @@ pub fn create() -> Result<PathBuf> {
     let root = root.context("no usable cgroup hierarchy is mounted; containers need one")?;
     let system = root.join("system");
     create_folder(&system)?;
+    // Other suites and busy pods must not starve the control plane. The operator would lose its lease and exit.
+    raise_cpu_share(root, 2)?;
+    raise_cpu_share(&system, 4)?;
     Ok(system.join("cgroup.procs"))
+}
+
+/// Gives a group this multiple of the default share of CPU time, if its hierarchy has the CPU controller.
+fn raise_cpu_share(group: &Path, factor: u32) -> Result<()> {
+    for (name, default) in [("cpu.shares", 1024), ("cpu.weight", 100)] {
+        let file = group.join(name);
+        if file.exists() {
+            fs::write(&file, (default * factor).to_string())
+                .with_context(|| format!("cannot write {}", file.display()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Adds a process of this machine to the node's group, so that it is killed together with the node.

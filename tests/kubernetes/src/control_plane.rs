@@ -19,13 +19,13 @@ pub fn datastore(node: &NodeConfig) -> Program {
     let tls = mainstay_pki::member_flags(&folder.join("pki/ca.crt"), &pair);
     let flags = format!(
         "--name=datastore
-        --data-dir={data}
+        // A tmpfs of the node. The datastore must not wait for a disk that other suites keep busy.
+        --data-dir=/run/datastore
         --listen-client-urls={DATASTORE}
         --advertise-client-urls={DATASTORE}
         --listen-peer-urls={DATASTORE_PEERS}
         --initial-advertise-peer-urls={DATASTORE_PEERS}
-        --initial-cluster=datastore={DATASTORE_PEERS}",
-        data = folder.path_string("datastore"),
+        --initial-cluster=datastore={DATASTORE_PEERS}"
     );
     let program = Program::new("datastore", &node.datastore);
     program.arguments(&flags).arguments(&tls.join("\n"))

@@ -1,6 +1,6 @@
 //! Tests with a tenant: a Kubernetes user who has permissions only for Mainstay's resources, and only in one namespace.
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use serde_json::{Value, json};
 
 use super::foreign_objects::{changeable_fields, disruption_budget};
@@ -57,10 +57,14 @@ pub fn check_isolation(kubectl: &Kubectl) -> Result<()> {
     cluster.wait_ready(1)?;
     check_foreign_objects_unchanged(kubectl, &tenant_kubectl)?;
     let restarts_after = restarts(kubectl)?;
-    ensure!(
-        restarts_after == restarts_before,
-        "the operator has restarted: {restarts_after}"
-    );
+    if restarts_after != restarts_before {
+        let log = kubectl.output(&format!(
+            "logs {} --previous --tail=20",
+            install::DEPLOYMENT.replacen(' ', "/", 1)
+        ));
+        let log = log.unwrap_or_else(|error| format!("{error:#}"));
+        bail!("the operator has restarted: {restarts_after}\n{log}");
+    }
     tenant_kubectl.run("delete mainstaykeysets --all")?;
     cluster.delete()?;
     let delete = format!("delete namespace {NAMESPACE} {OTHER_NAMESPACE} --wait=false");
