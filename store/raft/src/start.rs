@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use mainstay_apply::{AppliedState, Applier, Waiters};
 use mainstay_mvcc::Store;
 use mainstay_wal::Wal;
@@ -93,7 +94,12 @@ pub enum StartError {
 
 /// Starts the member. Returns once it takes part in its cluster, which may not have a leader yet.
 /// Raft and all connections to other members run on the runtime of the caller.
-pub async fn start(settings: Settings, mut parts: Parts) -> Result<Node, StartError> {
+pub fn start(settings: Settings, parts: Parts) -> BoxFuture<'static, Result<Node, StartError>> {
+    // A future is compiled in each crate that polls it, with that crate's optimisation. This one contains all of openraft.
+    Box::pin(start_node(settings, parts))
+}
+
+async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartError> {
     let identity = settings.identity;
     let state = parts.wal.state();
     let has_data = state.last.is_some() || parts.applied_state.applied_index() > 0;

@@ -19,13 +19,7 @@ pub fn listen() -> Result<()> {
     Ok(())
 }
 
-/// Sets the flag without a signal, to stop the work of other threads.
-pub fn request() {
-    let flag = REQUESTED.get_or_init(Arc::default);
-    flag.store(true, Ordering::Relaxed);
-}
-
-/// True once a signal has arrived, or after [`request`].
+/// True once a signal has arrived.
 pub fn requested() -> bool {
     REQUESTED
         .get()

@@ -16,6 +16,8 @@ const OWN_TIMES: usize = 14;
 const TIMES_OF_CHILDREN: usize = 16;
 /// The interval of loops that wait for a condition.
 pub const POLL: Duration = Duration::from_millis(20);
+/// The pause after a slow check of a condition.
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
 /// User and system time of all threads of a process since its start, with a resolution of 10 ms.
 pub fn cpu_time(pid: u32) -> Result<Duration> {
@@ -135,13 +137,17 @@ pub fn wait_uninterrupted(
     mut ready: impl FnMut() -> Result<bool>,
 ) -> Result<Duration> {
     let begin = Instant::now();
-    while !ready()? {
+    loop {
+        let attempt = Instant::now();
+        if ready()? {
+            return Ok(begin.elapsed());
+        }
         if begin.elapsed() > limit {
             bail!("{what}: not within {} s", limit.as_secs());
         }
-        std::thread::sleep(POLL);
+        // A check that starts a program, such as kubectl, would otherwise keep a core busy.
+        std::thread::sleep((2 * attempt.elapsed()).clamp(POLL, LONGEST_PAUSE));
     }
-    Ok(begin.elapsed())
 }
 
 /// Like [`wait_uninterrupted`], for an asynchronous condition. `sleep` is the sleep function of the

@@ -3,14 +3,16 @@
 mod access;
 mod names;
 
+use std::sync::LazyLock;
+
 use kube::core::cel::Validator;
 use mainstay_operator_api::definition;
 use serde_json::{Value, json};
 
 fn schema(kind: &str) -> Value {
-    let definitions = definition::all().unwrap();
-    let found = definitions
-        .into_iter()
+    static DEFINITIONS: LazyLock<Vec<Value>> = LazyLock::new(|| definition::all().unwrap());
+    let found = DEFINITIONS
+        .iter()
         .find(|definition| definition["spec"]["names"]["kind"] == kind);
     let text = found.unwrap()["spec"]["versions"][0]["schema"]["openAPIV3Schema"].to_string();
     // With `optionalOldSelf`, the API server makes `oldSelf` an optional value. In this validator it is the object or null.
