@@ -15,6 +15,8 @@ use crate::{convert, stores::Identity};
 
 /// The time limit for a TCP connection to loopback.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// The time limit for a connection with its TLS handshake, which needs CPU time on both sides.
+const TLS_CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The largest accepted response. etcd does not limit the size of watch responses.
 pub const MAX_MESSAGE_BYTES: usize = 256 << 20;
@@ -38,8 +40,9 @@ impl Connection {
     /// # Errors
     /// See [`Connection::new`].
     pub fn with(member: u32, port: u16, identity: Option<&Identity>) -> anyhow::Result<Connection> {
+        let limit = identity.map_or(CONNECT_TIMEOUT, |_| TLS_CONNECT_TIMEOUT);
         let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{port}"))?
-            .connect_timeout(CONNECT_TIMEOUT)
+            .connect_timeout(limit)
             .tcp_nodelay(true);
         let channel = identity.map_or_else(
             || endpoint.connect_lazy(),

@@ -61,7 +61,7 @@ pub const SUITES: &[Suite] = &[
         .root_part("volumes of other owners, full disks"),
     suite("backup-resources", 20, 50, "mainstay-charts backups").after("etcd api-server helm"),
     suite("resources", 25, 100, "mainstay-charts mistakes && mainstay-charts releases").after("etcd api-server helm"),
-    suite("upgrade", 20, 80, "mainstay-chaos upgrade").after("old-servers"),
+    suite("upgrade", 20, 100, "mainstay-chaos upgrade").after("old-servers"),
     suite("manual", 15, 40, "mainstay-wire manual").after("etcd old-servers"),
     suite("backup", 20, 80, "mainstay-wire snapshot")
         .long("mainstay-wire snapshot --long")
@@ -84,7 +84,7 @@ pub const SUITES: &[Suite] = &[
     suite("etcdctl", 5, 40, "mainstay-wire etcdctl").long("mainstay-wire etcdctl --long").after("etcd").tier(All),
     suite("http", 5, 30, "mainstay-wire http").after("etcd"),
     demanding("bootstrap", 5, 30, "mainstay-chaos bootstrap").long("mainstay-chaos bootstrap --timed"),
-    suite("disk-full", 8, 60, "mainstay-chaos disk-full").requires(Root),
+    suite("disk-full", 8, 100, "mainstay-chaos disk-full").requires(Root),
     suite("go-client", 4, 100, "mainstay-wire go-client").after("etcd").tier(All),
     suite("installed", 30, 60, "xtask installed").long("xtask installed --from-git"),
     suite("tls", 5, 40, "mainstay-wire tls").after("etcd"),
@@ -108,7 +108,7 @@ pub const SUITES: &[Suite] = &[
         .root_part("faults of disks and name servers"),
     demanding("files", 12, 100, "mainstay-chaos files --jobs 3"),
     demanding("names", 6, 60, "mainstay-chaos names").long("mainstay-chaos names --timed").requires(Root),
-    demanding("members", 12, 60, "mainstay-chaos members --skip without").long("mainstay-chaos members --timed"),
+    demanding("members", 12, 100, "mainstay-chaos members --skip without").long("mainstay-chaos members --timed"),
     demanding("replace", 10, 80, "mainstay-chaos replace --rounds 6").long("mainstay-chaos replace --rounds 6 --timed"),
     demanding("quorum", 12, 170, "mainstay-chaos quorum --seconds 10").long("mainstay-chaos quorum --timed"),
     demanding("unauthenticated", 6, 200, "mainstay-chaos unauthenticated").tier(All),

@@ -196,6 +196,7 @@ fn a_restore_does_not_get_around_a_refusal() {
 fn an_annotation_for_a_cancelled_restore_forces_nothing_on_the_old_data() {
     let mut world = cluster_of("0.2.0", 3);
     world.format = 2;
+    world.crashing_versions.insert("0.1.0".to_owned());
     world.spec.version = "0.1.0".to_owned();
     world.replace_data(MISSING_BACKUP);
     world.reconcile();
