@@ -135,7 +135,7 @@ pub fn decode_stored_membership(
 }
 
 /// Kind and bytes of an entry. The bytes of a command are shared, not copied.
-pub fn encode_payload(payload: &EntryPayload<Command, u64, Peer>) -> (u8, Bytes) {
+pub fn encode_payload(payload: &EntryPayload<Command, Membership>) -> (u8, Bytes) {
     match payload {
         EntryPayload::Blank => (KIND_BLANK, Bytes::new()),
         EntryPayload::Normal(command) => (KIND_COMMAND, command.0.clone()),

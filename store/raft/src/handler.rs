@@ -21,7 +21,6 @@ use crate::codec::{self, DecodeError};
 use crate::corruption::KeyHasher;
 use crate::health::Health;
 use crate::leadership::Leadership;
-use crate::leadership::former_leader::FormerLeader;
 use crate::member_lists::list_members;
 use crate::membership::change::MembershipChanger;
 use crate::membership::versions::newer_append;
@@ -29,13 +28,12 @@ use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
 use crate::process::tasks::Tasks;
 use crate::replication::admission::Admission;
-use crate::replication::heartbeat;
 use crate::replication::lost_entries::CommittedAtStart;
 use crate::requests::lease::local::LocalLeases;
 use crate::requests::propose::Proposer;
 use crate::requests::read_index::ReadIndex;
 use crate::storage::state_machine::Raft;
-use crate::types::{AppendRequest, AppendResponse, TypeConfig, term_of};
+use crate::types::{AppendRange, AppendRequest, AppendResponse, TypeConfig, term_of};
 
 /// Before this member sends the member list to a joining member, it catches up with the leader, for
 /// at most this long.
@@ -63,7 +61,6 @@ pub struct Handler {
     pub probe_responder: Arc<dyn ProbeResponder>,
     pub hasher: Arc<KeyHasher>,
     pub changer: Arc<MembershipChanger>,
-    pub former_leader: FormerLeader,
     pub committed_at_start: CommittedAtStart,
     /// Used to report a failure after which this member must stop.
     pub tasks: Tasks,
@@ -82,12 +79,10 @@ pub enum HandleError {
     UnexpectedKind(MessageKind),
     #[error("raft has stopped: {0}")]
     Raft(String),
-    #[error("cannot accept the heartbeat: {0}")]
-    Heartbeat(String),
+    #[error("the member waits for its disk")]
+    WaitsForDisk,
     #[error("this member has not joined a cluster yet")]
     NotJoined,
-    #[error("the leader that this member followed before its restart still leads")]
-    FormerLeaderLeads,
     #[error("{0}")]
     MustStop(String),
 }
@@ -218,9 +213,14 @@ impl Handler {
 
     async fn append(&self, payload: bytes::Bytes) -> EncodedResponse {
         let request = self.decode_append(payload)?;
-        let response = heartbeat::answer(&self.raft, &self.health, request).await;
-        let response = response.map_err(HandleError::Heartbeat)?;
-        if !matches!(response, AppendResponse::HigherVote(_)) {
+        let range = AppendRange::of(&request);
+        // While a hung disk blocks raft's task, heartbeats must not pile up.
+        let append = self.raft.append_entries(request);
+        let result = timeout(self.health.election_timeout, append).await;
+        let result = result.map_err(|_| HandleError::WaitsForDisk)?;
+        let result = result.map_err(|error| HandleError::Raft(error.to_string()))?;
+        let response = AppendResponse::of(result, range);
+        if response.confirms_leader() {
             self.leadership.record_leader_contact();
         }
         Ok(codec::encode_append_response(&response).encode_to_vec())
@@ -231,18 +231,13 @@ impl Handler {
         let vote = codec::decode_vote(message.vote)?;
         let mut request: VoteRequest<TypeConfig> =
             VoteRequest::new(vote, message.last.map(codec::decode_log_id));
-        // A leader that asks for an election gives up only its own lease, not that of a newer leader
-        // (openraft alpha.37 does not check this). Its successor has an entry of its term.
+        // A leader that asks for an election gives up only its own lease, not that of a newer leader.
+        // The message does not name that leader, but its successor has an entry of its term.
         let own_vote = self.raft.server_metrics().borrow_watched().vote;
         let last_term = request.last_log_id.as_ref().map_or(0, term_of);
         let follows_newer_leader = own_vote.committed && own_vote.leader_id.term > last_term;
-        request.leadership_transfer = message.transfer && !follows_newer_leader;
-        let still_leads =
-            |leader| async move { self.read_index.ask_member(leader).await.is_some() };
-        // In a leadership transfer the leader itself has asked for this election.
-        if !request.leadership_transfer && self.former_leader.still_leads(still_leads).await {
-            return Err(HandleError::FormerLeaderLeads);
-        }
+        request.leadership_transfer_from =
+            (message.transfer && !follows_newer_leader).then_some(own_vote);
         let response = if is_pre_vote {
             self.raft.pre_vote(request).await
         } else {

@@ -6,7 +6,7 @@
 //! confirmed it.
 
 pub mod changes;
-pub mod former_leader;
+pub mod elections;
 pub mod monitor;
 pub mod pauses;
 pub mod transfer;
@@ -194,10 +194,7 @@ impl Leadership {
 
     /// True if a quorum has accepted a recent append. `is_recent` gets the time when the append was sent.
     ///
-    /// openraft's `last_quorum_acked` is not reliable enough: a response to one append also counts
-    /// for later appends without new entries (`InflightAppendQueue::drain_acked` of openraft alpha.37).
-    /// So a leader that was suspended for a while could be confirmed by a response from before the
-    /// suspension.
+    /// openraft's `last_quorum_acked` can be too late, because `replication/heartbeat.rs` passes late responses on.
     fn confirmed(&self, is_recent: impl Fn(Instant) -> bool) -> bool {
         let metrics = self.metrics.borrow_watched();
         let lists = metrics.membership_config.get_joint_config();

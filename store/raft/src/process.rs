@@ -3,5 +3,6 @@
 
 pub mod file_system;
 pub mod observer;
+pub mod random;
 pub mod removal;
 pub mod tasks;

@@ -121,7 +121,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
         has_cluster,
     ));
     let tasks = Tasks::default();
-    let handler = consensus.handler(&settings, bootstrap_state.clone(), has_cluster, &tasks);
+    let handler = consensus.handler(bootstrap_state.clone(), has_cluster, &tasks);
     let handler = Arc::new(handler);
     let stop = CancellationToken::new();
     let server = Arc::new(PeerServer {

@@ -4,6 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use openraft::impls::leader_id_std;
+use openraft::raft::AppendError;
 use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
 
 /// An encoded `mainstay_proto::entry::Command`. The member that received the request encodes it once;
@@ -43,7 +44,7 @@ openraft::declare_raft_types!(
         Node = Peer,
         Term = u64,
         LeaderId = leader_id_std::LeaderId<u64, u64>,
-        AsyncRuntime = openraft_rt_tokio::TokioRuntime,
+        AsyncRuntime = openraft::TokioRuntime,
 );
 
 pub type LogId = LogIdOf<TypeConfig>;
@@ -53,7 +54,65 @@ pub type Membership = openraft::Membership<u64, Peer>;
 pub type StoredMembership = StoredMembershipOf<TypeConfig>;
 pub type SnapshotMeta = SnapshotMetaOf<TypeConfig>;
 pub type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
-pub type AppendResponse = openraft::raft::AppendEntriesResponse<TypeConfig>;
+pub type AppendResult = openraft::raft::AppendResult<TypeConfig>;
+
+/// The entries of an append: those after `prev`, up to `last`. Both are equal if it has none.
+#[derive(Clone, Copy, Debug)]
+pub struct AppendRange {
+    pub prev: Option<LogId>,
+    pub last: Option<LogId>,
+}
+
+impl AppendRange {
+    pub fn of(request: &AppendRequest) -> AppendRange {
+        let prev = request.prev_log_id;
+        let last = request.entries.last().map(|entry| entry.log_id);
+        AppendRange {
+            prev,
+            last: last.or(prev),
+        }
+    }
+}
+
+/// An [`AppendResult`] as members send it: without the positions that the leader knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppendResponse {
+    Success,
+    PartialSuccess(Option<LogId>),
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl AppendResponse {
+    pub fn of(result: AppendResult, range: AppendRange) -> AppendResponse {
+        match result {
+            Ok(matched) if matched == range.last => AppendResponse::Success,
+            Ok(matched) => AppendResponse::PartialSuccess(matched),
+            Err(AppendError::Conflict { .. }) => AppendResponse::Conflict,
+            Err(AppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote),
+        }
+    }
+
+    /// `None` if no correct member responds like this to an append with this range.
+    pub fn into_result(self, range: AppendRange) -> Option<AppendResult> {
+        match self {
+            AppendResponse::Success => Some(Ok(range.last)),
+            AppendResponse::PartialSuccess(matched) => (range.prev..=range.last)
+                .contains(&matched)
+                .then_some(Ok(matched)),
+            AppendResponse::Conflict => Some(Err(AppendError::Conflict {
+                log_id: range.prev?,
+                hint: None,
+            })),
+            AppendResponse::HigherVote(vote) => Some(Err(AppendError::HigherVote(vote))),
+        }
+    }
+
+    /// Whether the member has accepted the sender as its leader.
+    pub fn confirms_leader(self) -> bool {
+        !matches!(self, AppendResponse::HigherVote(_))
+    }
+}
 
 pub fn term_of(id: &LogId) -> u64 {
     **id.committed_leader_id()

@@ -22,7 +22,7 @@ use crate::peer::frame::{
 };
 use crate::peer::protocol::PROTOCOLS;
 use crate::storage::snapshot::receive;
-use crate::types::{AppendRequest, AppendResponse, LogId};
+use crate::types::{AppendRange, AppendRequest, AppendResponse};
 
 /// Timeout for the preamble of a connection.
 const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -231,9 +231,9 @@ where
     }
 }
 
-/// An append that raft has not answered yet: its last entry, and its share of the byte limit.
+/// An append that raft has not answered yet: its entries, and its share of the byte limit.
 struct PendingAppend {
-    last: Option<LogId>,
+    range: AppendRange,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -269,9 +269,8 @@ async fn read_appends<R: AsyncRead + Unpin>(
                 return;
             }
         };
-        let last = request.entries.last().map(|entry| entry.log_id);
         pending.lock().push_back(PendingAppend {
-            last: last.or(request.prev_log_id),
+            range: AppendRange::of(&request),
             _permit: permit,
         });
         if requests.send(request).await.is_err() {
@@ -303,22 +302,15 @@ where
         out.clear();
         let mut ended = false;
         for result in chunk {
-            let Some(PendingAppend { last, .. }) = pending.lock().pop_front() else {
+            let Some(PendingAppend { range, .. }) = pending.lock().pop_front() else {
                 break 'responses;
             };
             let Ok(result) = result else {
                 break 'responses;
             };
-            // Raft may confirm only a part of the entries.
-            let response = match result {
-                Ok(matched) if matched == last => AppendResponse::Success,
-                Ok(matched) => AppendResponse::PartialSuccess(matched),
-                Err(error) => {
-                    ended = true;
-                    AppendResponse::from(Err(error))
-                }
-            };
-            if !matches!(response, AppendResponse::HigherVote(_)) {
+            ended |= result.is_err();
+            let response = AppendResponse::of(result, range);
+            if response.confirms_leader() {
                 server.handler.leadership.record_leader_contact();
             }
             let response = codec::encode_append_response(&response).encode_to_vec();

@@ -2,8 +2,8 @@
 //! the leader is removed from the cluster.
 //!
 //! After openraft has started a transfer, the leader accepts no commands for the rest of its term,
-//! even if nobody takes over (`Leader::transfer_to` is never reset). So if the transfer fails, the
-//! leader ends its term and starts a new election ([`LeadershipTransfer::regain_leadership`]).
+//! even if nobody takes over. So if the transfer fails, the leader ends its term and starts a new
+//! election ([`LeadershipTransfer::regain_leadership`]).
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ impl LeadershipTransfer {
             return Err(TransferError::NotLeader);
         }
         // openraft sends no heartbeats during a transfer, and the other followers start an election
-        // after 1.5 election timeouts (`raft_config`). This deadline comes before that election.
+        // after 1.5 election timeouts (`elections.rs`). This deadline comes before that election.
         let deadline = Instant::now() + self.election_timeout;
         while Instant::now() < deadline {
             if self.leadership.known_leader_id() == Some(target) {
@@ -108,7 +108,7 @@ impl LeadershipTransfer {
         let vote = Vote::new(term.saturating_add(1), target);
         let last_log_id = self.raft.data_metrics().borrow_watched().last_log;
         let mut request: VoteRequest<TypeConfig> = VoteRequest::new(vote, last_log_id);
-        request.leadership_transfer = true;
+        request.leadership_transfer_from = Some(Vote::new_committed(term, self.members.own_id()));
         match self.raft.vote(request).await {
             Ok(response) if response.vote == vote => Some((vote, last_log_id)),
             other => {

@@ -12,8 +12,6 @@ use bytes::BytesMut;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, stream};
 use mainstay_proto::peer;
-use openraft::errors::{NetworkError, RPCError, Unreachable};
-use openraft::raft::StreamAppendResult;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::task::AbortHandle;
@@ -25,12 +23,11 @@ use crate::health::Health;
 use crate::peer::dial::{Connection, Target, dial};
 use crate::peer::frame::{ConnectionKind, Frame, MessageKind, put_frame, read_frame, send};
 use crate::peer::{PeerError, SharedTraffic};
-use crate::replication::network::rpc_error;
+use crate::replication::network::{RpcResult, append_response, append_result, rpc_error};
 use crate::storage::snapshot::pins::LogPins;
-use crate::types::{AppendRequest, LogId, TypeConfig};
+use crate::types::{self, AppendRange, AppendRequest, LogId};
 
-type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
-type AppendResult = RpcResult<StreamAppendResult<TypeConfig>>;
+type AppendResult = RpcResult<types::AppendResult>;
 
 /// The stream fails if appends wait for a response and none arrives within this time. The time is
 /// longer than any sync of a healthy disk.
@@ -52,8 +49,7 @@ const REDIAL_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy)]
 struct SentAppend {
     sent_at: Instant,
-    prev: Option<LogId>,
-    last: Option<LogId>,
+    range: AppendRange,
 }
 
 type SentAppends = Arc<Mutex<VecDeque<SentAppend>>>;
@@ -68,7 +64,7 @@ pub struct Follower {
 
 impl Follower {
     /// A member does not respond to appends while it installs a snapshot. If the stream failed then,
-    /// openraft would forget that snapshot and send another one, again and again (openraft alpha.37).
+    /// openraft would forget that snapshot and send another one, again and again.
     fn gets_snapshot(&self) -> bool {
         self.traffic.snapshots.load(Ordering::Relaxed) > 0
     }
@@ -99,10 +95,7 @@ impl Follower {
     }
 }
 
-/// Opens a stream. Reads the first append before it connects. The reason is that `input` contains the
-/// back-off: after a failure, `input` waits before it returns an append. If this function failed without
-/// reading `input`, openraft would retry without a pause, and one dead member would cost the leader a
-/// whole core (measured with openraft 0.10.0-alpha.37).
+/// Opens a stream when there is something to send.
 pub async fn open<'s, S>(follower: Follower, mut input: S) -> RpcResult<BoxStream<'s, AppendResult>>
 where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
@@ -194,12 +187,7 @@ async fn write<W, S>(
             .await;
         sent.lock().push_back(SentAppend {
             sent_at: Instant::now(),
-            prev: request.prev_log_id,
-            last: request
-                .entries
-                .last()
-                .map(|entry| entry.log_id)
-                .or(request.prev_log_id),
+            range: AppendRange::of(&request),
         });
         out.clear();
         put_frame(
@@ -259,11 +247,7 @@ async fn next_response<R: tokio::io::AsyncRead + Unpin>(
         Ok(response) => response,
         Err(source) => return responses.fail(PeerError::Decode { member, source }),
     };
-    let result = match codec::decode_append_response(response) {
-        Ok(Ok(response)) => Ok(response.into_stream_result(append.prev, append.last)),
-        Ok(Err(reason)) => Err(Unreachable::from_string(reason).into()),
-        Err(error) => Err(NetworkError::new(&error).into()),
-    };
+    let result = append_response(response).and_then(|it| append_result(it, append.range));
     if let Ok(Ok(_)) = result {
         responses.follower.traffic.link.record_ack(append.sent_at);
     }
@@ -295,8 +279,8 @@ async fn read_response<R: tokio::io::AsyncRead + Unpin>(
         let oldest = sent.lock().front().copied();
         match oldest {
             Some(oldest) if !follower.gets_snapshot() => {
-                if oldest.last != oldest.prev {
-                    follower.check_position(oldest.prev)?;
+                if oldest.range.last != oldest.range.prev {
+                    follower.check_position(oldest.range.prev)?;
                 }
                 // The time before this append was sent does not count.
                 if follower.has_timed_out(waiting_since.max(oldest.sent_at)) {

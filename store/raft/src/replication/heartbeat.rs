@@ -1,17 +1,13 @@
-//! Heartbeats that work on slow links and with slow disks.
+//! Heartbeats that work on slow links.
 //!
-//! openraft alpha.37 waits for the response to a heartbeat for one heartbeat interval, and a
-//! follower responds only after its earlier log writes. So with a longer round trip or sync, no
-//! heartbeat would confirm the leader, and it would refuse writes while nobody replaces it.
+//! openraft sends a heartbeat only after the response to the previous one. So the last confirmation could be two round
+//! trips old, and the leader would refuse writes if a round trip took half of the election timeout.
 
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_proto::peer;
-use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{NetworkError, RPCError, Unreachable};
-use openraft::type_config::TypeConfigExt;
+use openraft::errors::{RPCError, Unreachable};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -20,8 +16,7 @@ use crate::health::Health;
 use crate::peer::PeerError;
 use crate::peer::client::PeerClient;
 use crate::peer::frame::MessageKind;
-use crate::replication::network::rpc_error;
-use crate::storage::state_machine::Raft;
+use crate::replication::network::{append_response, rpc_error};
 use crate::types::{AppendRequest, AppendResponse, TypeConfig};
 
 type Response = Result<AppendResponse, RPCError<TypeConfig>>;
@@ -68,10 +63,8 @@ async fn call(client: PeerClient, request: AppendRequest, time_limit: Duration) 
     let sent_at = Instant::now();
     let response = client.call(MessageKind::Append, &message, time_limit);
     let response: peer::AppendResponse = response.await.map_err(rpc_error)?;
-    let response = codec::decode_append_response(response);
-    let response = response.map_err(|error| NetworkError::new(&error))?;
-    let response = response.map_err(Unreachable::from_string)?;
-    if !matches!(response, AppendResponse::HigherVote(_)) {
+    let response = append_response(response)?;
+    if response.confirms_leader() {
         client.traffic().link.record_ack(sent_at);
     }
     if response == AppendResponse::Conflict {
@@ -82,37 +75,4 @@ async fn call(client: PeerClient, request: AppendRequest, time_limit: Duration) 
         );
     }
     Ok(response)
-}
-
-/// Passes a heartbeat to raft. Responds as soon as raft has accepted it, even if entries still wait
-/// for the disk: the response to a heartbeat confirms the leader, but no entry.
-pub async fn answer(
-    raft: &Raft,
-    health: &Health,
-    request: AppendRequest,
-) -> Result<AppendResponse, String> {
-    let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
-    let mut response = pin!(raft.append_entries(request));
-    if is_heartbeat && !health.log.is_empty() {
-        let arrived = Some(TypeConfig::now());
-        let is_accepted = raft.with_raft_state(move |state| {
-            *state.vote_ref() == vote && state.vote_last_modified() >= arrived
-        });
-        // Raft's metrics show the vote that is on disk.
-        let is_saved = || raft.server_metrics().borrow_watched().vote == vote;
-        tokio::select! {
-            biased;
-            response = &mut response => return response.map_err(|error| error.to_string()),
-            is_accepted = is_accepted => {
-                if is_accepted.is_ok_and(|is_accepted| is_accepted) && is_saved() {
-                    return Ok(AppendResponse::Success);
-                }
-            }
-        }
-    }
-    // While a hung disk blocks raft's task, heartbeats must not pile up.
-    match timeout(health.election_timeout, response).await {
-        Ok(response) => response.map_err(|error| error.to_string()),
-        Err(_) => Err("the member waits for its disk".to_owned()),
-    }
 }

@@ -12,7 +12,7 @@ use mainstay_proto::peer;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
+    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
 };
 
@@ -27,7 +27,7 @@ use crate::replication::heartbeat::HeartbeatSender;
 use crate::storage::snapshot::pins::LogPins;
 use crate::storage::snapshot::send::send_snapshot;
 use crate::storage::snapshot::{Snapshot, SnapshotData};
-use crate::types::{AppendRequest, AppendResponse, Peer, TypeConfig, Vote};
+use crate::types::{AppendRange, AppendRequest, AppendResponse, AppendResult, Peer, TypeConfig, Vote};
 
 /// Timeout of a request for a vote or a leadership transfer. If the election timeout is short, openraft
 /// gives up earlier.
@@ -37,7 +37,6 @@ pub struct NetworkFactory {
     pub peers: Arc<Peers>,
     pub pins: Arc<LogPins>,
     pub health: Arc<Health>,
-    pub pre_vote: bool,
 }
 
 /// The connection of one openraft task to one member.
@@ -45,7 +44,6 @@ pub struct Network {
     client: PeerClient,
     pins: Arc<LogPins>,
     health: Arc<Health>,
-    pre_vote: bool,
     /// Heartbeats use the control connection, so that they need not wait behind many entries.
     heartbeats: Option<HeartbeatSender>,
 }
@@ -58,7 +56,6 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
             client: self.peers.client(target, node),
             pins: self.pins.clone(),
             health: self.health.clone(),
-            pre_vote: self.pre_vote,
             heartbeats: None,
         }
     }
@@ -71,7 +68,7 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     }
 }
 
-type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
+pub type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
 impl RaftNetworkV2<TypeConfig> for Network {
     type SnapshotData = SnapshotData;
@@ -80,19 +77,18 @@ impl RaftNetworkV2<TypeConfig> for Network {
         &mut self,
         request: AppendRequest,
         option: RPCOption,
-    ) -> RpcResult<AppendResponse> {
+    ) -> RpcResult<AppendResult> {
         let heartbeats = self.heartbeats.get_or_insert_default();
-        let wait = option.soft_ttl();
-        heartbeats
-            .send(&self.client, &self.health, request, wait)
-            .await
+        let (range, wait) = (AppendRange::of(&request), option.soft_ttl());
+        let response = heartbeats.send(&self.client, &self.health, request, wait);
+        append_result(response.await?, range)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult>>>>
     where
         S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
     {
@@ -178,7 +174,7 @@ impl Network {
         let message = peer::VoteRequest {
             vote: Some(codec::encode_vote(&request.vote)),
             last: request.last_log_id.as_ref().map(codec::encode_log_id),
-            transfer: request.leadership_transfer,
+            transfer: request.leadership_transfer_from.is_some(),
         };
         let response: peer::VoteResponse = self
             .client
@@ -189,15 +185,23 @@ impl Network {
             return Err(Unreachable::from_string(response.reason).into());
         }
         let vote = codec::decode_vote(response.vote).map_err(|error| NetworkError::new(&error))?;
-        // A candidate that sees a longer log waits two election timeouts more. But the member with
-        // that log may reach no quorum. With pre-vote, an attempt that fails disturbs nobody.
-        let last = response.last.filter(|_| !self.pre_vote);
         Ok(VoteResponse {
             vote,
             vote_granted: response.granted,
-            last_log_id: last.map(codec::decode_log_id),
+            last_log_id: response.last.map(codec::decode_log_id),
         })
     }
+}
+
+pub fn append_response(message: peer::AppendResponse) -> RpcResult<AppendResponse> {
+    let response = codec::decode_append_response(message);
+    let response = response.map_err(|error| NetworkError::new(&error))?;
+    Ok(response.map_err(Unreachable::from_string)?)
+}
+
+pub fn append_result(response: AppendResponse, range: AppendRange) -> RpcResult<AppendResult> {
+    let invalid = || Unreachable::from_string(format!("{response:?} does not fit {range:?}"));
+    Ok(response.into_result(range).ok_or_else(invalid)?)
 }
 
 /// Reports every connection error as "unreachable". openraft then waits before it tries again;

@@ -20,13 +20,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 use mainstay_apply::{AppliedState, ApplyError, Outcome, Waiters};
 use mainstay_auth::Caller;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::peer;
 use mainstay_threads::Queue;
-use openraft::errors::ClientWriteError;
+use openraft::errors::{ClientWriteError, Fatal};
+use openraft::raft::{WriteOption, WriteResult};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -39,9 +41,12 @@ use crate::member_lists::Members;
 use crate::peer::client::PeerClient;
 use crate::peer::frame::{BATCH_BYTES_MAX, MessageKind};
 use crate::peer::peers::Peers;
+use crate::process::random;
 use crate::storage::raft_budget::{BudgetPermit, RaftBudget};
 use crate::storage::state_machine::Raft;
-use crate::types::Command;
+use crate::types::{Command, TypeConfig};
+
+type WriteResults = BoxStream<'static, Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>;
 
 /// The request number of commands that have no waiter.
 const NO_WAITER: u64 = 0;
@@ -155,7 +160,7 @@ impl Proposer {
             budget: RaftBudget::default(),
             // Random, because entries from before a restart may still be applied and must not match
             // a new waiter.
-            next_request: AtomicU64::new(rand::random()),
+            next_request: AtomicU64::new(random::number()),
             limits: Arc::default(),
             failed: AtomicU64::new(0),
         }
@@ -252,7 +257,7 @@ impl Proposer {
         let Some(_permit) = self.acquire_budget(sizes(&commands)).await else {
             return;
         };
-        let Ok(mut results) = self.raft.client_write_many(commands).await else {
+        let Ok(mut results) = self.write(commands).await else {
             return;
         };
         while let Some(result) = results.next().await {
@@ -275,7 +280,7 @@ impl Proposer {
         let permit = permit.ok()??;
         // The leadership may have changed in the meantime.
         let term = self.leadership.leading_term().filter(|now| *now == term)?;
-        let mut results = self.raft.client_write_many(commands).await.ok()?;
+        let mut results = self.write(commands).await.ok()?;
         // openraft may refuse the commands although `leading_term` says that this member leads, for
         // example before it has counted the first responses to a new leader. openraft refuses either
         // the whole batch or nothing. It decides before it answers the next call. So after the empty call
@@ -295,6 +300,11 @@ impl Proposer {
             drop(permit);
         });
         Some(term)
+    }
+
+    async fn write(&self, commands: Vec<Command>) -> Result<WriteResults, Fatal<TypeConfig>> {
+        let option = WriteOption::default();
+        self.raft.client_write_many(commands, option).await
     }
 
     async fn acquire_budget(&self, sizes: impl Iterator<Item = usize>) -> Option<BudgetPermit> {
@@ -392,7 +402,7 @@ impl Proposer {
             .iter()
             .map(|request| Command(request.bytes.clone()))
             .collect();
-        let Ok(mut results) = self.raft.client_write_many(commands).await else {
+        let Ok(mut results) = self.write(commands).await else {
             for request in batch {
                 request.state.set_lost();
             }

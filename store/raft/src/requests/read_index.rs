@@ -157,7 +157,7 @@ impl ReadIndex {
 
     /// Asks another member for its read index. Returns `None` unless that member leads and a quorum
     /// has confirmed its leadership.
-    pub async fn ask_member(&self, id: u64) -> Option<u64> {
+    async fn ask_member(&self, id: u64) -> Option<u64> {
         let node = self.members.peer(id)?;
         let client = self.peers.client(id, &node);
         let request = peer::ReadIndexRequest {};

@@ -15,7 +15,7 @@ use crate::codec::applied;
 use crate::corruption::{CorruptionChecker, KeyHasher};
 use crate::handler::Handler;
 use crate::health::Health;
-use crate::leadership::former_leader::FormerLeader;
+use crate::leadership::elections::Elections;
 use crate::leadership::monitor::Monitor;
 use crate::leadership::pauses::Pauses;
 use crate::leadership::transfer::LeadershipTransfer;
@@ -44,7 +44,6 @@ use crate::storage::log_compaction::LogCompaction;
 use crate::storage::snapshot::Source;
 use crate::storage::snapshot::pins::LogPins;
 use crate::storage::state_machine::{Raft, StateMachine};
-use crate::types::Vote;
 
 /// Maximum entries in one append. The module `log` limits the size of an append in bytes.
 const APPEND_ENTRIES_MAX: u64 = 4096;
@@ -72,8 +71,6 @@ pub(crate) struct Consensus {
     wal: Wal,
     local_leases: Arc<LocalLeases>,
     removal: Removal,
-    /// The vote in the log when the member started.
-    former_vote: Option<Vote>,
     committed_at_start: CommittedAtStart,
     term: Arc<AtomicU64>,
     pauses: Arc<Pauses>,
@@ -89,7 +86,6 @@ impl Consensus {
         let health = Arc::new(Health::new(settings.election_timeout));
         let factory = NetworkFactory {
             health: health.clone(),
-            pre_vote: settings.pre_vote,
             peers: peers.clone(),
             pins: pins.clone(),
         };
@@ -107,8 +103,7 @@ impl Consensus {
             observer: parts.observer,
         };
         let log = Log::new(parts.wal.clone(), health.log.clone()).map_err(StartError::Log)?;
-        let former_vote = log.vote();
-        let committed_at_start = CommittedAtStart::read(&parts.wal, applied_log_id, former_vote);
+        let committed_at_start = CommittedAtStart::read(&parts.wal, applied_log_id, log.vote());
         let committed_at_start = committed_at_start.map_err(StartError::Log)?;
         let raft = open_raft(settings, log, machine, factory).await?;
         let leadership = Leadership::new(member, &raft, peers.clone(), health.clone());
@@ -129,7 +124,6 @@ impl Consensus {
             changer: Arc::new(changer),
             wal: parts.wal,
             removal: parts.removal,
-            former_vote,
             committed_at_start,
             term: parts.term,
             pauses: Arc::default(),
@@ -148,15 +142,11 @@ impl Consensus {
     /// Creates the handler of requests from other members.
     pub fn handler(
         &self,
-        settings: &Settings,
         probe_responder: Arc<BootstrapState>,
         has_cluster: bool,
         tasks: &Tasks,
     ) -> Handler {
-        let own_id = settings.identity.member;
-        let leader_lease = settings.election_timeout;
         Handler {
-            former_leader: FormerLeader::new(self.former_vote.as_ref(), own_id, leader_lease),
             committed_at_start: self.committed_at_start,
             tasks: tasks.clone(),
             raft: self.raft.clone(),
@@ -218,6 +208,13 @@ impl Consensus {
         let promote = joining::promote_when_ready(self.changer.clone(), settings.election_timeout);
         let pauses = self.pauses.clone();
         let measure_pauses = pauses.measure(self.raft.clone(), own_id, settings.heartbeat);
+        let elections = Elections {
+            raft: self.raft.clone(),
+            leadership: self.leadership.clone(),
+            timeout: settings.election_timeout,
+            pre_vote: settings.pre_vote,
+        };
+        tasks.spawn("start elections", elections.run());
         tasks.spawn("measure pauses", measure_pauses);
         tasks.spawn("confirm reads", self.read_index.clone().run());
         tasks.spawn("propose", proposer.run());
@@ -361,10 +358,10 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
     let config = Config {
         cluster_name: format!("{:x}", settings.identity.cluster),
         heartbeat_interval: heartbeat,
-        // Without a leader, a follower waits for `election_timeout_max`, and then for a random time between
-        // `election_timeout_min` and `election_timeout_max`. So it starts an election after 1.5 to 2 times
-        // `settings.election_timeout`. In etcd, the factor is 1 to 2.
-        election_timeout_min: (election / 2).max(heartbeat.saturating_add(1)),
+        // `leadership/elections.rs` starts the elections. So this range is only the time for which a member that has
+        // heard from its leader votes for nobody else.
+        enable_elect: false,
+        election_timeout_min: election.saturating_sub(1),
         election_timeout_max: election,
         max_payload_entries: APPEND_ENTRIES_MAX,
         // Send entries from the log to a lagging member for as long as the log has them.
@@ -375,10 +372,7 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
         // being sent, so it could remove the entries that their receivers need next.
         max_in_snapshot_log_to_keep: u64::MAX,
         install_snapshot_timeout: millis(SNAPSHOT_TIMEOUT),
-        enable_pre_vote: Some(settings.pre_vote),
-        // A leader sends entries before it has synced them itself. After a power cut it may lack
-        // entries that its followers have. If it continued to lead in the same term, it would write
-        // different entries at the same positions.
+        // A former leader must not start an election without a pre-vote: the others may have a leader.
         enable_leader_restore: Some(false),
         // A follower whose disk was restored from an older copy gets its entries again. Without this
         // setting, the leader would go on counting the entries that the follower has lost.

@@ -12,6 +12,7 @@ use tokio::task::spawn_blocking;
 
 use super::Source;
 use super::scratch_dir::ScratchDir;
+use crate::process::random;
 
 /// Bytes of a file per frame. Sending a snapshot of any size needs only this much memory plus the
 /// socket buffers.
@@ -32,7 +33,7 @@ impl LinkedSnapshot {
             let links = ScratchDir::new(&source.scratch, "send");
             let info = source.store.snapshot_to(&links.dir);
             let info = info.inspect_err(report_damage)?;
-            let id = rand::random::<u64>().max(1);
+            let id = random::number().max(1);
             Ok(LinkedSnapshot { id, links, info })
         };
         spawn_blocking(link).await.map_err(io::Error::other)?

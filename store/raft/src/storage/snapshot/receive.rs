@@ -22,12 +22,6 @@ use crate::process::observer::Observer;
 use crate::storage::state_machine::Raft;
 use crate::types::{SnapshotMeta, Vote, term_of};
 
-/// Lets raft install only one snapshot at a time. While openraft installs one, it queues further
-/// requests. Without this lock, a second snapshot would remove log entries that openraft still has to
-/// apply, and openraft would panic (<https://github.com/databendlabs/openraft/issues/2116>, open as of openraft
-/// alpha.37). A static is enough, because a process has only one member.
-static INSTALLING: Mutex<()> = Mutex::const_new(());
-
 /// Receives the snapshots of one member.
 pub struct Receiver {
     /// Directory for received files. They are copied if the store is on another file system.
@@ -232,7 +226,6 @@ fn decode(begin: peer::SnapshotBegin) -> Result<(Vote, SnapshotMeta), DecodeErro
 /// Installs a snapshot. Returns this member's vote once the snapshot's store has replaced the
 /// current one.
 pub async fn install(raft: &Raft, vote: Vote, snapshot: Snapshot) -> Result<Vote, ReceiveError> {
-    let _guard = INSTALLING.lock().await;
     let response = raft
         .install_full_snapshot(vote, snapshot)
         .await

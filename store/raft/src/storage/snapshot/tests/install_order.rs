@@ -1,7 +1,6 @@
 //! A new leader may send its snapshot while the previous leader's snapshot is still being
-//! installed. If both were installed at the same time, openraft's issue 2116 would occur: the
-//! second snapshot removes entries from the log that openraft is about to apply, and openraft
-//! panics.
+//! installed. The second snapshot must not remove entries from the log that openraft is about to
+//! apply (<https://github.com/databendlabs/openraft/issues/2116>).
 
 use bytes::Bytes;
 use futures::poll;
