@@ -21,6 +21,8 @@ pub struct Options {
     pub write_buffer_bytes: usize,
     /// Threads that RocksDB uses for flushes and compactions; at least two.
     pub background_threads: usize,
+    /// For a simulation: no thread works in the background, and the caller calls [`crate::Store::work_in_background`].
+    pub manual_background: bool,
     /// Whether the compactions of a large store also compute etcd's hash, which reads the whole store.
     pub hash_large_compactions: bool,
     pub on_compaction: CompactionObserver,
@@ -38,6 +40,7 @@ impl Options {
             cache: BlockCache::new(CACHE_BYTES),
             write_buffer_bytes: WRITE_BUFFER_BYTES,
             background_threads: 2,
+            manual_background: false,
             hash_large_compactions: false,
             on_compaction: CompactionObserver::default(),
             #[cfg(feature = "planted-faults")]

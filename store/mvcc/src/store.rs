@@ -59,6 +59,11 @@ impl Store {
         }
     }
 
+    /// The size of the files that a snapshot has, without the writes that are not flushed yet.
+    pub fn table_bytes(&self) -> u64 {
+        self.inner().db.table_bytes()
+    }
+
     /// The bytes that count for the quota. Cheaper than [`Store::size`].
     pub fn logical_bytes(&self) -> i64 {
         self.inner().logical_bytes.load(Ordering::Acquire)

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use mainstay_apply::AppliedState;
 use mainstay_proto::peer;
+use mainstay_threads::Work;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use prost::Message;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
 use crate::codec::{self, DecodeError};
@@ -152,7 +152,7 @@ impl Handler {
                 // There may be a million leases, so encode the list on a blocking thread.
                 let message = peer::LeaseListRequest::decode(payload)?;
                 let list = self.leases.list(message.store).await;
-                let encoded = spawn_blocking(move || list.encode_to_vec()).await;
+                let encoded = Work::Compute.spawn(move || list.encode_to_vec()).await;
                 // An empty message means "not leading".
                 Ok(encoded.unwrap_or_default())
             }

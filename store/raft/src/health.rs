@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::backlog::Backlog;
+use crate::process::planted::PlantedFault;
 
 /// What this member knows about its own condition.
 pub struct Health {
@@ -63,7 +64,7 @@ impl Health {
     /// heartbeats nor entries: a follower that hears from a leader votes for nobody else, and the
     /// others may need that vote.
     pub fn is_silent_in(&self, term: u64) -> bool {
-        *self.silent_term.borrow() == Some(term)
+        *self.silent_term.borrow() == Some(term) && !PlantedFault::NeverSilent.is_planted()
     }
 
     /// Waits while [`Health::is_silent_in`] is true.

@@ -61,9 +61,11 @@ pub use peer::dial::Dialler;
 #[doc(hidden)]
 pub use peer::fuzzing;
 pub use peer::peers::PeerMetrics;
+pub use peer::simulated::SimulatedNetwork;
 pub use peer::{PeerError, ROUND_TRIP_BOUND_MICROS, SharedTraffic, Traffic};
 pub use process::file_system::FileSystem;
 pub use process::observer::Observer;
+pub use process::planted::PlantedFault;
 pub use process::removal::{Removal, SHUTDOWN_DELAY as REMOVAL_SHUTDOWN_DELAY};
 pub use process::tasks::Tasks;
 pub use requests::lease::LeaseError;

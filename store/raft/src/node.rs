@@ -26,6 +26,7 @@ use crate::member_lists::{Member, is_learner, list_members};
 use crate::membership::change::{MembershipChangeError, MembershipChanger};
 use crate::membership::rules::MembershipChange;
 use crate::peer::peers::Peers;
+use crate::process::planted::PlantedFault;
 use crate::process::removal::Removal;
 use crate::process::tasks::Tasks;
 use crate::requests::lease::{LeaseCalls, LeaseError};
@@ -66,8 +67,6 @@ pub(crate) struct Inner {
     pub election_timeout: Duration,
     pub tasks: Tasks,
     pub stop: tokio_util::sync::CancellationToken,
-    #[cfg(feature = "planted-faults")]
-    pub skip_read_index: bool,
 }
 
 impl Node {
@@ -127,8 +126,7 @@ impl Node {
     /// Returns once a read of the local store is linearizable: it sees every write that any member
     /// acknowledged before the call.
     pub async fn read_barrier(&self, deadline: Instant) -> Result<(), ReadError> {
-        #[cfg(feature = "planted-faults")]
-        if self.0.skip_read_index {
+        if PlantedFault::SkipReadIndex.is_planted() {
             return Ok(());
         }
         if self.0.health.is_disk_hung() {

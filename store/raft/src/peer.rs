@@ -9,6 +9,7 @@ pub mod links;
 pub mod peers;
 pub mod protocol;
 pub mod reachability;
+pub mod simulated;
 
 use std::io;
 use std::sync::Arc;

@@ -3,6 +3,7 @@
 
 pub mod file_system;
 pub mod observer;
+pub mod planted;
 pub mod random;
 pub mod removal;
 pub mod tasks;

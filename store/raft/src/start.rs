@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::bootstrap::{Bootstrap, BootstrapError, BootstrapState};
 use self::consensus::Consensus;
-use crate::handler::listen::{PeerListener, accept};
+use crate::handler::listen::{PeerListener, accept, accept_simulated};
 use crate::handler::serve::PeerServer;
 use crate::membership::change::MembershipPolicy;
 use crate::membership::identity::{Identity, InitialCluster};
@@ -52,9 +52,6 @@ pub struct Settings {
     pub store: mainstay_mvcc::Options,
     /// Directory for snapshots that are being sent or received, on the same file system as the store.
     pub scratch_dir: PathBuf,
-    /// Planted fault: answer linearizable reads without asking the leader.
-    #[cfg(feature = "planted-faults")]
-    pub skip_read_index: bool,
 }
 
 /// The parts that the server opens for the member.
@@ -114,6 +111,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     }
     let listeners = std::mem::take(&mut parts.peer_listeners);
     let observer = parts.observer.clone();
+    let simulated_network = parts.dialler.simulated.clone();
     let consensus = Consensus::open(&settings, parts).await?;
     let bootstrap_state = Arc::new(BootstrapState::new(
         identity,
@@ -138,6 +136,9 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     consensus.spawn(&settings, &tasks);
     for listener in listeners {
         tasks.spawn("accept peers", accept(listener, server.clone()));
+    }
+    if let Some(network) = simulated_network {
+        tasks.spawn("accept peers", accept_simulated(network, server.clone()));
     }
     if !has_cluster {
         let bootstrap = Bootstrap {

@@ -19,9 +19,11 @@ mod pool;
 mod priority;
 mod queue;
 mod role;
+pub mod simulated;
 mod sync;
 mod task_thread;
 mod wake;
+mod work;
 
 pub use clients::{ClientThreads, ConnectionSpawner};
 pub use own_task::run_in_own_task;
@@ -31,6 +33,7 @@ pub use queue::Queue;
 pub use role::assert_not_consensus_thread;
 pub use task_thread::{BLOCKING_THREADS_MAX, TaskThread};
 pub use wake::{client_task, wake_together};
+pub use work::Work;
 
 /// The names of threads, as `top -H` and `/proc` show them.
 pub mod names {

@@ -6,7 +6,7 @@ use std::io;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 
-use crate::use_normal_priority;
+use crate::{Work, simulated, use_normal_priority};
 
 /// The threads start when they are needed, and end after ten idle seconds.
 pub struct Pool {
@@ -47,7 +47,10 @@ impl Pool {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> JoinHandle<T> {
-        self.handle.spawn_blocking(work)
+        match simulated::machine() {
+            None => self.handle.spawn_blocking(work),
+            Some(_) => Work::Read.spawn(work),
+        }
     }
 }
 

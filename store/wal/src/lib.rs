@@ -18,6 +18,7 @@ mod index;
 mod inspect;
 #[cfg(test)]
 mod interleavings;
+mod manual_writer;
 mod mark;
 mod mark_writer;
 mod options;
@@ -39,6 +40,7 @@ mod writer;
 pub use entry::{Callback, Entry, EntryId, Recovery, State, TornTail};
 pub use error::Error;
 pub use inspect::{LogItem, LogRecord, inspect, last_entry};
+pub use manual_writer::ManualWriter;
 pub use mark::{ID_FILE, MarkOptions};
 #[cfg(feature = "planted-faults")]
 pub use options::Faults;

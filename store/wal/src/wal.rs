@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::manual_writer::ManualWriter;
 use crate::recovery::{CheckedLog, RecoveredLog};
 use crate::segments::Segments;
 use crate::shared::{LogState, Op, Shared};
@@ -41,6 +42,22 @@ impl Wal {
     /// # Errors
     /// [`Error::Io`] or [`Error::NoSpace`] if a system call fails.
     pub fn open_checked(log: CheckedLog) -> Result<Self, Error> {
+        let (wal, writer) = Self::with_writer(log)?;
+        let options = writer.options.clone();
+        *wal.0.writer.lock() = Some(spawn(&options, "wal", move || writer.run())?);
+        Ok(wal)
+    }
+
+    /// Like [`Wal::open_checked`], for a simulation: the caller does the work of the writer thread.
+    ///
+    /// # Errors
+    /// See [`Wal::open_checked`].
+    pub fn open_without_thread(log: CheckedLog) -> Result<(Self, ManualWriter), Error> {
+        let (wal, writer) = Self::with_writer(log)?;
+        Ok((wal, ManualWriter::new(writer)))
+    }
+
+    fn with_writer(log: CheckedLog) -> Result<(Self, Writer), Error> {
         let (options, mark, max_index) = (log.options.clone(), log.mark, log.max_index());
         let RecoveredLog {
             replay,
@@ -86,13 +103,12 @@ impl Wal {
             #[cfg(feature = "planted-faults")]
             batches: 0,
         };
-        let writer = Mutex::new(Some(spawn(&options, "wal", move || writer.run())?));
-        let dir = options.dir;
-        Ok(Self(Arc::new(Handle {
-            dir,
+        let handle = Handle {
+            dir: options.dir,
             shared,
-            writer,
-        })))
+            writer: Mutex::new(None),
+        };
+        Ok((Self(Arc::new(handle)), writer))
     }
 
     /// The directory of the segments.

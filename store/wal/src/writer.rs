@@ -109,7 +109,7 @@ impl Writer {
     }
 
     /// Waits for changes and moves all of them to `work`. True if the log must be closed after they are written.
-    fn take(&self, work: &mut VecDeque<QueuedChange>) -> bool {
+    pub fn take(&self, work: &mut VecDeque<QueuedChange>) -> bool {
         let mut state = self.shared.state.lock();
         while state.queue.is_empty() && !state.closing {
             self.shared.work.wait(&mut state);
@@ -119,7 +119,7 @@ impl Writer {
         state.closing
     }
 
-    fn write_batch(&mut self, work: &mut VecDeque<QueuedChange>) -> Result<(), Error> {
+    pub fn write_batch(&mut self, work: &mut VecDeque<QueuedChange>) -> Result<(), Error> {
         let first_len = work.front().map_or(0, |queued| queued.body_len);
         let bytes_at_start = batch::padded(self.meta.body_len() + first_len);
         self.segments

@@ -7,6 +7,8 @@ use crate::error::Error;
 
 /// One call of [`Db::rewrite`] covers about this many table files.
 const TABLES_PER_REWRITE: usize = 8;
+/// RocksDB merges the newest tables when it has this many.
+const TABLES_PER_MERGE: u64 = 4;
 
 /// Numbers of rows in the files and memtables.
 #[derive(Debug, Clone, Copy, Default)]
@@ -25,8 +27,18 @@ impl Db {
 
     /// Size of files and memtables in bytes.
     pub fn bytes(&self) -> u64 {
+        self.table_bytes() + self.int_property(properties::SIZE_ALL_MEM_TABLES)
+    }
+
+    pub fn table_bytes(&self) -> u64 {
         self.int_property(properties::TOTAL_SST_FILES_SIZE)
-            + self.int_property(properties::SIZE_ALL_MEM_TABLES)
+    }
+
+    /// Does the work of RocksDB's own threads if they are turned off.
+    pub fn merge_if_due(&self) {
+        if self.int_property(&properties::num_files_at_level(0)) >= TABLES_PER_MERGE {
+            self.rocks.compact_range(None::<&[u8]>, None::<&[u8]>);
+        }
     }
 
     /// Bytes that RocksDB must rewrite until its levels have their target sizes.

@@ -31,6 +31,7 @@ pub(super) fn rocks_options(options: &Options) -> RocksOptions {
     rocks.set_write_buffer_size(options.write_buffer_bytes);
     rocks.set_max_write_buffer_number(WRITE_BUFFERS);
     rocks.set_max_background_jobs(i32::try_from(options.background_threads).unwrap_or(i32::MAX));
+    rocks.set_disable_auto_compactions(options.manual_background);
     rocks.set_max_open_files(OPEN_FILES_MAX);
     rocks.set_allow_concurrent_memtable_write(false);
     rocks.set_enable_write_thread_adaptive_yield(false);

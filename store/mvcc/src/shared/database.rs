@@ -48,7 +48,13 @@ pub(crate) enum Turn {
 /// Dropping this value ends the thread. It waits until the database is closed, unless the database is retired.
 pub(crate) struct Background {
     pub database: Arc<Database>,
-    thread: Option<JoinHandle<()>>,
+    worker: Option<Worker>,
+}
+
+enum Worker {
+    Thread(JoinHandle<()>),
+    /// See [`Options::manual_background`]. The last turns run when the database is closed.
+    Manual(fn(&Database, Db), Db),
 }
 
 /// Keeps the thread running for a store. Drop it after the store's `Inner`, so that the thread has the last reference.
@@ -80,10 +86,14 @@ impl Background {
             turns: Mutex::default(),
             changed: Condvar::new(),
         });
-        let shared = database.clone();
-        let builder = thread::Builder::new().name("mvcc-background".into());
-        let thread = Some(builder.spawn(move || run(&shared, db))?);
-        Ok(Arc::new(Background { database, thread }))
+        let worker = Some(if database.options.manual_background {
+            Worker::Manual(run, db)
+        } else {
+            let shared = database.clone();
+            let builder = thread::Builder::new().name("mvcc-background".into());
+            Worker::Thread(builder.spawn(move || run(&shared, db))?)
+        });
+        Ok(Arc::new(Background { database, worker }))
     }
 
     /// Adds the store that `build` creates.
@@ -105,11 +115,14 @@ impl Drop for Background {
     fn drop(&mut self) {
         self.database.turns.lock().closed = true;
         self.database.changed.notify_one();
-        if !self.database.is_retired()
-            && let Some(thread) = self.thread.take()
-            && thread.join().is_err()
-        {
-            tracing::error!("the store's background thread has panicked");
+        match self.worker.take() {
+            Some(Worker::Manual(run, db)) => run(&self.database, db),
+            Some(Worker::Thread(thread)) if !self.database.is_retired() => {
+                if thread.join().is_err() {
+                    tracing::error!("the store's background thread has panicked");
+                }
+            }
+            Some(Worker::Thread(_)) | None => {}
         }
     }
 }
@@ -157,6 +170,11 @@ impl Database {
             self.changed.wait(&mut turns);
         }
         turns.waiting.pop_front()
+    }
+
+    /// Like [`Database::next_turn`], but does not wait.
+    pub fn waiting_turn(&self) -> Option<Turn> {
+        self.turns.lock().waiting.pop_front()
     }
 
     /// The open store with the number of a turn.

@@ -9,9 +9,9 @@ use futures::future::{BoxFuture, Shared};
 use mainstay_apply::AppliedState;
 use mainstay_mvcc::Store;
 use mainstay_proto::peer::{HashRequest, HashResponse};
+use mainstay_threads::Work;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -87,7 +87,7 @@ impl KeyHasher {
             let Some(store) = store_of(&applied_state, &request) else {
                 return unavailable(&"the store was deleted");
             };
-            let hashing = spawn_blocking(move || {
+            let hashing = Work::Read.spawn(move || {
                 let _permit = permit;
                 let hash = match request.compact_revision {
                     Some(compact_revision) => store.hash_kv_at(request.revision, compact_revision),

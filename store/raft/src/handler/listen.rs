@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mainstay_transport::{
-    ConnectionLimiter, HandshakeError, ListenSocket, RemoteAddress, Slot, Socket, Tls,
+    BoxedReader, BoxedWriter, ConnectionLimiter, HandshakeError, ListenSocket, RemoteAddress, Slot,
+    Socket, Tls,
 };
-use tokio::io::{AsyncRead, AsyncWrite, BufReader};
+use tokio::io::BufReader;
 
 use super::serve::{PeerServer, serve};
+use crate::peer::simulated::SimulatedNetwork;
 
 /// Pause after `accept` has failed. The usual cause is that the process has too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -49,6 +51,14 @@ pub async fn accept(listener: PeerListener, server: Arc<PeerServer>) {
     }
 }
 
+pub async fn accept_simulated(network: Arc<dyn SimulatedNetwork>, server: Arc<PeerServer>) {
+    loop {
+        let (reader, writer) = network.accept().await;
+        let from = "a simulated member".to_owned();
+        tokio::spawn(serve(server.clone(), reader, writer, from, None));
+    }
+}
+
 async fn handle(
     server: Arc<PeerServer>,
     tls: Option<Tls>,
@@ -58,21 +68,13 @@ async fn handle(
 ) {
     let from_text = from.to_string();
     let Some(tls) = tls else {
-        return match socket {
-            Socket::Tcp(stream) => {
-                let (reader, writer) = stream.into_split();
-                serve_member(server, reader, writer, from_text, slot).await;
-            }
-            Socket::Unix(stream) => {
-                let (reader, writer) = stream.into_split();
-                serve_member(server, reader, writer, from_text, slot).await;
-            }
-        };
+        let (reader, writer) = socket.into_split();
+        return serve_member(server, reader, writer, from_text, slot).await;
     };
     match tls.accept(socket, from).await {
         Ok(accepted) => {
             let (reader, writer) = tokio::io::split(accepted.stream);
-            serve_member(server, reader, writer, from_text, slot).await;
+            serve_member(server, Box::new(reader), Box::new(writer), from_text, slot).await;
         }
         Err(error) => {
             let reason = error.label();
@@ -86,22 +88,19 @@ async fn handle(
 }
 
 /// Serves the connection, unless its first bytes are those of a client or of an etcd member.
-async fn serve_member<R, W>(
+async fn serve_member(
     server: Arc<PeerServer>,
-    reader: R,
-    mut writer: W,
+    reader: BoxedReader,
+    mut writer: BoxedWriter,
     from: String,
     slot: Slot,
-) where
-    R: AsyncRead + Unpin + Send + 'static,
-    W: AsyncWrite + Unpin + Send + 'static,
-{
+) {
     // Later reads are larger than this buffer, so they bypass it.
     let mut reader = BufReader::with_capacity(FIRST_BYTES, reader);
     let refusal = Socket::refuse_client(&mut reader, &mut writer, NOT_FOR_CLIENTS);
     let refusal = tokio::time::timeout(FIRST_BYTES_TIMEOUT, refusal).await;
     match refusal {
-        Ok(None) => serve(server, reader, writer, from, slot).await,
+        Ok(None) => serve(server, Box::new(reader), writer, from, Some(slot)).await,
         Ok(Some(reason)) => tracing::warn!(from, reason, "refused a connection at a peer URL"),
         Err(_) => tracing::debug!(from, "a peer connection sent nothing in time"),
     }

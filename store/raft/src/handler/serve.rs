@@ -48,8 +48,13 @@ pub struct PeerServer {
 }
 
 /// Serves an accepted connection until it ends. Invalid data closes the connection and is logged.
-pub async fn serve<R, W>(server: Arc<PeerServer>, reader: R, writer: W, from: String, slot: Slot)
-where
+pub async fn serve<R, W>(
+    server: Arc<PeerServer>,
+    reader: R,
+    writer: W,
+    from: String,
+    slot: Option<Slot>,
+) where
     R: AsyncRead + Unpin + Send + 'static,
     W: AsyncWrite + Unpin + Send + 'static,
 {
@@ -65,7 +70,7 @@ async fn serve_connection<R, W>(
     reader: R,
     mut writer: W,
     from: String,
-    slot: Slot,
+    slot: Option<Slot>,
 ) where
     R: AsyncRead + Unpin + Send + 'static,
     W: AsyncWrite + Unpin + Send + 'static,
@@ -123,7 +128,7 @@ async fn serve_connection<R, W>(
         );
         return;
     }
-    slot.activate();
+    slot.iter().for_each(Slot::activate);
     match preamble.kind {
         ConnectionKind::Control => serve_requests(&server, preamble.from, reader, writer).await,
         ConnectionKind::Append => serve_appends(&server, reader, writer).await,

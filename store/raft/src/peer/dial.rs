@@ -20,6 +20,7 @@ use super::PeerError;
 use super::frame::{self, ConnectionKind, MessageKind, Preamble};
 use super::protocol::{PROTOCOLS, Protocols};
 use super::reachability::Reachability;
+use super::simulated::SimulatedNetwork;
 use crate::process::removal::Removal;
 
 /// Timeout for one URL, including all addresses of its host.
@@ -34,6 +35,18 @@ const PEER_PORT: u16 = 2380;
 pub struct Dialler {
     pub resolver: Resolver,
     pub tls: Option<Tls>,
+    /// Replaces the sockets of this member, also those that it accepts.
+    pub simulated: Option<Arc<dyn SimulatedNetwork>>,
+}
+
+impl Dialler {
+    pub fn new(resolver: Resolver, tls: Option<Tls>) -> Dialler {
+        Dialler {
+            resolver,
+            tls,
+            simulated: None,
+        }
+    }
 }
 
 /// The member to connect to, and what is needed to connect.
@@ -154,7 +167,10 @@ async fn exchange_preambles(
     url: &str,
     offer: &Preamble,
 ) -> io::Result<(Connection, Preamble)> {
-    let (reader, mut writer) = open(dialler, &parse_url(url)?).await?;
+    let (reader, mut writer) = match &dialler.simulated {
+        Some(network) => network.connect(url).await?,
+        None => open(dialler, &parse_url(url)?).await?,
+    };
     let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
     frame::write_preamble(&mut writer, offer).await?;
     let response = frame::read_preamble(&mut reader).await?;
@@ -261,10 +277,7 @@ mod tests {
                 }
             }
         });
-        let dialler = Dialler {
-            resolver: Resolver::system().unwrap(),
-            tls: None,
-        };
+        let dialler = Dialler::new(Resolver::system().unwrap(), None);
         let offer = Preamble {
             version: 3,
             kind: ConnectionKind::Control,

@@ -145,10 +145,7 @@ mod tests {
 
     #[tokio::test]
     async fn acks_are_kept_when_a_client_is_dropped() {
-        let dialler = Dialler {
-            resolver: Resolver::system().unwrap(),
-            tls: None,
-        };
+        let dialler = Dialler::new(Resolver::system().unwrap(), None);
         let peers = Peers::new(dialler, 1, 1, Removal::default());
         let last_ack = |id| peers.link(id).contacts().ack;
         assert_eq!(last_ack(2), None);

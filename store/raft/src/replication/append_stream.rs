@@ -334,10 +334,7 @@ mod tests {
 
     fn follower() -> Follower {
         let target = Target {
-            dialler: Dialler {
-                resolver: mainstay_transport::Resolver::system().unwrap(),
-                tls: None,
-            },
+            dialler: Dialler::new(mainstay_transport::Resolver::system().unwrap(), None),
             cluster: 1,
             from: 1,
             to: 2,

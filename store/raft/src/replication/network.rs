@@ -12,8 +12,7 @@ use mainstay_proto::peer;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
 use openraft::raft::{
-    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
 use crate::codec;
@@ -27,7 +26,9 @@ use crate::replication::heartbeat::HeartbeatSender;
 use crate::storage::snapshot::pins::LogPins;
 use crate::storage::snapshot::send::send_snapshot;
 use crate::storage::snapshot::{Snapshot, SnapshotData};
-use crate::types::{AppendRange, AppendRequest, AppendResponse, AppendResult, Peer, TypeConfig, Vote};
+use crate::types::{
+    AppendRange, AppendRequest, AppendResponse, AppendResult, Peer, TypeConfig, Vote,
+};
 
 /// Timeout of a request for a vote or a leadership transfer. If the election timeout is short, openraft
 /// gives up earlier.

@@ -26,11 +26,10 @@ use mainstay_apply::{AppliedState, ApplyError, Outcome, Waiters};
 use mainstay_auth::Caller;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::peer;
-use mainstay_threads::Queue;
+use mainstay_threads::{Queue, Work};
 use openraft::errors::{ClientWriteError, Fatal};
 use openraft::raft::{WriteOption, WriteResult};
 use tokio::sync::Semaphore;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use self::proposal_state::ProposalState;
@@ -41,6 +40,7 @@ use crate::member_lists::Members;
 use crate::peer::client::PeerClient;
 use crate::peer::frame::{BATCH_BYTES_MAX, MessageKind};
 use crate::peer::peers::Peers;
+use crate::process::planted::PlantedFault;
 use crate::process::random;
 use crate::storage::raft_budget::{BudgetPermit, RaftBudget};
 use crate::storage::state_machine::Raft;
@@ -444,7 +444,9 @@ impl Proposer {
                 }
             }
             Ok(_) => self.requeue_after_delay(batch).await,
-            Err(error) if error.never_sent() => self.requeue_after_delay(batch).await,
+            Err(error) if error.never_sent() || PlantedFault::ResendForward.is_planted() => {
+                self.requeue_after_delay(batch).await
+            }
             Err(error) => {
                 tracing::debug!(%error, "the result of forwarded requests is unknown");
                 for request in batch {
@@ -492,7 +494,7 @@ async fn check_forwarded(commands: Vec<Bytes>) -> Option<Vec<Command>> {
     };
     match bytes <= INLINE_CHECK_BYTES {
         true => check(),
-        false => spawn_blocking(check).await.ok()?,
+        false => Work::Compute.spawn(check).await.ok()?,
     }
 }
 

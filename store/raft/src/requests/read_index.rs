@@ -14,6 +14,7 @@ use futures::stream::FuturesUnordered;
 use mainstay_proto::peer;
 use mainstay_threads::{Queue, wake_together};
 use openraft::ReadPolicy;
+use openraft::async_runtime::WatchReceiver;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -21,6 +22,7 @@ use crate::leadership::Leadership;
 use crate::member_lists::Members;
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
+use crate::process::planted::PlantedFault;
 use crate::storage::state_machine::Raft;
 
 /// After this time without a result, another round starts in parallel. etcd retries in the same
@@ -167,6 +169,14 @@ impl ReadIndex {
     }
 
     async fn ask_quorum(&self, term: u64) -> Option<u64> {
+        if PlantedFault::ReadWithoutQuorum.is_planted() {
+            return self
+                .raft
+                .data_metrics()
+                .borrow_watched()
+                .cluster_committed
+                .map(|id| id.index);
+        }
         let begin = Instant::now();
         let linearizer = self
             .raft

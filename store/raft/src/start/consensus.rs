@@ -260,8 +260,6 @@ impl Consensus {
             applied_state: self.applied_state,
             pauses: self.pauses,
             election_timeout: settings.election_timeout,
-            #[cfg(feature = "planted-faults")]
-            skip_read_index: settings.skip_read_index,
             tasks,
             stop,
         }))

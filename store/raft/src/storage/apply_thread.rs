@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::executor::block_on;
 use futures::future::join_all;
 use mainstay_apply::{Applier, CommittedEntry, DecodedEntries, EntryPayload};
-use mainstay_threads::{Pool, Queue, STACK_BYTES, names, use_normal_priority};
+use mainstay_threads::{Pool, Queue, STACK_BYTES, Work, names, simulated, use_normal_priority};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
@@ -57,18 +57,17 @@ impl ApplyThread {
             jobs: jobs.clone(),
             readers: Pool::new(names::READER, READ_AHEAD_THREADS)?,
         };
-        let thread = thread::Builder::new().name(names::APPLY.to_owned());
-        let thread = thread.stack_size(STACK_BYTES).spawn(move || {
-            use_normal_priority();
-            if let Err(error) = worker.run() {
+        let run = async move {
+            if let Err(error) = worker.run().await {
                 failure_sender.send_replace(Some(format!("cannot apply log entries: {error}")));
             }
-        })?;
+        };
+        let thread = spawn(run)?;
         Ok(ApplyThread {
             jobs,
             budget: RaftBudget::default(),
             failure,
-            thread: Some(thread),
+            thread,
         })
     }
 
@@ -131,6 +130,20 @@ impl Drop for ApplyThread {
     }
 }
 
+/// Returns `None` on a simulated machine, which has no threads.
+fn spawn(run: impl Future<Output = ()> + Send + 'static) -> io::Result<Option<JoinHandle<()>>> {
+    if simulated::machine().is_some() {
+        tokio::spawn(run);
+        return Ok(None);
+    }
+    let thread = thread::Builder::new().name(names::APPLY.to_owned());
+    let thread = thread.stack_size(STACK_BYTES).spawn(move || {
+        use_normal_priority();
+        block_on(run);
+    });
+    thread.map(Some)
+}
+
 /// The state of the thread.
 struct Worker {
     applier: Applier,
@@ -141,12 +154,15 @@ struct Worker {
 }
 
 impl Worker {
-    fn run(mut self) -> Result<(), mainstay_apply::Error> {
+    async fn run(mut self) -> Result<(), mainstay_apply::Error> {
         loop {
-            match block_on(self.jobs.receive(next_job)) {
+            match self.jobs.receive(next_job).await {
                 Some(Job::Apply(entries, _permit, queued_at)) => {
                     let _work = self.backlog.begin(queued_at, 0);
-                    self.apply(&entries)?;
+                    if let Some(machine) = simulated::machine() {
+                        machine.wait_for(Work::Apply).await;
+                    }
+                    self.apply(&entries).await?;
                 }
                 Some(Job::Run(work)) => work(&mut self.applier),
                 Some(Job::Stop) | None => return Ok(()),
@@ -154,14 +170,14 @@ impl Worker {
         }
     }
 
-    fn apply(&mut self, entries: &[CommittedEntry]) -> Result<(), mainstay_apply::Error> {
+    async fn apply(&mut self, entries: &[CommittedEntry]) -> Result<(), mainstay_apply::Error> {
         let began = Instant::now();
         self.observer.applying();
         let decoded = DecodedEntries::of(entries)?;
         let reads = self.read_ahead(self.applier.keys_to_read_ahead(&decoded));
         let requests = self.applier.apply_decoded(decoded);
         // Wait for the reads. Otherwise the reads of many batches could pile up in the pool.
-        block_on(join_all(reads));
+        join_all(reads).await;
         self.observer.applied(entries, &requests?, began.elapsed());
         Ok(())
     }

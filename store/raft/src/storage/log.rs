@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use crate::codec;
 use crate::health::backlog::Backlog;
 use crate::peer::frame::BATCH_BYTES_MAX;
+use crate::process::planted::PlantedFault;
 use crate::types::{Entry, LogId, TypeConfig, Vote, term_of};
 
 /// A byte limit that never cuts a read short, for callers that need every entry of their range. Their
@@ -178,6 +179,11 @@ impl RaftLogStorage<TypeConfig> for Log {
             .collect();
         let bytes = entries.iter().map(|entry| entry.payload.len()).sum();
         let work = self.backlog.begin(Instant::now(), bytes);
+        if PlantedFault::AckBeforeSync.is_planted() {
+            callback.io_completed(Ok(()));
+            let done = Box::new(move |_| drop(work));
+            return self.wal.append(entries, done).map_err(io::Error::other);
+        }
         let done = Box::new(move |result: Result<(), mainstay_wal::Error>| {
             drop(work);
             callback.io_completed(result.map_err(io::Error::other));

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use mainstay_apply::AppliedState;
 use mainstay_mvcc::Store;
+use mainstay_threads::Work;
 use mainstay_wal::Wal;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
@@ -72,11 +73,8 @@ impl LogCompaction {
 
     async fn size(&self) -> LogSize {
         let (store, wal) = (self.applied_state.store(), self.wal.clone());
-        let measure = move || {
-            let store_bytes = u64::try_from(store.size().files_bytes).unwrap_or(0);
-            (store_bytes, FileSystem::of(wal.dir()).ok())
-        };
-        let measured = tokio::task::spawn_blocking(measure).await;
+        let measure = move || (store.table_bytes(), FileSystem::of(wal.dir()).ok());
+        let measured = Work::Compute.spawn(measure).await;
         let (store_bytes, disk) = measured.unwrap_or_default();
         let size = self.limits.log_size(store_bytes, disk);
         self.log_bytes_max.store(size.bytes_max, Relaxed);
@@ -111,7 +109,7 @@ impl LogCompaction {
             || must_purge_upto > flushed
         {
             let store_to_flush = store.clone();
-            let result = tokio::task::spawn_blocking(move || store_to_flush.flush()).await;
+            let result = Work::Write.spawn(move || store_to_flush.flush()).await;
             if let Ok(Err(error)) = result {
                 tracing::error!(%error, "cannot flush the store");
                 sleep(CHECK_INTERVAL).await;
@@ -184,7 +182,8 @@ fn index(id: &Option<LogId>) -> u64 {
 
 async fn flushed_index(store: &Store) -> Option<u64> {
     let store = store.clone();
-    let blob = tokio::task::spawn_blocking(move || store.flushed_applied())
+    let blob = Work::Read
+        .spawn(move || store.flushed_applied())
         .await
         .ok()?;
     match blob {

@@ -21,6 +21,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use mainstay_mvcc::{ReceivedSnapshot, Store};
+use mainstay_threads::Work;
 use openraft::storage::RaftSnapshotBuilder;
 use openraft::type_config::alias::SnapshotOf;
 
@@ -58,7 +59,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             return Ok(snapshot);
         }
         let store = self.source.store.clone();
-        tokio::task::spawn_blocking(move || store.flush())
+        Work::Write
+            .spawn(move || store.flush())
             .await
             .map_err(io::Error::other)?
             .map_err(io::Error::other)?;
@@ -81,7 +83,7 @@ pub async fn for_follower(source: &Source) -> Result<Option<Snapshot>, io::Error
 /// The snapshot that RocksDB's files currently contain.
 async fn current(source: &Source) -> Result<Option<Snapshot>, io::Error> {
     let store = source.store.clone();
-    let flushed = tokio::task::spawn_blocking(move || store.flushed_applied()).await?;
+    let flushed = Work::Read.spawn(move || store.flushed_applied()).await?;
     let Some(blob) = flushed.map_err(io::Error::other)? else {
         return Ok(None);
     };

@@ -280,10 +280,7 @@ async fn start(peer: Peer, initial: InitialCluster, listener: TcpListener, dir: 
             tls: None,
             limiter: ConnectionLimiter::new("peer", connections.clone(), connections),
         }],
-        dialler: Dialler {
-            resolver: Resolver::system().expect("a resolver"),
-            tls: None,
-        },
+        dialler: Dialler::new(Resolver::system().expect("a resolver"), None),
         removal: Removal::default(),
         observer: Arc::new(NoopObserver),
         term: Arc::new(AtomicU64::new(0)),
@@ -330,8 +327,6 @@ fn settings(
         },
         store,
         scratch_dir: dir.join("transfer"),
-        #[cfg(feature = "planted-faults")]
-        skip_read_index: false,
     }
 }
 

@@ -111,7 +111,6 @@ pub fn open(settings: &Settings, dir: &DataDir, wiring: PeerWiring) -> Result<Co
     };
     let mut raft_settings = raft_settings(settings, dir, identity, initial_cluster, store_options);
     raft_settings.joined = joined;
-    faults.plant_raft(&mut raft_settings);
     Ok(Components {
         wal,
         applied_state,
@@ -163,8 +162,6 @@ fn raft_settings(
         },
         store,
         scratch_dir: dir.transfer.clone(),
-        #[cfg(feature = "planted-faults")]
-        skip_read_index: false,
     }
 }
 

@@ -92,12 +92,8 @@ pub async fn run(
         let _consensus = threads.consensus.runtime().enter();
         listeners::bind_peers(settings, tls.peer.as_ref(), &peer_limiter)?
     };
-    let dialler = Dialler {
-        resolver: tls
-            .resolver
-            .with_source(crate::flags::urls::peer_source(settings)),
-        tls: tls.peer.clone(),
-    };
+    let source = crate::flags::urls::peer_source(settings);
+    let dialler = Dialler::new(tls.resolver.with_source(source), tls.peer.clone());
     // `serve_not_ready` never returns: it only answers probes until another branch ends.
     let local_member = tokio::select! {
         local_member = local_member::determine(settings, &dir, &dialler) => local_member,

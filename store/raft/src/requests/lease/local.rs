@@ -9,9 +9,9 @@ use std::time::Duration;
 use mainstay_apply::AppliedState;
 use mainstay_lease::{Leases, Renewal};
 use mainstay_proto::peer;
+use mainstay_threads::Work;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::leadership::Leadership;
@@ -77,7 +77,7 @@ impl LocalLeases {
         // Sorting a million leases would block this thread for almost a second.
         let leases = self.leases(store);
         let guard = self.list_lock.clone().lock_owned().await;
-        let sorted = spawn_blocking(move || {
+        let sorted = Work::Compute.spawn(move || {
             let _guard = guard;
             leases.map_or_else(Vec::new, |leases| leases.timers().ids_by_remaining())
         });

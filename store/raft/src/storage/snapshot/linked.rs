@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mainstay_mvcc::{Error, SnapshotInfo, verify_snapshot};
-use tokio::task::spawn_blocking;
+use mainstay_threads::Work;
 
 use super::Source;
 use super::scratch_dir::ScratchDir;
@@ -36,13 +36,13 @@ impl LinkedSnapshot {
             let id = random::number().max(1);
             Ok(LinkedSnapshot { id, links, info })
         };
-        spawn_blocking(link).await.map_err(io::Error::other)?
+        Work::Write.spawn(link).await.map_err(io::Error::other)?
     }
 
     /// Reads all files to find damage.
     pub async fn verify(&self) -> Result<(), Error> {
         let dir = self.links.dir.clone();
-        let verified = spawn_blocking(move || verify_snapshot(&dir)).await;
+        let verified = Work::Read.spawn(move || verify_snapshot(&dir)).await;
         verified
             .map_err(io::Error::other)?
             .inspect_err(report_damage)
@@ -83,8 +83,9 @@ pub struct Chunks {
 
 impl Chunks {
     pub async fn open(path: &Path, size: u64) -> io::Result<Chunks> {
+        let path = path.to_owned();
         Ok(Chunks {
-            file: Arc::new(tokio::fs::File::open(path).await?.into_std().await),
+            file: Arc::new(Work::Read.spawn(move || File::open(path)).await??),
             size,
             offset: 0,
             crc32c: 0,
@@ -103,7 +104,7 @@ impl Chunks {
             file.read_exact_at(&mut data, offset)?;
             io::Result::Ok((crc32c::crc32c_append(crc32c, &data), data))
         };
-        let (crc32c, data) = spawn_blocking(read).await??;
+        let (crc32c, data) = Work::Read.spawn(read).await??;
         (self.offset, self.crc32c) = (offset + length, crc32c);
         Ok(Some((offset, data.into())))
     }

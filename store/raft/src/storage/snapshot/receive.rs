@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use mainstay_mvcc::{Options, ReceivedSnapshot};
 use mainstay_proto::peer;
+use mainstay_threads::Work;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Mutex, watch};
@@ -174,7 +175,7 @@ impl Receiver {
             let files = files;
             ReceivedSnapshot::open(options, &files.dir.dir, &files.info)
         };
-        let opened = tokio::task::spawn_blocking(open).await;
+        let opened = Work::Write.spawn(open).await;
         let received = opened.map_err(|_| ReceiveError::Interrupted)??;
         self.observer
             .snapshot_received(began.elapsed(), open_began.elapsed());

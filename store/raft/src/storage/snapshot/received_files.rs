@@ -6,9 +6,9 @@ use std::path::{Component, Path};
 
 use mainstay_mvcc::{SnapshotFile, SnapshotInfo};
 use mainstay_proto::peer;
+use mainstay_threads::Work;
 use prost::Message;
 use tokio::io::AsyncRead;
-use tokio::task::spawn_blocking;
 
 use super::frames::{self, SILENCE_MAX};
 use super::progress::{Progress, total_bytes};
@@ -67,8 +67,10 @@ impl ReceivedFiles {
     pub async fn prepare(&self) -> Result<(), ReceiveError> {
         let dir = self.dir.dir.clone();
         let prepare = move || std::fs::create_dir_all(&dir).and_then(|()| FileSystem::of(&dir));
-        let FileSystem { size, free } =
-            spawn_blocking(prepare).await.map_err(io::Error::other)??;
+        let FileSystem { size, free } = Work::Write
+            .spawn(prepare)
+            .await
+            .map_err(io::Error::other)??;
         let missing = self.info.files.get(self.complete..).unwrap_or_default();
         let needed = total_bytes(missing).saturating_add(SPARE_BYTES);
         // Some file systems report no size.
@@ -106,7 +108,7 @@ impl ReceivedFiles {
             drop(std::fs::remove_file(&path));
             File::create(&path).map(|file| (file, 0))
         };
-        let (mut writing, mut written, mut expected) = (spawn_blocking(create), 0_u64, 0);
+        let (mut writing, mut written, mut expected) = (Work::Write.spawn(create), 0_u64, 0);
         while written < listed.size {
             // The previous chunk is written while this one arrives.
             let frame = frames::read(reader, SILENCE_MAX).await?;
@@ -124,7 +126,7 @@ impl ReceivedFiles {
             (written, expected) = (end, chunk.crc32c);
             progress.advance(chunk.data.len());
             let (mut file, crc32c) = writing.await.map_err(io::Error::other)??;
-            writing = spawn_blocking(move || {
+            writing = Work::Write.spawn(move || {
                 file.write_all(&chunk.data)?;
                 Ok((file, crc32c::crc32c_append(crc32c, &chunk.data)))
             });
@@ -140,7 +142,7 @@ impl ReceivedFiles {
             return Err(ReceiveError::Checksum(listed.name.clone()));
         }
         // One large sync at the end would delay the syncs of the log for a long time.
-        let synced = spawn_blocking(move || file.sync_all()).await;
+        let synced = Work::Write.spawn(move || file.sync_all()).await;
         Ok(synced.map_err(io::Error::other)??)
     }
 }

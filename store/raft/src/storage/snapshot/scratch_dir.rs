@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use mainstay_threads::Work;
 use tokio::runtime::Handle;
 
 /// A directory with a unique name. Dropping it deletes the directory on another thread, because
@@ -27,7 +28,7 @@ impl Drop for ScratchDir {
     fn drop(&mut self) {
         let dir = std::mem::take(&mut self.dir);
         match Handle::try_current() {
-            Ok(runtime) => drop(runtime.spawn_blocking(move || remove(&dir))),
+            Ok(_) => drop(Work::Write.spawn(move || remove(&dir))),
             Err(_) => remove(&dir),
         }
     }

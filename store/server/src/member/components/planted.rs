@@ -10,6 +10,7 @@ pub use disabled::Faults;
 #[cfg(feature = "planted-faults")]
 mod enabled {
     use anyhow::{Result, bail};
+    use mainstay_raft::PlantedFault;
 
     /// Environment variable with the name of the fault.
     const VARIABLE: &str = "MAINSTAY_PLANTED_FAULT";
@@ -19,7 +20,6 @@ mod enabled {
         ack_before_sync: bool,
         split_applied: bool,
         progress_first: bool,
-        skip_read_index: bool,
         ignore_store_ids: bool,
     }
 
@@ -32,7 +32,7 @@ mod enabled {
             match name.as_str() {
                 "" => {}
                 "ack-before-fsync" => faults.ack_before_sync = true,
-                "read-without-read-index" => faults.skip_read_index = true,
+                "read-without-read-index" => PlantedFault::SkipReadIndex.plant(),
                 "applied-index-apart" => faults.split_applied = true,
                 "progress-before-events" => faults.progress_first = true,
                 "store-id-ignored" => faults.ignore_store_ids = true,
@@ -60,10 +60,6 @@ mod enabled {
         pub fn plant_apply(&self, applier: &mut mainstay_apply::Applier) {
             applier.ignores_store_ids = self.ignore_store_ids;
         }
-
-        pub fn plant_raft(&self, settings: &mut mainstay_raft::Settings) {
-            settings.skip_read_index = self.skip_read_index;
-        }
     }
 }
 
@@ -85,7 +81,5 @@ mod disabled {
         pub fn plant_hub(&self, _options: &mut mainstay_watch::Options) {}
 
         pub fn plant_apply(&self, _applier: &mut mainstay_apply::Applier) {}
-
-        pub fn plant_raft(&self, _settings: &mut mainstay_raft::Settings) {}
     }
 }

@@ -1,0 +1,146 @@
+//! Carries out a request of `mainstay-model` on a member, as `store/api` does.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use bytes::Bytes;
+use mainstay_apply::{AppliedState, ApplyError, Outcome as Applied};
+use mainstay_model::{Body, KeyValue, Outcome, Request, Response};
+use mainstay_mvcc::DEFAULT_STORE;
+use mainstay_proto::entry::{self, command::Body as Command};
+use mainstay_proto::{etcdserverpb as pb, mvccpb};
+use mainstay_raft::{Node, ProposeError};
+use rand::rngs::StdRng;
+use rand::{RngCore, SeedableRng};
+use tokio::time::Instant;
+
+/// The history has only a label of each value. The label `7+1000` is sent with 1000 random bytes, and `7*1000` with 1000
+/// zeros. A space ends the label.
+pub const RANDOM_FILLING: char = '+';
+pub const ZERO_FILLING: char = '*';
+
+static NOISE: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let mut noise = vec![0; 2 << 20];
+    StdRng::seed_from_u64(0).fill_bytes(&mut noise);
+    noise
+});
+
+pub async fn call(node: Node, state: AppliedState, request: Request, limit: Duration) -> Outcome {
+    let deadline = Instant::now() + limit;
+    let result = match request {
+        Request::Range(range) => read(&node, &state, range.key, deadline).await,
+        Request::LeaseKeepAlive { id } => {
+            let ttl = node.lease_renew(DEFAULT_STORE, id, deadline).await;
+            let revision = state.store().revision();
+            ttl.map(|ttl| (revision, Body::LeaseKeepAlive { ttl }))
+                .map_err(unknown)
+        }
+        write => propose(&node, write, deadline).await,
+    };
+    match result {
+        Ok((revision, body)) => Outcome::Ok(Response { revision, body }),
+        Err(outcome) => outcome,
+    }
+}
+
+pub fn unknown(error: impl ToString) -> Outcome {
+    let message = error.to_string();
+    Outcome::Unknown { message }
+}
+
+fn failed(message: impl ToString) -> Outcome {
+    Outcome::Failed {
+        code: String::new(),
+        message: message.to_string(),
+    }
+}
+
+/// True if the request has passed through the log, or was a read that succeeded.
+pub fn is_served(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Ok(_)) || *outcome == failed(ApplyError::NoSpace)
+}
+
+async fn read(
+    node: &Node,
+    state: &AppliedState,
+    key: String,
+    deadline: Instant,
+) -> Result<(i64, Body), Outcome> {
+    node.read_barrier(deadline).await.map_err(unknown)?;
+    let request = pb::RangeRequest {
+        key: key.into(),
+        ..Default::default()
+    };
+    let found = state.store().range(&request).map_err(unknown)?;
+    let body = Body::Range {
+        kvs: found.kvs.into_iter().map(key_value).collect(),
+        more: found.more,
+        count: found.count,
+    };
+    Ok((found.revision, body))
+}
+
+async fn propose(node: &Node, request: Request, deadline: Instant) -> Result<(i64, Body), Outcome> {
+    let revision_of = |header: Option<pb::ResponseHeader>| header.unwrap_or_default().revision;
+    match node.propose(command(request), deadline).await {
+        Ok(Applied::Put(put)) => Ok((revision_of(put.header), Body::Put { prev_kv: None })),
+        Ok(Applied::Compact { revision }) => Ok((revision, Body::Compact)),
+        Ok(Applied::LeaseGrant(pb::LeaseGrantResponse {
+            header, id, ttl, ..
+        })) => Ok((revision_of(header), Body::LeaseGrant { id, ttl })),
+        Ok(Applied::LeaseRevoke { revision }) => Ok((revision, Body::LeaseRevoke)),
+        Ok(other) => panic!("got the result of another request: {other:?}"),
+        Err(ProposeError::Apply(ApplyError::LeaseNotFound)) => Err(failed("lease not found")),
+        Err(error @ (ProposeError::Timeout | ProposeError::TimeoutLeaderFail)) => {
+            Err(unknown(error))
+        }
+        Err(error) => Err(failed(error)),
+    }
+}
+
+fn command(request: Request) -> Command {
+    match request {
+        Request::Put(put) => Command::Put(pb::PutRequest {
+            key: put.key.into(),
+            value: value(&put.value),
+            lease: put.lease,
+            ..Default::default()
+        }),
+        Request::Compact { revision } => Command::Compact(pb::CompactionRequest {
+            revision,
+            physical: false,
+        }),
+        Request::LeaseGrant { id, ttl } => Command::LeaseGrant(pb::LeaseGrantRequest { id, ttl }),
+        Request::LeaseRevoke { id } => Command::LeaseRevoke(entry::LeaseRevoke {
+            id,
+            expired_in_term: 0,
+        }),
+        other => unreachable!("the load sends no {other:?}"),
+    }
+}
+
+fn value(label: &str) -> Bytes {
+    let length = |filling: char| label.split_once(filling)?.1.parse::<usize>().ok();
+    let mut value = format!("{label} ").into_bytes();
+    if let Some(length) = length(RANDOM_FILLING) {
+        value.extend_from_slice(&NOISE[..length]);
+    }
+    value.extend(vec![0; length(ZERO_FILLING).unwrap_or(0)]);
+    value.into()
+}
+
+pub fn key_value(kv: mvccpb::KeyValue) -> KeyValue {
+    let label = kv
+        .value
+        .split(|byte| *byte == b' ')
+        .next()
+        .unwrap_or_default();
+    KeyValue {
+        key: String::from_utf8_lossy(&kv.key).into_owned(),
+        value: String::from_utf8_lossy(label).into_owned(),
+        create_revision: kv.create_revision,
+        mod_revision: kv.mod_revision,
+        version: kv.version,
+        lease: kv.lease,
+    }
+}

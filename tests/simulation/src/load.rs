@@ -1,0 +1,159 @@
+//! The clients: starts their calls, and records the results.
+
+pub mod roles;
+
+use std::time::Duration;
+
+use futures::FutureExt;
+use mainstay_model::{Operation, Outcome, Request};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use tokio::task::JoinHandle;
+
+use self::roles::{Bulk, LeaseHolder, Plan, Role, Steady};
+use crate::call::{call, unknown};
+use crate::climate::HOSTS;
+use crate::cluster::Cluster;
+use crate::trace::{self, now};
+
+pub struct Load {
+    /// The client with the number of a host is [`Steady`] on that host.
+    clients: Vec<Client>,
+    random: StdRng,
+    pub operations: Vec<Operation>,
+    /// The time limit of most calls.
+    pub patience: Duration,
+}
+
+struct Client {
+    role: Box<dyn Role>,
+    call: Option<Call>,
+    idle_until: Duration,
+}
+
+struct Call {
+    plan: Plan,
+    began: Duration,
+    task: JoinHandle<Outcome>,
+}
+
+impl Load {
+    pub fn new(seed: u64) -> Load {
+        let mut load = Load {
+            clients: Vec::new(),
+            random: StdRng::seed_from_u64(seed),
+            operations: Vec::new(),
+            patience: Duration::ZERO,
+        };
+        (0..HOSTS).for_each(|host| load.add(Steady::new(host)));
+        (1..=2).for_each(|number| load.add(LeaseHolder::new(number)));
+        load
+    }
+
+    pub fn add(&mut self, role: impl Role + 'static) {
+        self.clients.push(Client {
+            role: Box::new(role),
+            call: None,
+            idle_until: Duration::ZERO,
+        });
+    }
+
+    /// The clients of this kind begin no further call.
+    pub fn stop(&mut self, kind: roles::Kind) {
+        let clients = self.clients.iter_mut();
+        for client in clients.filter(|client| client.role.kind() == kind) {
+            client.role = Box::new(Bulk::default());
+        }
+    }
+
+    /// True while a [`Bulk`] client has more to write.
+    pub fn has_bulk_writes(&self) -> bool {
+        let mut roles = self.clients.iter().map(|client| &client.role);
+        roles.any(|role| role.kind() == roles::Kind::Bulk)
+    }
+
+    pub fn step(&mut self, cluster: &Cluster) {
+        for (number, client) in (0..).zip(&mut self.clients) {
+            if let Some(outcome) = client.call.as_mut().and_then(Call::outcome)
+                && let Some(call) = client.call.take()
+            {
+                client.role.learn(&outcome);
+                client.idle_until = now() + call.plan.pause;
+                let operation = call.into_operation(number, outcome);
+                trace::record(&operation.to_string());
+                self.operations.push(operation);
+            }
+            if client.call.is_none() && client.idle_until <= now() {
+                let plan = client.role.plan(cluster, self.patience, &mut self.random);
+                client.call = plan.and_then(|plan| Call::begin(plan, cluster));
+            }
+        }
+    }
+
+    /// Gives up the calls that are under way, and returns all operations.
+    pub fn finish(&mut self) -> Vec<Operation> {
+        for (number, client) in (0..).zip(&mut self.clients) {
+            let call = client.call.take();
+            self.operations
+                .extend(call.map(|call| call.into_operation(number, unknown("the run has ended"))));
+        }
+        std::mem::take(&mut self.operations)
+    }
+
+    /// The calls of the [`Steady`] client of a host that began at `since` or later, newest first.
+    pub fn calls_on(&self, host: usize, since: Duration) -> impl Iterator<Item = &Operation> {
+        let since = nanoseconds(since);
+        let recent = self
+            .operations
+            .iter()
+            .rev()
+            .take_while(move |it| it.ret >= since);
+        recent.filter(move |it| it.client as usize == host && it.call >= since)
+    }
+
+    /// How long the [`Steady`] client of a host has waited for its current call.
+    pub fn waiting_time(&self, host: usize) -> Duration {
+        let call = self.clients[host].call.as_ref();
+        call.map_or(Duration::ZERO, |call| now() - call.began)
+    }
+}
+
+impl Call {
+    fn begin(plan: Plan, cluster: &Cluster) -> Option<Call> {
+        let machine = &cluster.machines[plan.host];
+        let state = machine.member()?.state.clone();
+        let task = machine.spawn(|node| call(node, state, plan.request.clone(), plan.limit))?;
+        let began = now();
+        Some(Call { plan, began, task })
+    }
+
+    fn outcome(&mut self) -> Option<Outcome> {
+        if let Some(result) = (&mut self.task).now_or_never() {
+            return Some(result.unwrap_or_else(|_| unknown("the member has ended")));
+        }
+        (now() > self.began + self.plan.limit).then(|| {
+            self.task.abort();
+            unknown("the client has given up")
+        })
+    }
+
+    fn into_operation(self, client: u32, outcome: Outcome) -> Operation {
+        Operation {
+            client,
+            member: self.plan.host as u32,
+            // Calls that begin in a tick come after those that end in it.
+            call: nanoseconds(self.began) + 1,
+            ret: nanoseconds(now()).max(nanoseconds(self.began) + 1),
+            request: self.plan.request,
+            outcome,
+        }
+    }
+}
+
+pub fn is_read(operation: &Operation) -> bool {
+    matches!(operation.request, Request::Range(_))
+}
+
+pub fn nanoseconds(time: Duration) -> u64 {
+    time.as_nanos() as u64
+}

@@ -1,0 +1,247 @@
+//! Plots that are written by hand: each has once stopped a cluster, or broken a promise. Their limits are tighter than those
+//! of random weather. m0 leads at the beginning.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::call::is_served;
+use crate::climate::{Climate, HOSTS};
+use crate::load::is_read;
+use crate::load::roles::{Bulk, LeaseHolder};
+use crate::run::Run;
+use crate::trace::now;
+use crate::weather::faults::{Fault, HostFault, LinkFault, pairs};
+use crate::weather::{HUNG, NewConnections, Power};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+type Story = (&'static str, fn(&mut Climate), fn(&mut Run) -> Result<()>);
+
+#[rustfmt::skip]
+pub const ALL: &[Story] = &[
+    ("no-new-connections", |_| {}, no_new_connections),
+    ("large-packets-lost", |_| {}, large_packets_lost),
+    ("one-way-firewalls", |_| {}, one_way_firewalls),
+    ("pinned-log", |_| {}, pinned_log),
+    ("slow-votes", |_| {}, |run| slow_votes(run, SECOND * 6 / 10, SECOND * 12)),
+    ("very-slow-votes", |_| {}, |run| slow_votes(run, SECOND * 3, SECOND * 60)),
+    ("distant-members", |it| (it.timeout, it.timeouts, it.link_delay) = (SECOND * 5, [SECOND * 5; HOSTS], SECOND), |_| Ok(())),
+    ("large-put-on-leader", |_| {}, |run| large_put(run, 0)),
+    ("large-put-on-follower", |_| {}, |run| large_put(run, 1)),
+    ("starved-removal", |it| it.initial_members = 1, |run| flood(run, HostFault::StarvedBackground, false)),
+    ("hung-flush", |it| it.initial_members = 1, |run| flood(run, HostFault::Flush(HUNG), true)),
+    ("hung-flush-hands-over", |_| {}, hung_flush_hands_over),
+    ("mixed-timeouts", |it| it.timeouts[0] = SECOND * 10, |run| stale_leader(run, None)),
+    ("suspended-leader", |_| {}, |run| stale_leader(run, Some(Power::Suspended))),
+    ("joining-voter", |it| it.initial_members = 1, joining_voter),
+    ("return-by-snapshot", |it| (it.log_limits.catchup_entries, it.log_limits.unflushed_entries_max) = (5, 5), return_by_snapshot),
+    ("delay-follows-leader", |_| {}, delay_follows_leader),
+];
+
+pub fn run(name: &str, seed: u64, dir: &Path) -> Result<()> {
+    let story = ALL.iter().find(|story| story.0 == name);
+    let (_, adjust, plot) = story.with_context(|| format!("no story has the name {name:?}"))?;
+    let mut climate = Climate::usual();
+    adjust(&mut climate);
+    Run::follow(climate, seed, dir, |run| {
+        lead(run, 0)?;
+        plot(run)
+    })
+}
+
+fn no_new_connections(run: &mut Run) -> Result<()> {
+    lead(run, 1)?;
+    run.set_faults(vec![links_of(
+        0,
+        LinkFault::NoNewConnections(NewConnections::Lost),
+    )]);
+    run.admin.move_leader(&run.cluster, 0);
+    expect_writes(run, SECOND * 20, SECOND * 2)
+}
+
+fn large_packets_lost(run: &mut Run) -> Result<()> {
+    run.set_faults(vec![Fault::Links(
+        LinkFault::LargePacketsLost,
+        vec![(0, 1), (0, 2)],
+    )]);
+    expect_writes(run, SECOND * 40, SECOND * 12)
+}
+
+/// No member can connect to a majority.
+fn one_way_firewalls(run: &mut Run) -> Result<()> {
+    for how in [NewConnections::Refused, NewConnections::Lost] {
+        for open in [vec![(1, 0)], vec![(0, 1), (1, 2), (2, 0)], vec![(2, 1)]] {
+            let mut closed = pairs(&[0, 1, 2]);
+            closed.retain(|link| !open.contains(link));
+            run.set_faults(vec![Fault::Links(LinkFault::Firewall(how), closed)]);
+            expect_writes(run, SECOND * 12, SECOND * 7)?;
+            run.set_faults(Vec::new());
+            run.expect_all_to_serve()?;
+        }
+    }
+    Ok(())
+}
+
+/// The log of m0 grows beyond its limit while m2 gets a snapshot. Then m0 becomes a follower.
+fn pinned_log(run: &mut Run) -> Result<()> {
+    run.set_faults(vec![Fault::Hosts(HostFault::Power(Power::Off), vec![2])]);
+    run.write(bulk(0, 19, 200_000, false), SECOND * 10)?;
+    run.wait(SECOND * 3)?;
+    run.set_faults(vec![Fault::Links(
+        LinkFault::BytesPerSecond(50_000),
+        vec![(0, 2), (1, 2)],
+    )]);
+    run.wait(SECOND * 5)?;
+    run.write(bulk(0, 13, 200_000, true), SECOND * 10)?;
+    run.admin.move_leader(&run.cluster, 1);
+    expect_writes(run, SECOND * 10, SECOND * 3)
+}
+
+fn slow_votes(run: &mut Run, sync_delay: Duration, gap_max: Duration) -> Result<()> {
+    let slow = Fault::Hosts(HostFault::Sync(sync_delay), vec![0, 1, 2]);
+    run.set_faults(vec![
+        slow,
+        Fault::Hosts(HostFault::Power(Power::Killed), vec![0]),
+    ]);
+    run.load.patience = sync_delay * 10;
+    expect_writes(run, gap_max * 2, gap_max)
+}
+
+/// The put needs 6 s for each link.
+fn large_put(run: &mut Run, host: usize) -> Result<()> {
+    run.set_faults(vec![Fault::Links(
+        LinkFault::BytesPerSecond(250_000),
+        pairs(&[0, 1, 2]),
+    )]);
+    let term = run.cluster.term();
+    run.load.patience = SECOND * 30;
+    run.load.add(bulk(host, 1, 1_450_000, false));
+    expect_writes(run, SECOND * 30, SECOND * 8)?;
+    let mut operations = run.load.operations.iter();
+    let is_large = |request: &mainstay_model::Request| {
+        request.puts().any(|put| put.value.ends_with("1450000"))
+    };
+    ensure!(
+        operations.any(|it| is_large(&it.request) && is_served(&it.outcome)),
+        "the put has failed"
+    );
+    ensure!(run.cluster.term() == term, "there was an election");
+    Ok(())
+}
+
+/// Every run checks the bounds of log and store.
+fn flood(run: &mut Run, fault: HostFault, compresses: bool) -> Result<()> {
+    run.set_faults(vec![Fault::Hosts(fault, vec![0])]);
+    run.write(bulk(0, 100, 1 << 20, compresses), SECOND * 20)
+}
+
+fn hung_flush_hands_over(run: &mut Run) -> Result<()> {
+    run.set_faults(vec![Fault::Hosts(HostFault::Flush(HUNG), vec![0])]);
+    run.load.add(bulk(1, 40, 1 << 20, true));
+    expect_writes(run, SECOND * 15, SECOND * 4)
+}
+
+/// The leader is cut off, and its clients go on renewing their leases. Every run checks the results.
+fn stale_leader(run: &mut Run, interruption: Option<Power>) -> Result<()> {
+    (3..30).for_each(|number| run.load.add(LeaseHolder::new(number)));
+    run.wait(SECOND * 3)?;
+    let cut = links_of(0, LinkFault::Cut);
+    if let Some(power) = interruption {
+        run.set_faults(vec![
+            cut.clone(),
+            Fault::Hosts(HostFault::Power(power), vec![0]),
+        ]);
+        run.wait(SECOND * 9)?;
+    }
+    run.set_faults(vec![cut]);
+    run.wait(SECOND * 25)
+}
+
+fn joining_voter(run: &mut Run) -> Result<()> {
+    run.write(bulk(0, 15, 100_000, false), SECOND * 10)?;
+    run.set_faults(vec![Fault::Links(
+        LinkFault::BytesPerSecond(250_000),
+        vec![(0, 1)],
+    )]);
+    run.admin.add_voter(&run.cluster);
+    expect_writes(run, SECOND * 20, SECOND * 3 / 2)?;
+    ensure!(
+        run.admin.voters().len() == 2,
+        "the new member does not vote"
+    );
+    Ok(())
+}
+
+/// Every run checks that a member does not wait for an entry that it has got in a snapshot.
+fn return_by_snapshot(run: &mut Run) -> Result<()> {
+    for _ in 0..4 {
+        run.set_faults(vec![Fault::Hosts(HostFault::Power(Power::Killed), vec![2])]);
+        run.wait(SECOND * 8)?;
+        run.set_faults(Vec::new());
+        run.expect_all_to_serve()?;
+    }
+    Ok(())
+}
+
+fn delay_follows_leader(run: &mut Run) -> Result<()> {
+    let (first_term, mut leader) = (run.cluster.term(), 0);
+    for _ in 0..100 {
+        leader = run.cluster.leader().unwrap_or(leader);
+        let uplink = Vec::from_iter((0..3).map(|to| (leader, to)));
+        run.set_faults(vec![Fault::Links(
+            LinkFault::Delay(SECOND * 6 / 10),
+            uplink,
+        )]);
+        run.wait(SECOND * 3 / 10)?;
+    }
+    let terms = run.cluster.term() - first_term;
+    ensure!(terms <= 4, "{terms} new terms in 30 s");
+    Ok(())
+}
+
+fn lead(run: &mut Run, host: usize) -> Result<()> {
+    run.admin.move_leader(&run.cluster, host);
+    let leads = run.run_until(run.cluster.climate.timeout * 5, |run| {
+        run.cluster.leader() == Some(host)
+    })?;
+    ensure!(leads, "m{host} does not take over");
+    run.wait(SECOND * 2)
+}
+
+/// Runs for `time`, in which the cluster must never be without an acknowledged write for longer than `gap_max`.
+fn expect_writes(run: &mut Run, time: Duration, gap_max: Duration) -> Result<()> {
+    let began = now();
+    run.wait(time)?;
+    let calls = (0..HOSTS).flat_map(|host| run.load.calls_on(host, began));
+    let writes = calls.filter(|call| !is_read(call) && is_served(&call.outcome));
+    let mut times = Vec::from_iter(
+        writes
+            .map(|call| Duration::from_nanos(call.ret))
+            .chain([began, now()]),
+    );
+    times.sort();
+    let gap = times
+        .windows(2)
+        .map(|pair| pair[1] - pair[0])
+        .max()
+        .unwrap_or_default();
+    ensure!(gap <= gap_max, "no write for {gap:.1?}");
+    Ok(())
+}
+
+fn links_of(host: usize, fault: LinkFault) -> Fault {
+    let mut links = pairs(&[0, 1, 2]);
+    links.retain(|(from, to)| *from == host || *to == host);
+    Fault::Links(fault, links)
+}
+
+fn bulk(host: usize, puts: u32, bytes: usize, compresses: bool) -> Bulk {
+    Bulk {
+        host,
+        puts,
+        bytes,
+        compresses,
+    }
+}
