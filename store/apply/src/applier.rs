@@ -284,7 +284,10 @@ impl Applier {
             Some(&self.tenants),
         )?;
         self.publish_tenants();
-        self.load_cluster(&store)
+        self.load_cluster(&store)?;
+        // The new store may contain their entries, which will then never be applied here.
+        self.waiters.forget_all();
+        Ok(())
     }
 
     fn load_cluster(&mut self, store: &Store) -> Result<(), Error> {

@@ -58,7 +58,7 @@ pub use error::{ApplyError, Error};
 pub use long_delete::LONG_DELETE_KEYS;
 pub use outcome::{Outcome, Reply};
 pub use position::{AppliedPosition, LogPosition};
-pub use quota::cost;
+pub use quota::{Quota, cost};
 pub use read::{is_read_only, range_response, read_txn};
 pub use request_counts::{Operation, RequestCount, RequestCounts};
 pub use settings::{DEFAULT_STORE_NAME, STORES_MAX, StoreRefusal, check_settings, limit};

@@ -19,13 +19,13 @@ const LEASE_COST: i64 = 64;
 /// The limit for logical bytes. Apply checks this limit. All members have the same number of logical
 /// bytes at the same entry, so they all raise the NOSPACE alarm at the same entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Quota {
+pub struct Quota {
     /// `None` means no limit.
     bytes: Option<i64>,
 }
 
 impl Quota {
-    pub(crate) fn new(bytes: i64) -> Quota {
+    pub fn new(bytes: i64) -> Quota {
         let bytes = match bytes {
             0 => Some(QUOTA_DEFAULT),
             bytes => (bytes > 0).then_some(bytes),
@@ -33,7 +33,7 @@ impl Quota {
         Quota { bytes }
     }
 
-    pub(crate) fn allows(self, bytes: i64) -> bool {
+    pub fn allows(self, bytes: i64) -> bool {
         self.bytes.is_none_or(|quota| bytes < quota)
     }
 }

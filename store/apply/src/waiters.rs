@@ -48,6 +48,11 @@ impl Waiters {
         self.shard(request_number).lock().remove(&request_number);
     }
 
+    /// Closes the channels of all waiting requests.
+    pub(crate) fn forget_all(&self) {
+        self.0.iter().for_each(|shard| shard.lock().clear());
+    }
+
     /// Number of waiting requests.
     pub fn len(&self) -> usize {
         self.0.iter().map(|shard| shard.lock().len()).sum()

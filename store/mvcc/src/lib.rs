@@ -39,6 +39,7 @@ pub use read::previous::{KeyFilter, PrevReader};
 pub use read::range::RangeResult;
 pub use read::survey::KeyUsage;
 pub use shared::compactor::HashKv;
+pub use shared::removal_backlog::RemovalBacklog;
 pub use shared::stats::{Size, Stats};
 pub use store::Store;
 pub use write::batch::{Batch, Writer};

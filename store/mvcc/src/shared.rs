@@ -6,4 +6,5 @@ pub(crate) mod database;
 pub(crate) mod inner;
 pub(crate) mod parallel;
 pub(crate) mod pending;
+pub(crate) mod removal_backlog;
 pub(crate) mod stats;

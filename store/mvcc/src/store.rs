@@ -12,6 +12,7 @@ use crate::{
         compactor::waits,
         database::Registration,
         inner::Inner,
+        removal_backlog::RemovalBacklog,
         stats::{Size, Stats},
     },
 };
@@ -88,6 +89,11 @@ impl Store {
     /// Bytes of files that RocksDB has yet to merge.
     pub fn pending_merge_bytes(&self) -> u64 {
         self.inner().db.pending_merge_bytes()
+    }
+
+    /// What the background thread has yet to remove, in all stores of the database.
+    pub fn removal_backlog(&self) -> RemovalBacklog {
+        self.inner().database().removal_backlog.get()
     }
 
     /// Whether RocksDB slows down or stops writes, because the disk does not keep up.

@@ -1,11 +1,15 @@
 //! Handles requests from other members.
 
+mod appends;
 pub mod listen;
+mod requests;
 pub mod serve;
+pub mod spares;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
@@ -53,7 +57,7 @@ pub struct Handler {
     pub leadership: Arc<Leadership>,
     pub health: Arc<Health>,
     pub peers: Arc<Peers>,
-    pub admission: Admission,
+    pub admission: Arc<Admission>,
     pub read_index: Arc<ReadIndex>,
     pub proposer: Arc<Proposer>,
     pub leases: Arc<LocalLeases>,
@@ -99,6 +103,8 @@ impl Handler {
             let message = peer::ProbeRequest::decode(payload)?;
             let mut response = self.probe_responder.probe(message.member);
             response.health = Some(self.health.report());
+            let client = self.peers.existing(message.member);
+            response.has_spare = client.map(|client| client.target().spare.is_present());
             return Ok(response.encode_to_vec());
         }
         if matches!(kind, MessageKind::Vote | MessageKind::PreVote) {
@@ -171,17 +177,15 @@ impl Handler {
     /// Lists the members, for a member that wants to join. First catches up with the leader, so
     /// that the list contains a member that was added a moment ago.
     pub async fn members(&self, cluster: u64) -> peer::MembersResponse {
+        let limit = self.peers.pace().stretch(CATCH_UP_TIMEOUT);
         let catch_up = async {
-            let index = self
-                .read_index
-                .index(Instant::now() + CATCH_UP_TIMEOUT)
-                .await;
+            let index = self.read_index.index(Instant::now() + limit).await;
             if let Ok(index) = index {
                 self.applied_state.wait_applied(index).await;
             }
         };
         // Without a leader, return what this member knows.
-        let _ = timeout(CATCH_UP_TIMEOUT, catch_up).await;
+        let _ = timeout(limit, catch_up).await;
         let members = list_members(&self.applied_state)
             .into_iter()
             .map(|member| peer::MemberRow {
@@ -255,6 +259,9 @@ impl Handler {
 
     async fn transfer(&self, payload: bytes::Bytes) -> EncodedResponse {
         let message = peer::TransferRequest::decode(payload)?;
+        self.health
+            .hand_overs
+            .store(message.hand_overs, Ordering::Relaxed);
         let request = TransferLeaderRequest::new(
             codec::decode_vote(message.from)?,
             message.to,

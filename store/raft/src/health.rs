@@ -9,10 +9,11 @@
 pub mod backlog;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use mainstay_proto::peer;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -26,9 +27,13 @@ pub struct Health {
     pub log: Arc<Backlog>,
     /// Committed entries that are not applied yet.
     pub apply: Arc<Backlog>,
+    /// Since when this member takes no entries (`replication/admission.rs`).
+    pub refuses_since: Mutex<Option<Instant>>,
     /// See [`peer::Health::has_quorum`].
     pub has_quorum: AtomicBool,
     pub is_disk_hung: AtomicBool,
+    /// See [`peer::TransferRequest::hand_overs`].
+    pub hand_overs: AtomicU32,
     /// The term in which this member leads but must send nothing.
     pub silent_term: watch::Sender<Option<u64>>,
 }
@@ -39,6 +44,8 @@ impl Health {
             election_timeout,
             log: Arc::new(Backlog::new(election_timeout)),
             apply: Arc::new(Backlog::new(election_timeout)),
+            refuses_since: Mutex::new(None),
+            hand_overs: AtomicU32::new(0),
             has_quorum: AtomicBool::new(false),
             is_disk_hung: AtomicBool::new(false),
             silent_term: watch::Sender::new(None),
@@ -60,7 +67,7 @@ impl Health {
         self.is_disk_hung.load(Ordering::Relaxed)
     }
 
-    /// True while this member leads in `term` but reaches no quorum. It must then send neither
+    /// True while this member leads in `term` but it or its entries reach no quorum. It must then send neither
     /// heartbeats nor entries: a follower that hears from a leader votes for nobody else, and the
     /// others may need that vote.
     pub fn is_silent_in(&self, term: u64) -> bool {
@@ -76,7 +83,22 @@ impl Health {
         }
     }
 
+    /// How long the oldest unfinished work has waited.
+    pub fn current_delay(&self, now: Instant) -> Duration {
+        let refusal = self
+            .refuses_since
+            .lock()
+            .map_or(Duration::ZERO, |since| now - since);
+        self.log
+            .current_delay(now)
+            .max(self.apply.current_delay(now))
+            .max(refusal)
+    }
+
     pub fn recent_delay(&self, now: Instant) -> Duration {
-        self.log.recent_delay(now).max(self.apply.recent_delay(now))
+        self.log
+            .recent_delay(now)
+            .max(self.apply.recent_delay(now))
+            .max(self.current_delay(now))
     }
 }

@@ -9,6 +9,8 @@ pub mod changes;
 pub mod elections;
 pub mod monitor;
 pub mod pauses;
+pub mod successor;
+mod suspensions;
 pub mod transfer;
 
 use std::collections::BTreeSet;
@@ -23,7 +25,10 @@ use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use tokio::time::Instant;
 
+use self::successor::Other;
+use self::suspensions::Suspensions;
 use crate::health::Health;
+use crate::peer::links::Contacts;
 use crate::peer::peers::Peers;
 use crate::storage::state_machine::Raft;
 use crate::types::TypeConfig;
@@ -36,6 +41,10 @@ const SILENCE_ELECTION_TIMEOUTS: u32 = 2;
 /// openraft's own limit is one election timeout. Our limit is lower, so that openraft does
 /// not refuse a command that this member has already accepted from a follower.
 pub const WRITABLE_ELECTION_TIMEOUTS: f32 = 0.8;
+
+/// A leader answers lease requests by itself only if a quorum has confirmed it within this time. A later leader gives each
+/// lease its full TTL, which is at least a second. So no such lease is revoked yet, whatever the timeouts of the others are.
+const TRUSTED_AGE_MAX: Duration = Duration::from_millis(800);
 
 type Watch<T> = WatchReceiverOf<TypeConfig, T>;
 
@@ -60,6 +69,7 @@ pub struct Leadership {
     changes: AtomicU64,
     /// The last term in which this member has started to transfer its leadership; 0 if it never has.
     transferred_term: AtomicU64,
+    suspensions: Suspensions,
     metrics: MetricsWatch,
     peers: Arc<Peers>,
     health: Arc<Health>,
@@ -76,6 +86,7 @@ impl Leadership {
             heard_micros: AtomicU64::new(0),
             changes: AtomicU64::new(0),
             transferred_term: AtomicU64::new(0),
+            suspensions: Suspensions::new(),
             metrics: raft.server_metrics(),
             peers,
             health,
@@ -148,6 +159,22 @@ impl Leadership {
         metrics.membership_config.get_joint_config().clone()
     }
 
+    /// The other voters. One is up to date if it has the entry `needed`.
+    pub fn other_voters(&self, raft: &Raft, needed: Option<u64>) -> Vec<Other> {
+        let (voters, metrics) = (self.voters(), raft.data_metrics());
+        let metrics = metrics.borrow_watched();
+        let matched = |id: &u64| Some(metrics.replication.as_ref()?.get(id)?.as_ref()?.index);
+        let others = voters.iter().flatten().filter(|id| **id != self.own_id);
+        let others = others.map(|id| Other {
+            id: *id,
+            contacts: self.peers.link(*id).contacts(),
+            matched: matched(id),
+            is_up_to_date: matched(id) >= needed,
+            has_all_entries: matched(id) >= metrics.last_log.map(|last| last.index),
+        });
+        others.collect()
+    }
+
     /// True if this member still leads in `term`, according to raft.
     pub fn is_leader_of(&self, term: u64) -> bool {
         let metrics = self.metrics.borrow_watched();
@@ -186,6 +213,19 @@ impl Leadership {
         self.confirmed(|sent| sent.elapsed() < limit)
     }
 
+    /// True if this member and those that have answered within `limit` are a quorum.
+    pub fn quorum_has_answered_within(&self, limit: Duration) -> bool {
+        let now = Instant::now();
+        self.is_quorum(|contacts| contacts.has_answered_within(limit, now))
+    }
+
+    /// True if this leader may answer a lease request without asking a quorum.
+    pub fn may_trust_its_clock(&self) -> bool {
+        let awake_since = self.suspensions.awake_since();
+        let age_max = self.unconfirmed_max.min(TRUSTED_AGE_MAX);
+        self.confirmed(|sent| sent > awake_since && sent.elapsed() < age_max)
+    }
+
     /// True if a quorum has accepted an append that this member sent at `begin` or later. Then
     /// nobody else led at `begin`.
     pub fn confirmed_since(&self, begin: Instant) -> bool {
@@ -196,12 +236,22 @@ impl Leadership {
     ///
     /// openraft's `last_quorum_acked` can be too late, because `replication/heartbeat.rs` passes late responses on.
     fn confirmed(&self, is_recent: impl Fn(Instant) -> bool) -> bool {
+        self.is_quorum(|contacts| contacts.ack.is_some_and(&is_recent))
+    }
+
+    /// True if this member and those that pass the test are a quorum.
+    fn is_quorum(&self, test: impl Fn(Contacts) -> bool) -> bool {
         let metrics = self.metrics.borrow_watched();
         let lists = metrics.membership_config.get_joint_config();
         quorum_of_each(lists, |id| {
-            id == self.own_id || self.peers.link(id).contacts().ack.is_some_and(&is_recent)
+            id == self.own_id || test(self.peers.link(id).contacts())
         })
     }
+}
+
+fn committed_index(raft: &Raft) -> Option<u64> {
+    let committed = raft.data_metrics().borrow_watched().cluster_committed;
+    committed.map(|id| id.index)
 }
 
 fn known_leader_in(metrics: &RaftServerMetrics<TypeConfig>) -> Option<KnownLeader> {

@@ -12,7 +12,7 @@
 //! Where to start:
 //! - the path of a write: `requests/propose`
 //! - the path of a read: `requests/read_index`
-//! - the path of an append: `handler/serve`, then `storage/log`
+//! - the path of an append: `handler/appends`, then `storage/log`
 //! - hung disks and broken links: `health`
 //! - the path of a committed entry: `storage/state_machine`, `storage/apply_thread`, then `store/apply`
 
@@ -57,9 +57,9 @@ pub use node::Node;
 pub use node::status::{NodeMetrics, NodeStatus};
 pub use offline::describe;
 pub use offline::imported_log::ImportedLog;
-pub use peer::dial::Dialler;
 #[doc(hidden)]
 pub use peer::fuzzing;
+pub use peer::handshake::Dialler;
 pub use peer::peers::PeerMetrics;
 pub use peer::simulated::SimulatedNetwork;
 pub use peer::{PeerError, ROUND_TRIP_BOUND_MICROS, SharedTraffic, Traffic};

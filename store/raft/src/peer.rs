@@ -2,10 +2,13 @@
 //! consensus. Other modules send the messages, and the module `handler` responds to them.
 
 pub mod client;
+pub mod connection;
 pub mod dial;
 pub mod frame;
 pub mod fuzzing;
+pub mod handshake;
 pub mod links;
+pub mod pace;
 pub mod peers;
 pub mod protocol;
 pub mod reachability;
@@ -52,8 +55,6 @@ pub struct Traffic {
     pub received_bytes: AtomicU64,
     pub sent_failures: AtomicU64,
     pub(crate) link: Arc<Link>,
-    /// Snapshots that are being sent to the member or installed there.
-    pub snapshots: AtomicU64,
     /// The bytes of a snapshot that are yet to be sent to the member.
     pub snapshot_remaining_bytes: AtomicU64,
     /// Round-trip times of requests: sum in microseconds, and count.

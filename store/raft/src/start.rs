@@ -20,11 +20,12 @@ use self::bootstrap::{Bootstrap, BootstrapError, BootstrapState};
 use self::consensus::Consensus;
 use crate::handler::listen::{PeerListener, accept, accept_simulated};
 use crate::handler::serve::PeerServer;
+use crate::handler::spares::keep_spares;
 use crate::membership::change::MembershipPolicy;
 use crate::membership::identity::{Identity, InitialCluster};
 use crate::node::Node;
 use crate::offline::force_new;
-use crate::peer::dial::Dialler;
+use crate::peer::handshake::Dialler;
 use crate::process::observer::Observer;
 use crate::process::removal::Removal;
 use crate::process::tasks::Tasks;
@@ -101,11 +102,13 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     let state = parts.wal.state();
     let has_data = state.last.is_some() || parts.applied_state.applied_index() > 0;
     let has_cluster = settings.joined || has_data || state.vote.is_some();
+    let applied = parts.applier.applied();
+    if applied.term() > 0 {
+        let raised = stored_data::raise_vote(&parts.wal, applied.term(), identity.member).await;
+        raised.map_err(StartError::Log)?;
+    }
     // Without data, `--force-new-cluster` has no effect and the member starts normally, as in etcd.
     if settings.force_new_cluster && has_data {
-        let applied = parts.applier.applied();
-        let raised = stored_data::raise_vote(&parts.wal, applied.term(), identity.member).await;
-        raised.map_err(StartError::ForceNew)?;
         let result = force_new::remove_other_members(&parts.wal, applied, identity.member).await;
         result.map_err(StartError::ForceNew)?;
     }
@@ -137,6 +140,7 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     for listener in listeners {
         tasks.spawn("accept peers", accept(listener, server.clone()));
     }
+    tasks.spawn("keep spare connections", keep_spares(server.clone()));
     if let Some(network) = simulated_network {
         tasks.spawn("accept peers", accept_simulated(network, server.clone()));
     }

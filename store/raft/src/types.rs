@@ -72,6 +72,10 @@ impl AppendRange {
             last: last.or(prev),
         }
     }
+
+    pub fn has_entries(self) -> bool {
+        self.last != self.prev
+    }
 }
 
 /// An [`AppendResult`] as members send it: without the positions that the leader knows.

@@ -10,8 +10,6 @@ use mainstay_mvcc::DEFAULT_STORE;
 use mainstay_proto::entry::{self, command::Body as Command};
 use mainstay_proto::{etcdserverpb as pb, mvccpb};
 use mainstay_raft::{Node, ProposeError};
-use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
 use tokio::time::Instant;
 
 /// The history has only a label of each value. The label `7+1000` is sent with 1000 random bytes, and `7*1000` with 1000
@@ -20,8 +18,15 @@ pub const RANDOM_FILLING: char = '+';
 pub const ZERO_FILLING: char = '*';
 
 static NOISE: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    let mut noise = vec![0; 2 << 20];
-    StdRng::seed_from_u64(0).fill_bytes(&mut noise);
+    // `rand` is not optimised in this build, and would take a tenth of a run.
+    let mut state = 1_u64;
+    let mut noise = Vec::new();
+    while noise.len() < 3 << 19 {
+        state ^= state << 13;
+        state ^= state >> 7;
+        state ^= state << 17;
+        noise.extend_from_slice(&state.to_le_bytes());
+    }
     noise
 });
 
@@ -125,7 +130,7 @@ fn value(label: &str) -> Bytes {
     if let Some(length) = length(RANDOM_FILLING) {
         value.extend_from_slice(&NOISE[..length]);
     }
-    value.extend(vec![0; length(ZERO_FILLING).unwrap_or(0)]);
+    value.extend_from_slice(&vec![0; length(ZERO_FILLING).unwrap_or(0)]);
     value.into()
 }
 

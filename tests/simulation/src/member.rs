@@ -9,6 +9,8 @@ use mainstay_apply::{
     AppliedState, Applier, ApplyOptions, LONG_DELETE_KEYS, TenantOptions, Waiters,
 };
 use mainstay_mvcc::Store;
+use mainstay_proto::entry::command::Body;
+use mainstay_proto::etcdserverpb::DeleteRangeRequest;
 use mainstay_raft::{
     Dialler, Identity, InitialCluster, MembershipPolicy, Node, Observer, Parts, Peer,
     REMOVAL_SHUTDOWN_DELAY, Settings,
@@ -96,6 +98,8 @@ impl Member {
         };
         let applier = Applier::open(options, store.clone(), store_writer, waiters.clone())?;
         let state = applier.applied_state();
+        let mut dialler = Dialler::new(Resolver::system()?, None, settings.election_timeout);
+        dialler.simulated = Some(Arc::new(interface));
         let parts = Parts {
             wal: wal.clone(),
             store,
@@ -103,10 +107,7 @@ impl Member {
             applied_state: state.clone(),
             waiters,
             peer_listeners: Vec::new(),
-            dialler: Dialler {
-                simulated: Some(Arc::new(interface)),
-                ..Dialler::new(Resolver::system()?, None)
-            },
+            dialler,
             removal: Default::default(),
             observer: Arc::new(NoObserver),
             term: Arc::default(),
@@ -183,7 +184,29 @@ async fn publish(node: &Node, state: &AppliedState, name: String, timeout: Durat
             .is_some_and(|it| it.name == name)
     };
     let too_late = async {
-        state.wait_until(is_published).await;
+        // A later attempt may be lost on its way, and then waits for its time limit.
+        if tokio::time::timeout(timeout * 5, state.wait_until(is_published))
+            .await
+            .is_err()
+        {
+            std::future::pending::<()>().await;
+        }
+        // A second attempt may be under way. It takes no longer than two later writes.
+        for _ in 0..2 {
+            let nothing = || {
+                Body::DeleteRange(DeleteRangeRequest {
+                    key: "nothing".into(),
+                    ..Default::default()
+                })
+            };
+            while node
+                .propose(nothing(), Instant::now() + timeout * 20)
+                .await
+                .is_err()
+            {
+                sleep(timeout).await;
+            }
+        }
         sleep(timeout + Duration::from_secs(1)).await;
     };
     tokio::select! {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, process, thread};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::{planted, plots, trace};
@@ -91,15 +91,26 @@ pub fn run(options: &Options) -> Result<bool> {
     if let Some(name) = &case.plant {
         planted::plant(name)?;
     }
-    trace::start(options.trace, options.log.as_deref())?;
+    trace::start(options.log.as_deref())?;
     let dir = match Path::new(MEMORY_FILE_SYSTEM).is_dir() {
         true => tempfile::tempdir_in(MEMORY_FILE_SYSTEM)?,
         false => tempfile::tempdir()?,
     };
     limit_real_time(dir.path().to_owned());
+    // Each hash map changes the keys of the later ones on its thread. Those of the options and the log must not.
+    let thread = thread::Builder::new().stack_size(mainstay_threads::STACK_BYTES);
+    thread::scope(|scope| {
+        let run = thread.spawn_scoped(scope, || run_case(case, options.trace, dir.path()))?;
+        run.join()
+            .map_err(|_| anyhow!("the simulation has panicked"))?
+    })
+}
+
+fn run_case(case: &Case, is_printed: bool, dir: &Path) -> Result<bool> {
+    trace::set_printed(is_printed);
     let result = match &case.story {
-        Some(name) => plots::stories::run(name, case.seed, dir.path()),
-        None => plots::random::run(case.seed, dir.path()),
+        Some(name) => plots::stories::run(name, case.seed, dir),
+        None => plots::random::run(case.seed, dir),
     };
     if let Err(error) = &result {
         println!("at {:.3?}: {error:#}", trace::now());

@@ -22,8 +22,11 @@ thread_local! {
 /// tokio catches the panics of tasks, so they would otherwise go unnoticed.
 static FIRST_PANIC: OnceLock<String> = OnceLock::new();
 
-pub fn start(is_printed: bool, log_filter: Option<&str>) -> Result<()> {
+pub fn set_printed(is_printed: bool) {
     IS_PRINTED.set(is_printed);
+}
+
+pub fn start(log_filter: Option<&str>) -> Result<()> {
     let print_panic = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         FIRST_PANIC.get_or_init(|| panic.to_string().replace('\n', " "));

@@ -14,7 +14,9 @@ use parking_lot::{Condvar, Mutex, RwLock};
 use crate::{
     error::Error,
     format::progress::Progress,
-    shared::{checkpoint_schedule::CheckpointSchedule, database::Doorbell},
+    shared::{
+        checkpoint_schedule::CheckpointSchedule, database::Doorbell, removal_backlog::SharedBacklog,
+    },
 };
 
 /// Maximum number of compactions in the queue. When it is full, a new compaction replaces the newest one.
@@ -54,6 +56,8 @@ pub(crate) struct Job {
     /// An earlier process started this compaction, so some records that its hash needs may already
     /// be removed.
     pub resumed: bool,
+    /// Logical bytes; 0 if the compaction is resumed.
+    pub freed_bytes: u64,
 }
 
 #[derive(Debug, Default)]
@@ -182,14 +186,22 @@ impl Compactor {
 
     pub fn submit(&self, revision: i64, previous_compact: i64, freed_bytes: u64) {
         let mut work = self.work.lock();
+        if work.stop {
+            return;
+        }
         work.removed.bytes += freed_bytes;
         let full = work.jobs.len() >= JOBS_MAX;
+        self.backlog().add(u64::from(!full), freed_bytes);
         match work.jobs.back_mut() {
-            Some(last) if full => last.revision = revision,
+            Some(last) if full => {
+                last.revision = revision;
+                last.freed_bytes += freed_bytes;
+            }
             _ => work.jobs.push_back(Job {
                 revision,
                 previous_compact,
                 resumed: false,
+                freed_bytes,
             }),
         }
         self.doorbell.ring();
@@ -198,10 +210,12 @@ impl Compactor {
     /// Continues a compaction that was not finished when the last process ended.
     pub fn resume(&self, revision: i64, previous_compact: i64) {
         let mut work = self.work.lock();
+        self.backlog().add(1, 0);
         work.jobs.push_back(Job {
             revision,
             previous_compact,
             resumed: true,
+            freed_bytes: 0,
         });
         self.doorbell.ring();
     }
@@ -210,6 +224,9 @@ impl Compactor {
         let waiters = {
             let mut work = self.work.lock();
             work.stop = true;
+            for job in work.jobs.drain(..) {
+                self.backlog().remove_compaction(job.freed_bytes);
+            }
             (
                 std::mem::take(&mut work.waiters),
                 std::mem::take(&mut work.rewrite_waiters),
@@ -217,6 +234,10 @@ impl Compactor {
         };
         drop(waiters);
         self.changed.notify_all();
+    }
+
+    fn backlog(&self) -> &SharedBacklog {
+        &self.doorbell.database.removal_backlog
     }
 
     pub fn failed(&self) -> bool {
@@ -282,6 +303,9 @@ impl Compactor {
     pub fn finish_task(&self, task: Task, result: Result<bool, Error>, removed_records: u64) {
         let mut work = self.work.lock();
         work.removed.records += removed_records;
+        if let Task::Compact(job) = &task {
+            self.backlog().remove_compaction(job.freed_bytes);
+        }
         match (result, task) {
             (Ok(true), Task::Compact(job)) => {
                 work.done = work.done.max(job.revision);

@@ -16,7 +16,7 @@ use crate::{
     db::Db,
     error::Error,
     options::Options,
-    shared::{inner::Inner, parallel::Helpers},
+    shared::{inner::Inner, parallel::Helpers, removal_backlog::SharedBacklog},
 };
 
 /// What the stores of one database share.
@@ -24,6 +24,7 @@ pub(crate) struct Database {
     pub path: PathBuf,
     pub options: Options,
     pub helpers: Helpers,
+    pub removal_backlog: SharedBacklog,
     /// Set when another database has replaced this one. Its files are removed when the last reader is gone.
     retired: AtomicBool,
     next_number: AtomicU64,
@@ -81,6 +82,7 @@ impl Background {
             path,
             options,
             helpers: Helpers::default(),
+            removal_backlog: SharedBacklog::default(),
             retired: AtomicBool::new(false),
             next_number: AtomicU64::new(0),
             turns: Mutex::default(),

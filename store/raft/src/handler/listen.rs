@@ -9,7 +9,8 @@ use mainstay_transport::{
 };
 use tokio::io::BufReader;
 
-use super::serve::{PeerServer, serve};
+use super::serve::{Origin, PeerServer, serve};
+use crate::peer::connection::Connection;
 use crate::peer::simulated::SimulatedNetwork;
 
 /// Pause after `accept` has failed. The usual cause is that the process has too many open files.
@@ -54,8 +55,16 @@ pub async fn accept(listener: PeerListener, server: Arc<PeerServer>) {
 pub async fn accept_simulated(network: Arc<dyn SimulatedNetwork>, server: Arc<PeerServer>) {
     loop {
         let (reader, writer) = network.accept().await;
-        let from = "a simulated member".to_owned();
-        tokio::spawn(serve(server.clone(), reader, writer, from, None));
+        let origin = Origin {
+            from: "a simulated member".to_owned(),
+            slot: None,
+            is_verified: false,
+        };
+        tokio::spawn(serve(
+            server.clone(),
+            Connection::new(reader, writer),
+            origin,
+        ));
     }
 }
 
@@ -66,15 +75,20 @@ async fn handle(
     socket: Socket,
     from: RemoteAddress,
 ) {
-    let from_text = from.to_string();
+    let mut origin = Origin {
+        from: from.to_string(),
+        slot: Some(slot),
+        is_verified: false,
+    };
     let Some(tls) = tls else {
         let (reader, writer) = socket.into_split();
-        return serve_member(server, reader, writer, from_text, slot).await;
+        return serve_member(server, reader, writer, origin).await;
     };
     match tls.accept(socket, from).await {
         Ok(accepted) => {
+            origin.is_verified = accepted.certificate.is_some();
             let (reader, writer) = tokio::io::split(accepted.stream);
-            serve_member(server, Box::new(reader), Box::new(writer), from_text, slot).await;
+            serve_member(server, Box::new(reader), Box::new(writer), origin).await;
         }
         Err(error) => {
             let reason = error.label();
@@ -92,15 +106,15 @@ async fn serve_member(
     server: Arc<PeerServer>,
     reader: BoxedReader,
     mut writer: BoxedWriter,
-    from: String,
-    slot: Slot,
+    origin: Origin,
 ) {
     // Later reads are larger than this buffer, so they bypass it.
     let mut reader = BufReader::with_capacity(FIRST_BYTES, reader);
     let refusal = Socket::refuse_client(&mut reader, &mut writer, NOT_FOR_CLIENTS);
     let refusal = tokio::time::timeout(FIRST_BYTES_TIMEOUT, refusal).await;
+    let from = &origin.from;
     match refusal {
-        Ok(None) => serve(server, Box::new(reader), writer, from, Some(slot)).await,
+        Ok(None) => serve(server, Connection::new(Box::new(reader), writer), origin).await,
         Ok(Some(reason)) => tracing::warn!(from, reason, "refused a connection at a peer URL"),
         Err(_) => tracing::debug!(from, "a peer connection sent nothing in time"),
     }

@@ -46,11 +46,11 @@ fn a_transfer_of_an_earlier_leader_does_not_end_the_lease_of_a_newer_one() {
             .runtime
             .block_on(raft.append_entries(heartbeat.clone()))
     };
-    send_heartbeat().unwrap();
+    send_heartbeat().unwrap().unwrap();
     crate::members::wait_until("the vote is saved", || {
         voter.node.term() == newer.leader_id.term
     });
-    send_heartbeat().unwrap();
+    send_heartbeat().unwrap().unwrap();
 
     let vote = Vote::new(newer.leader_id.term + 1, candidate.node.member_id());
     assert_eq!(ask(candidate, voter, vote, last), newer);

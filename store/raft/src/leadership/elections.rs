@@ -2,27 +2,41 @@
 //!
 //! A follower waits for one election timeout after it has heard from its leader, and then for a random time of a half to
 //! one timeout. In etcd the whole wait is one to two timeouts.
+//!
+//! A new election ends the one that is under way. With slow disks none would ever finish, so a member that has voted
+//! waits longer: by the time that its own disk has needed, and more after each term without a leader.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::Fatal;
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::InstantOf;
 
 use crate::leadership::Leadership;
 use crate::process::random;
-use crate::storage::state_machine::Raft;
+use crate::storage::state_machine::{Raft, read_state};
 use crate::types::{TypeConfig, Vote};
+
+/// After a member has saved its vote, a voter and then the winner must save theirs.
+const FURTHER_SYNCS: u32 = 2;
+/// A disk that needed longer has probably hung, and may be fast now.
+const SYNC_TIMEOUTS_MAX: u32 = 3;
+/// So many terms can fail by chance, because two members start an election at the same time.
+const SPLIT_TERMS: u32 = 2;
+const DOUBLINGS_MAX: u32 = 5;
 
 type Instant = InstantOf<TypeConfig>;
 
 pub struct Elections {
-    pub raft: Raft,
-    pub leadership: Arc<Leadership>,
-    pub timeout: Duration,
-    pub pre_vote: bool,
+    raft: Raft,
+    leadership: Arc<Leadership>,
+    timeout: Duration,
+    pre_vote: bool,
+    /// The next wait begins no earlier than this.
+    waits_from: Instant,
+    terms_without_leader: u32,
+    last_vote: Option<Vote>,
 }
 
 /// The vote of this member, and when a leader or a candidate last asked for it.
@@ -33,36 +47,75 @@ struct LastContact {
 }
 
 impl Elections {
-    /// Runs until raft stops.
-    pub async fn run(self) {
-        let mut attempted_at = TypeConfig::now();
-        while self.wait_and_attempt(&mut attempted_at).await.is_ok() {}
+    pub fn new(
+        raft: Raft,
+        leadership: Arc<Leadership>,
+        timeout: Duration,
+        pre_vote: bool,
+    ) -> Elections {
+        Elections {
+            raft,
+            leadership,
+            timeout,
+            pre_vote,
+            waits_from: TypeConfig::now(),
+            terms_without_leader: 0,
+            last_vote: None,
+        }
     }
 
-    async fn wait_and_attempt(&self, attempted_at: &mut Instant) -> Result<(), Fatal<TypeConfig>> {
+    /// Runs until raft stops.
+    pub async fn run(mut self) {
+        while self.wait_and_attempt().await.is_some() {}
+    }
+
+    async fn wait_and_attempt(&mut self) -> Option<()> {
         let mut changes = self.leadership.watch();
         changes.borrow_and_update();
         let contact = self.last_contact().await?;
-        let lease = match contact.vote.committed {
-            true => self.timeout,
-            false => Duration::ZERO,
-        };
-        let free_at = contact.at.map_or(*attempted_at, |at| at + lease);
-        let due = free_at.max(*attempted_at) + random::up_to(self.timeout);
+        let due = self.due(contact);
         tokio::select! {
             () = TypeConfig::sleep_until(due) => {}
-            changed = changes.changed() => return changed.map_err(|_| Fatal::Stopped),
+            changed = changes.changed() => return changed.ok(),
         }
         if self.last_contact().await? == contact {
+            // A further attempt always has a pre-vote. Otherwise a member that lacks entries could raise its term for ever,
+            // and outrun the only member that can win.
+            let pre_vote = self.pre_vote || !contact.vote.committed;
             // This has no effect on a leader or a learner.
-            self.raft.trigger().elect(self.pre_vote).await?;
-            *attempted_at = TypeConfig::now();
+            self.raft.trigger().elect(pre_vote).await.ok()?;
+            self.waits_from = TypeConfig::now();
         }
-        Ok(())
+        Some(())
     }
 
-    async fn last_contact(&self) -> Result<LastContact, Fatal<TypeConfig>> {
-        let contact = self.raft.with_raft_state(|state| LastContact {
+    /// The time of the next election, unless there is a further contact.
+    fn due(&mut self, LastContact { vote, at }: LastContact) -> Instant {
+        let (now, previous_vote) = (TypeConfig::now(), self.last_vote.replace(vote));
+        let at = at.unwrap_or(self.waits_from);
+        if vote.committed {
+            self.terms_without_leader = 0;
+            self.waits_from = self.waits_from.min(now);
+            return self.waits_from.max(at + self.timeout) + random::up_to(self.timeout);
+        }
+        if previous_vote.is_some_and(|previous| previous != vote) {
+            self.terms_without_leader += 1;
+            // Raft's task has responded only after it has saved the vote.
+            let sync_time = (now - at).min(self.timeout * SYNC_TIMEOUTS_MAX);
+            self.waits_from = now + sync_time * FURTHER_SYNCS;
+        }
+        if !self.leadership.quorum_has_answered_within(self.timeout * 2) {
+            // A longer wait would not help, and would delay the election when the others are back.
+            self.terms_without_leader = 0;
+            self.waits_from = self.waits_from.min(now);
+        }
+        let doublings = self.terms_without_leader.saturating_sub(SPLIT_TERMS);
+        let longest = self.timeout * (1 << doublings.min(DOUBLINGS_MAX));
+        self.waits_from + random::up_to(longest)
+    }
+
+    async fn last_contact(&self) -> Option<LastContact> {
+        let contact = read_state(&self.raft, |state| LastContact {
             vote: *state.vote_ref(),
             at: state.vote_last_modified(),
         });

@@ -1,20 +1,26 @@
 //! Applies the rules ten times in each election timeout, and acts on the result.
 
 mod rules;
+mod stalls;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use self::rules::{Other, Rules, Situation, Unfit};
+use self::rules::{Rules, Situation, Unfit};
+use self::stalls::Stalls;
 use crate::health::Health;
-use crate::leadership::Leadership;
 use crate::leadership::transfer::LeadershipTransfer;
+use crate::leadership::{Leadership, committed_index};
 use crate::peer::peers::Peers;
+use crate::replication::admission::Admission;
 use crate::storage::state_machine::Raft;
+
+/// A member that slows its writers down refuses entries again and again. It logs that at most once in this time.
+const SHORTAGE_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 pub struct Monitor {
     pub own_id: u64,
@@ -22,6 +28,7 @@ pub struct Monitor {
     pub raft: Raft,
     pub leadership: Arc<Leadership>,
     pub peers: Arc<Peers>,
+    pub admission: Arc<Admission>,
     pub transfer: Arc<LeadershipTransfer>,
 }
 
@@ -30,21 +37,29 @@ impl Monitor {
     pub async fn run(self) {
         let timeout = self.health.election_timeout;
         let mut rules = Rules::new(timeout, Instant::now());
-        let mut committed_before = None;
+        let mut stalls = Stalls::new(self.peers.clone(), timeout);
+        let (mut committed_before, mut shortage_logged_at) = (None, None);
         let mut hand_over = JoinSet::new();
         loop {
             sleep(timeout / 10).await;
-            let verdict = rules.judge(&self.situation(&mut committed_before));
+            self.check_shortage(&mut shortage_logged_at);
+            let situation = self.situation(&mut committed_before);
+            let verdict = rules.judge(&situation);
             let has_quorum = &self.health.has_quorum;
             has_quorum.store(verdict.has_quorum, Ordering::Relaxed);
             self.set_disk_hung(verdict.is_disk_hung);
             let term = self.leadership.term();
             let leads = self.leadership.is_leader_of(term);
-            self.set_silent((leads && !verdict.reaches_quorum).then_some(term), leads);
+            let is_stalled = stalls.must_be_silent(leads, verdict.replicates, &situation.others);
+            let is_silent = leads && (!verdict.reaches_quorum || is_stalled);
+            self.set_silent(is_silent.then_some(term), leads, is_stalled);
             hand_over.try_join_next();
+            if verdict.forgets_hand_overs {
+                self.health.hand_overs.store(0, Ordering::Relaxed);
+            }
             if let Some((successor, unfit)) = verdict.successor
                 && leads
-                && verdict.reaches_quorum
+                && !is_silent
                 && hand_over.is_empty()
                 && !self.leadership.has_started_transfer(term)
             {
@@ -58,26 +73,29 @@ impl Monitor {
     /// `committed_before` is the commit index of the previous call.
     fn situation(&self, committed_before: &mut Option<u64>) -> Situation {
         let (now, health) = (Instant::now(), &self.health);
-        let voters = self.leadership.voters();
-        let metrics = self.raft.data_metrics();
-        let metrics = metrics.borrow_watched();
-        let committed = metrics.cluster_committed.map(|id| id.index);
-        let needed = std::mem::replace(committed_before, committed);
-        let matched = |id| Some(metrics.replication.as_ref()?.get(id)?.as_ref()?.index);
-        let others = voters.iter().flatten().filter(|id| **id != self.own_id);
-        let others = others.map(|id| Other {
-            id: *id,
-            contacts: self.peers.link(*id).contacts(),
-            is_up_to_date: matched(id) >= needed,
-        });
-        let log_delay = health.log.current_delay(now);
+        let needed = std::mem::replace(committed_before, committed_index(&self.raft));
         Situation {
             now,
             own_id: self.own_id,
-            current_delay: log_delay.max(health.apply.current_delay(now)),
+            hand_overs: health.hand_overs.load(Ordering::Relaxed),
+            current_delay: health.current_delay(now),
             recent_delay: health.recent_delay(now),
-            others: others.collect(),
-            voters,
+            others: self.leadership.other_voters(&self.raft, needed),
+            voters: self.leadership.voters(),
+        }
+    }
+
+    fn check_shortage(&self, logged_at: &mut Option<Instant>) {
+        let (now, shortage) = (Instant::now(), self.admission.shortage());
+        let mut since = self.health.refuses_since.lock();
+        let previous = *since;
+        *since = shortage.map(|_| previous.unwrap_or(now));
+        drop(since);
+        if let Some(reason) = shortage.filter(|_| previous.is_some())
+            && logged_at.is_none_or(|at| now - at > SHORTAGE_LOG_INTERVAL)
+        {
+            *logged_at = Some(now);
+            tracing::warn!(%reason, "this member takes no entries until it has caught up; check its disks and its CPU");
         }
     }
 
@@ -98,12 +116,19 @@ impl Monitor {
         }
     }
 
-    fn set_silent(&self, term: Option<u64>, leads: bool) {
+    fn set_silent(&self, term: Option<u64>, leads: bool, is_stalled: bool) {
         let silent_term = &self.health.silent_term;
         if !silent_term.send_if_modified(|silent| std::mem::replace(silent, term) != term) {
             return;
         }
-        if let Some(term) = term {
+        if is_stalled {
+            tracing::warn!(
+                term,
+                "the other members answer, but the entries of this leader do not reach them, so it \
+                 lets them elect a new leader; check whether this member can open connections, and \
+                 whether the network passes large packets"
+            );
+        } else if let Some(term) = term {
             tracing::warn!(
                 term,
                 "this leader reaches no quorum, so it stops its heartbeats and lets the others \

@@ -10,7 +10,7 @@ use openraft::Instant as _;
 use openraft::type_config::alias::InstantOf;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::storage::state_machine::Raft;
+use crate::storage::state_machine::{Raft, read_state};
 use crate::types::{TypeConfig, Vote};
 
 /// A time of openraft's clock.
@@ -135,13 +135,14 @@ impl Pauses {
             let asked_at = Instant::now();
             // Raft's task updates `vote_last_modified` when it accepts an append, before it waits for a
             // disk.
-            let query =
-                raft.with_raft_state(|state| (*state.vote_ref(), state.vote_last_modified()));
+            let query = read_state(&raft, |state| {
+                (*state.vote_ref(), state.vote_last_modified())
+            });
             let mut query = pin!(query);
             let (vote, heard_at) = loop {
                 match timeout(RAFT_TASK_POLL_INTERVAL, query.as_mut()).await {
-                    Ok(Ok(answer)) => break answer,
-                    Ok(Err(_)) => return,
+                    Ok(Some(answer)) => break answer,
+                    Ok(None) => return,
                     // The task may be blocked for a long time, so record the delay so far, without
                     // waiting for the answer.
                     Err(_) => {

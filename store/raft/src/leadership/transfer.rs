@@ -7,13 +7,14 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{TransferLeaderRequest, VoteRequest};
 use tokio::time::{Instant, sleep};
 
-use crate::leadership::Leadership;
+use crate::leadership::{Leadership, committed_index, successor};
 use crate::member_lists::Members;
 use crate::storage::state_machine::Raft;
 use crate::types::{LogId, TypeConfig, Vote};
@@ -45,7 +46,7 @@ impl LeadershipTransfer {
         let Some(term) = self.leadership.leading_term() else {
             return Err(TransferError::NotLeader);
         };
-        let moved = self.transfer_to(target).await;
+        let moved = self.transfer_to(target, 0).await;
         if moved == Err(TransferError::Timeout) && self.leadership.is_leader_of(term) {
             // Boxed: otherwise the type of the request's future is too deep for the compiler.
             let regain: Pin<Box<dyn Future<Output = ()> + Send + '_>> =
@@ -55,7 +56,8 @@ impl LeadershipTransfer {
         moved
     }
 
-    async fn transfer_to(&self, target: u64) -> Result<(), TransferError> {
+    /// See [`mainstay_proto::peer::TransferRequest::hand_overs`].
+    async fn transfer_to(&self, target: u64, hand_overs: u32) -> Result<(), TransferError> {
         if !self.members.is_voter(target) {
             return Err(TransferError::BadTarget);
         }
@@ -64,6 +66,10 @@ impl LeadershipTransfer {
         }
         // Do this before the transfer starts, so that every accepted command is also appended.
         self.leadership.stop_accepting_commands();
+        self.leadership
+            .health
+            .hand_overs
+            .store(hand_overs, Ordering::Relaxed);
         let trigger = self.raft.trigger();
         if trigger.transfer_leader(target).await.is_err() {
             return Err(TransferError::NotLeader);
@@ -124,7 +130,9 @@ impl LeadershipTransfer {
     /// Transfers the leadership of a member that is not fit to lead. If `target` does not take over,
     /// or cannot tell this member that it did, this member becomes a follower anyway.
     pub async fn give_up(&self, term: u64, target: u64) {
-        if self.transfer_to(target).await == Err(TransferError::Timeout)
+        let hand_overs = self.leadership.health.hand_overs.load(Ordering::Relaxed);
+        if self.transfer_to(target, hand_overs.saturating_add(1)).await
+            == Err(TransferError::Timeout)
             && self.leadership.is_leader_of(term)
         {
             self.end_term(term, target).await;
@@ -143,28 +151,17 @@ impl LeadershipTransfer {
     /// is no leader until the others start an election.
     pub async fn resign_before_stop(&self) {
         if let Some(target) = self.successor() {
-            log_result(self.transfer_to(target).await, target);
+            log_result(self.transfer_to(target, 0).await, target);
         }
     }
 
     /// The best new leader, if this member leads.
     fn successor(&self) -> Option<u64> {
         self.leadership.leading_term()?;
-        self.best_successor()
-    }
-
-    /// The voter with the most complete log.
-    fn best_successor(&self) -> Option<u64> {
-        let metrics = self.raft.data_metrics();
-        let metrics = metrics.borrow_watched();
-        let replication = metrics.replication.as_ref()?;
-        let others = replication
-            .iter()
-            .filter(|(id, _)| **id != self.members.own_id() && self.members.is_voter(**id));
-        others
-            .filter_map(|(id, matched)| Some((matched.as_ref()?.index, *id)))
-            .max()
-            .map(|(_, id)| id)
+        let others = self
+            .leadership
+            .other_voters(&self.raft, committed_index(&self.raft));
+        successor::choose(&others, self.election_timeout, Instant::now()).map(|other| other.id)
     }
 }
 

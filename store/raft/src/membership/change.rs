@@ -19,7 +19,7 @@ use openraft::raft::Precondition;
 use openraft::{ChangeMembers, EntryPayload};
 use sha1::{Digest, Sha1};
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use self::encoding::{decode_outcome, decode_request, encode_outcome, encode_request};
 use super::connectivity::Connectivity;
@@ -156,10 +156,14 @@ impl MembershipChanger {
         let Some(node) = self.members.peer(leader) else {
             return ChangeOutcome::NotMade;
         };
-        let limit = REQUEST_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()));
         let client = self.peers.client(leader, &node);
         let response: Result<peer::ChangeResponse, _> = client
-            .call(MessageKind::Change, &encode_request(change), limit)
+            .call_until(
+                MessageKind::Change,
+                &encode_request(change),
+                REQUEST_TIMEOUT,
+                sleep_until(deadline),
+            )
             .await;
         match response {
             Ok(response) => decode_outcome(response.kind()),
@@ -180,7 +184,7 @@ impl MembershipChanger {
     }
 
     async fn change_as_leader(&self, change: &MembershipChange) -> ChangeOutcome {
-        let deadline = Instant::now() + LEADER_TIMEOUT;
+        let deadline = Instant::now() + self.peers.pace().stretch(LEADER_TIMEOUT);
         let Ok(_guard) = timeout_at(deadline, self.change_lock.lock()).await else {
             return ChangeOutcome::NotMade;
         };
@@ -364,7 +368,7 @@ impl MembershipChanger {
             return;
         };
         let appended = timeout(
-            LEADER_TIMEOUT,
+            self.peers.pace().stretch(LEADER_TIMEOUT),
             self.append(&stored, RaftChange::Membership(next)),
         )
         .await;

@@ -72,7 +72,6 @@ pub async fn run(
 ) {
     let mut ticks = interval(CHECK_INTERVAL.min(election_timeout / CHECKS_PER_ELECTION_TIMEOUT));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let time_limit = RESPONSE_TIMEOUT.max(election_timeout);
     let (mut probes, mut probed) = (FuturesUnordered::new(), HashSet::new());
     loop {
         tokio::select! {
@@ -97,22 +96,23 @@ pub async fn run(
         peers.update(&others);
         connectivity.keep_only(|id| others.iter().any(|(other, _)| *other == id));
         for (id, node) in others.iter().filter(|(id, _)| probed.insert(*id)) {
-            probes.push(probe(peers.client(*id, node), time_limit));
+            probes.push(probe(peers.client(*id, node)));
         }
     }
 }
 
 /// Returns the id of the member, and whether it has answered.
-async fn probe(client: PeerClient, time_limit: Duration) -> (u64, bool) {
+async fn probe(client: PeerClient) -> (u64, bool) {
     let request = peer::ProbeRequest {
         member: client.target().from,
     };
     let sent_at = Instant::now();
-    let response = client.call(MessageKind::Probe, &request, time_limit);
+    let response = client.call(MessageKind::Probe, &request, RESPONSE_TIMEOUT);
     let response: Result<peer::ProbeResponse, _> = response.await;
-    if let Ok(response) = &response {
-        client.traffic().link.record_probe(sent_at, response.health);
-    }
+    client
+        .traffic()
+        .link
+        .record_probe(sent_at, response.as_ref().ok());
     (client.target().to, response.is_ok())
 }
 

@@ -5,27 +5,34 @@
 //! voter from the start, but raft does not count it yet. When the new member has started and has the log,
 //! the current leader promotes it, even if it was added under an earlier leader.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::Instant as _;
-use openraft::async_runtime::WatchReceiver;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::change::MembershipChanger;
+use crate::health::Health;
 
 /// How often the leader checks joining members.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// A joining member can be promoted if it lacks at most this many entries. It receives them a moment later.
-const LAG_MAX: u64 = 1000;
 
-/// Runs until the member stops. Promotes only members that this leader has heard from within
-/// `silence_max`.
-pub async fn promote_when_ready(changer: Arc<MembershipChanger>, silence_max: Duration) {
+/// The member must reach the entry that was the last one when the round began. If that is quick, it lacks only the entries
+/// of a moment, whatever their size (section 4.2.1 of Ongaro's dissertation).
+#[derive(Clone, Copy)]
+struct Round {
+    began: Instant,
+    last_index: u64,
+}
+
+/// Runs until the member stops.
+pub async fn promote_when_ready(changer: Arc<MembershipChanger>, health: Arc<Health>) {
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut rounds: BTreeMap<u64, Round> = BTreeMap::new();
     loop {
         ticks.tick().await;
+        let previous_rounds = std::mem::take(&mut rounds);
         if changer.leadership.leading_term().is_none() {
             continue;
         }
@@ -33,21 +40,25 @@ pub async fn promote_when_ready(changer: Arc<MembershipChanger>, silence_max: Du
             if !node.joining || changer.members.is_voter(id) {
                 continue;
             }
-            let (matched, last_index) = changer.progress(id);
-            // A member that has confirmed no entry is not running, even if the log is short.
-            let has_caught_up = matched > 0 && last_index.saturating_sub(matched) <= LAG_MAX;
-            if has_caught_up && was_heard(&changer, id, silence_max) {
+            let (began, (matched, last_index)) = (Instant::now(), changer.progress(id));
+            let round = previous_rounds.get(&id).copied();
+            if let Some(round) = round.filter(|round| matched < round.last_index) {
+                rounds.insert(id, round);
+                continue;
+            }
+            rounds.insert(id, Round { began, last_index });
+            let timeout = health.election_timeout;
+            // The member need not be faster than the leader's own disk.
+            let round_max = timeout + CHECK_INTERVAL + health.log.recent_delay(began) * 2;
+            if round.is_some_and(|round| began - round.began < round_max)
+                && changer
+                    .peers
+                    .link(id)
+                    .contacts()
+                    .has_answered_within(timeout, began)
+            {
                 changer.promote_joining(id).await;
             }
         }
     }
-}
-
-/// True if the member has responded within `silence_max`.
-fn was_heard(changer: &MembershipChanger, id: u64, silence_max: Duration) -> bool {
-    let data = changer.raft.data_metrics();
-    let data = data.borrow_watched();
-    let last_ack = data.heartbeat.as_ref().and_then(|acks| acks.get(&id));
-    let last_ack = last_ack.and_then(|at| at.as_ref());
-    last_ack.is_some_and(|at| (**at).elapsed() < silence_max)
 }

@@ -11,11 +11,13 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex as AsyncMutex, mpsc, oneshot};
+use tokio::task::JoinError;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::dial::{Connection, Target, dial};
+use super::connection::{Activity, Connection};
+use super::dial::{Target, dial};
 use super::frame::{ConnectionKind, MessageKind, PART_BYTES, put_frame, read_frame, send};
 use super::{PeerError, SharedTraffic};
 
@@ -26,6 +28,10 @@ const QUEUE_FRAMES_MAX: usize = 1024;
 /// after a network partition, the connection would wait for TCP's next retransmission, which can take
 /// minutes.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
+
+/// The time limit of a request that may wait for a disk, or behind many bytes. It only keeps such requests from piling up:
+/// a connection on which nothing moves is closed much earlier, because its probes time out.
+pub const LONG_WAIT: Duration = Duration::from_secs(60);
 
 /// The control connection to one member. It is opened when first needed and again after a loss.
 /// Any thread may send requests. The calling thread encodes the request and decodes the response.
@@ -39,7 +45,9 @@ struct Inner {
     runtime: Handle,
     link: Mutex<Option<Link>>,
     /// Locked while a connection is being opened. Only tasks of the consensus thread wait for it.
-    dialling: AsyncMutex<()>,
+    dialling: Arc<AsyncMutex<()>>,
+    /// An append connection on which all appends were answered.
+    idle: Mutex<Option<Connection>>,
 }
 
 type Pending = Arc<Mutex<HashMap<u64, oneshot::Sender<Bytes>>>>;
@@ -49,27 +57,8 @@ struct Link {
     frames: mpsc::Sender<BytesMut>,
     pending: Pending,
     next_id: Arc<AtomicU64>,
-    last_received: Arc<LastReceived>,
+    activity: Activity,
     close: CancellationToken,
-}
-
-/// When a connection last received data.
-struct LastReceived {
-    opened: Instant,
-    /// The time of the last data, in microseconds after the connection was opened.
-    micros: AtomicU64,
-}
-
-impl LastReceived {
-    fn set_now(&self) {
-        let micros = u64::try_from(self.opened.elapsed().as_micros()).unwrap_or(u64::MAX);
-        self.micros.store(micros, Ordering::Relaxed);
-    }
-
-    fn silence(&self) -> Duration {
-        let last_received = Duration::from_micros(self.micros.load(Ordering::Relaxed));
-        self.opened.elapsed().saturating_sub(last_received)
-    }
 }
 
 impl PeerClient {
@@ -79,7 +68,8 @@ impl PeerClient {
             traffic,
             runtime,
             link: Mutex::new(None),
-            dialling: AsyncMutex::new(()),
+            dialling: Arc::default(),
+            idle: Mutex::new(None),
         }))
     }
 
@@ -91,8 +81,17 @@ impl PeerClient {
         &self.0.traffic
     }
 
+    /// Keeps an append connection for the next stream, which then needs no new one.
+    pub fn keep_idle(&self, connection: Connection) {
+        *self.0.idle.lock() = Some(connection);
+    }
+
+    pub fn take_idle(&self) -> Option<Connection> {
+        self.0.idle.lock().take()
+    }
+
     /// Sends a request and decodes the response. If the error is [`PeerError::Unreachable`], nothing
-    /// was sent. With any other error, the member may have carried out the request.
+    /// was sent. With any other error, the member may have carried out the request. [`super::pace::Pace`] stretches `time_limit`.
     pub async fn call<A: prost::Message + Default>(
         &self,
         kind: MessageKind,
@@ -114,6 +113,7 @@ impl PeerClient {
         let member = self.0.target.to;
         let started = Instant::now();
         let sent = AtomicBool::new(false);
+        let time_limit = self.0.target.dialler.pace.stretch(time_limit);
         let result = tokio::select! {
             result = timeout(time_limit, self.exchange(kind, request, &sent)) => {
                 result.unwrap_or_else(|_| {
@@ -172,7 +172,8 @@ impl PeerClient {
     }
 
     fn close_silent_link(&self) {
-        let is_silent = |link: &mut Link| link.last_received.silence() > SILENCE_MAX;
+        let silence_max = self.0.target.dialler.pace.stretch(SILENCE_MAX);
+        let is_silent = |link: &mut Link| link.activity.last_bytes().elapsed() > silence_max;
         if let Some(silent) = self.0.link.lock().take_if(is_silent) {
             silent.close.cancel();
         }
@@ -190,23 +191,29 @@ impl PeerClient {
         // Heartbeats use this connection too. So the connection must run on the consensus thread,
         // even if a client's request opens it.
         let connecting = AbortOnDropHandle::new(self.0.runtime.spawn(self.clone().connect()));
-        connecting
-            .await
-            .map_err(|join_error| PeerError::Unreachable {
-                member: self.0.target.to,
-                source: join_error.into(),
-            })?
+        let connected = connecting.await.flatten();
+        connected.map_err(|join_error| PeerError::Unreachable {
+            member: self.0.target.to,
+            source: join_error.into(),
+        })?
     }
 
-    async fn connect(self) -> Result<Link, PeerError> {
-        let _dialling = self.0.dialling.lock().await;
+    async fn connect(self) -> Result<Result<Link, PeerError>, JoinError> {
+        let dialling = self.0.dialling.clone().lock_owned().await;
         if let Some(link) = self.current_link() {
-            return Ok(link);
+            return Ok(Ok(link));
         }
-        let connection = dial(&self.0.target, ConnectionKind::Control).await?;
-        let link = open(connection, self.0.traffic.clone());
-        *self.0.link.lock() = Some(link.clone());
-        Ok(link)
+        // Whatever has ended the control connection has probably broken this one too.
+        drop(self.take_idle());
+        // The attempt goes on if the caller gives up, so that the next caller need not start over.
+        let attempt = tokio::spawn(async move {
+            let _dialling = dialling;
+            let connection = dial(&self.0.target, ConnectionKind::Control).await?;
+            let link = open(connection, self.0.traffic.clone());
+            *self.0.link.lock() = Some(link.clone());
+            Ok(link)
+        });
+        attempt.await
     }
 }
 
@@ -228,19 +235,11 @@ fn open(connection: Connection, traffic: SharedTraffic) -> Link {
         frames,
         pending: pending.clone(),
         next_id: Arc::default(),
-        last_received: Arc::new(LastReceived {
-            opened: Instant::now(),
-            micros: AtomicU64::new(0),
-        }),
+        activity: connection.activity(),
         close: CancellationToken::new(),
     };
-    let Connection { reader, writer } = connection;
-    let read = read_responses(
-        reader,
-        pending.clone(),
-        traffic.clone(),
-        link.last_received.clone(),
-    );
+    let Connection { reader, writer, .. } = connection;
+    let read = read_responses(reader, pending.clone(), traffic.clone());
     let write = write_requests(writer, queue, traffic);
     // One task owns both halves, so if either fails, the connection closes and all waiting requests
     // fail.
@@ -260,10 +259,8 @@ async fn read_responses<R: tokio::io::AsyncRead + Unpin>(
     mut reader: R,
     pending: Pending,
     traffic: SharedTraffic,
-    last_received: Arc<LastReceived>,
 ) {
     while let Ok(Some(frame)) = read_frame(&mut reader).await {
-        last_received.set_now();
         traffic.count_received(frame.payload.len());
         if let Some(waiter) = pending.lock().remove(&frame.id) {
             let _ = waiter.send(frame.payload);

@@ -1,53 +1,30 @@
 //! Opens connections to other members. All outgoing peer connections go through this module.
+//!
+//! If this member cannot connect, it uses a spare connection that the other member has opened (`handler/spares.rs`). So two
+//! members work together if either can connect, and a new leader has a connection for its entries.
 
-use std::borrow::Cow;
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
-use mainstay_proto::peer;
-use mainstay_transport::{
-    BoxedReader, BoxedWriter, HostUrl, Resolver, Socket, Tls, unix_host, unix_path,
-};
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
-use prost::Message;
-use tokio::io::BufReader;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::PeerError;
-use super::frame::{self, ConnectionKind, MessageKind, Preamble};
-use super::protocol::{PROTOCOLS, Protocols};
+use super::connection::Connection;
+use super::frame::{ConnectionKind, Preamble};
+use super::handshake::{Dialler, exchange_preambles, negotiate, uses_tls};
+use super::protocol::PROTOCOLS;
 use super::reachability::Reachability;
-use super::simulated::SimulatedNetwork;
 use crate::process::removal::Removal;
 
-/// Timeout for one URL, including all addresses of its host.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Read buffer of a connection. Frames are copied out of it.
-const READ_BUFFER_BYTES: usize = 64 << 10;
-/// etcd's peer port, for URLs without a port.
-const PEER_PORT: u16 = 2380;
-
-/// Name resolution and TLS for connections to other members.
-#[derive(Clone)]
-pub struct Dialler {
-    pub resolver: Resolver,
-    pub tls: Option<Tls>,
-    /// Replaces the sockets of this member, also those that it accepts.
-    pub simulated: Option<Arc<dyn SimulatedNetwork>>,
-}
-
-impl Dialler {
-    pub fn new(resolver: Resolver, tls: Option<Tls>) -> Dialler {
-        Dialler {
-            resolver,
-            tls,
-            simulated: None,
-        }
-    }
-}
+/// If an attempt has not ended after this time, the next one begins beside it.
+const NEXT_ATTEMPT_DELAY: Duration = Duration::from_millis(500);
+/// Enough for the round trips of TCP, TLS and the preambles on a link that is just fast enough for heartbeats.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The member to connect to, and what is needed to connect.
 #[derive(Clone)]
@@ -62,6 +39,7 @@ pub struct Target {
     /// `dial` sets this flag if the other side reports that this member was removed from the cluster.
     pub removal: Removal,
     pub reachability: Reachability,
+    pub spare: Spare,
 }
 
 /// The current peer URLs of a member. Clones share them, so an update applies to all.
@@ -81,37 +59,79 @@ impl Urls {
     }
 }
 
-pub struct Connection {
-    pub reader: BufReader<BoxedReader>,
-    pub writer: BoxedWriter,
+/// A connection that the other member has opened for this one. Clones share it.
+#[derive(Clone, Default)]
+pub struct Spare(Arc<Mutex<Option<SpareConnection>>>);
+
+pub struct SpareConnection {
+    pub connection: Connection,
+    /// Whether the other side has shown a valid certificate.
+    pub is_verified: bool,
 }
 
-/// Tries the member's URLs in order and returns the first connection on which the right member
-/// responds.
-pub async fn dial(target: &Target, kind: ConnectionKind) -> Result<Connection, PeerError> {
-    let mut last_error = io::Error::new(io::ErrorKind::NotFound, "it has no peer URL");
-    let urls = target.urls.get();
-    for url in &urls {
-        match timeout(CONNECT_TIMEOUT, dial_url(target, url, kind)).await {
-            Ok(Ok(connection)) => {
-                target.reachability.record_success(target.to);
-                return Ok(connection);
-            }
-            Ok(Err(error)) => last_error = error,
-            Err(_) => last_error = io::ErrorKind::TimedOut.into(),
-        }
+impl Spare {
+    pub fn set(&self, spare: SpareConnection) {
+        *self.0.lock() = Some(spare);
     }
-    let reason = last_error.to_string();
+
+    pub fn is_present(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
+    /// A connection to an https URL proves who gets the data. A spare must not prove less.
+    fn take(&self, urls: &[String]) -> Option<Connection> {
+        let is_trusted = |spare: &mut SpareConnection| {
+            spare.is_verified || !urls.iter().any(|url| uses_tls(url))
+        };
+        Some(self.0.lock().take_if(is_trusted)?.connection)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Route {
+    Url,
+    Spare,
+}
+
+/// Returns the first connection on which the right member responds.
+pub async fn dial(target: &Target, kind: ConnectionKind) -> Result<Connection, PeerError> {
+    let mut url_error = None;
+    let limit = target.dialler.pace.stretch(DIAL_TIMEOUT);
+    let found = timeout(limit, try_routes(target, kind, &mut url_error)).await;
+    let (member, urls) = (target.to, target.urls.get());
+    let source = url_error.unwrap_or_else(|| io::ErrorKind::TimedOut.into());
+    let Ok(Some((connection, route))) = found else {
+        target
+            .reachability
+            .record_failure(member, &urls, &source.to_string());
+        return Err(PeerError::Unreachable { member, source });
+    };
+    target.reachability.record_success(member);
+    let detour_reason = (route == Route::Spare).then(|| source.to_string());
     target
         .reachability
-        .record_failure(target.to, &urls, &reason);
-    Err(PeerError::Unreachable {
-        member: target.to,
-        source: last_error,
-    })
+        .record_detour(member, &urls, detour_reason);
+    Ok(connection)
 }
 
-async fn dial_url(target: &Target, url: &str, kind: ConnectionKind) -> io::Result<Connection> {
+/// Opens a spare connection for the other member. A failure says nothing about whether that member is reachable.
+pub async fn dial_spare(target: &Target) -> Option<Connection> {
+    let (limit, mut url_error) = (target.dialler.pace.stretch(DIAL_TIMEOUT), None);
+    let found = timeout(
+        limit,
+        try_routes(target, ConnectionKind::Spare, &mut url_error),
+    )
+    .await;
+    Some(found.ok()??.0)
+}
+
+/// Tries the URLs in order and then the spare, and starts over while an attempt is under way: the link may work again before
+/// TCP repeats that attempt. `None` if all attempts have failed.
+async fn try_routes(
+    target: &Target,
+    kind: ConnectionKind,
+    url_error: &mut Option<io::Error>,
+) -> Option<(Connection, Route)> {
     let offer = Preamble {
         version: PROTOCOLS.newest,
         kind,
@@ -119,7 +139,50 @@ async fn dial_url(target: &Target, url: &str, kind: ConnectionKind) -> io::Resul
         from: target.from,
         to: target.to,
     };
+    let delay = target.dialler.pace.stretch(NEXT_ATTEMPT_DELAY);
+    let mut attempts = FuturesUnordered::<BoxFuture<'_, (io::Result<Connection>, Route)>>::new();
+    loop {
+        let urls = target.urls.get();
+        for url in urls.iter().cloned().map(Some).chain([None]) {
+            if let Some(url) = url {
+                attempts
+                    .push(async move { (dial_url(target, &url, offer).await, Route::Url) }.boxed());
+            } else if kind != ConnectionKind::Spare
+                && let Some(spare) = target.spare.take(&urls)
+            {
+                attempts.push(
+                    async move { (use_spare(target, spare, offer).await, Route::Spare) }.boxed(),
+                );
+            }
+            tokio::select! {
+                attempt = attempts.next() => match attempt? {
+                    (Ok(connection), route) => return Some((connection, route)),
+                    (Err(error), Route::Url) => *url_error = Some(error),
+                    (Err(error), Route::Spare) => tracing::debug!(%error, "a spare connection has failed"),
+                },
+                () = sleep(delay) => {}
+            }
+        }
+        if attempts.is_empty() {
+            return None;
+        }
+    }
+}
+
+async fn dial_url(target: &Target, url: &str, offer: Preamble) -> io::Result<Connection> {
     let (connection, response) = negotiate(&target.dialler, url, offer, PROTOCOLS).await?;
+    check_member(target, url, &response)?;
+    Ok(connection)
+}
+
+async fn use_spare(target: &Target, spare: Connection, offer: Preamble) -> io::Result<Connection> {
+    let peer = "the other side of a spare connection";
+    let (connection, response) = exchange_preambles(spare, peer, &offer, PROTOCOLS).await?;
+    check_member(target, peer, &response)?;
+    Ok(connection)
+}
+
+fn check_member(target: &Target, url: &str, response: &Preamble) -> io::Result<()> {
     if response.kind == ConnectionKind::Removed && response.cluster == target.cluster {
         target.removal.record();
         return Err(io::Error::other(
@@ -137,193 +200,5 @@ async fn dial_url(target: &Target, url: &str, kind: ConnectionKind) -> io::Resul
             ),
         ));
     }
-    Ok(connection)
-}
-
-/// Connects and agrees on a version of the protocol, which is in the returned preamble.
-async fn negotiate(
-    dialler: &Dialler,
-    url: &str,
-    mut offer: Preamble,
-    known: Protocols,
-) -> io::Result<(Connection, Preamble)> {
-    let mut result = exchange_preambles(dialler, url, &offer).await;
-    // The first releases close the connection without a response if they do not know the offer.
-    let is_closed = |error: &io::Error| {
-        use io::ErrorKind::{ConnectionReset, UnexpectedEof};
-        matches!(error.kind(), UnexpectedEof | ConnectionReset)
-    };
-    if offer.version > known.oldest && result.as_ref().is_err_and(is_closed) {
-        offer.version = known.oldest;
-        result = exchange_preambles(dialler, url, &offer).await;
-    }
-    let (connection, response) = result?;
-    known.accept(offer.version, response.version, url)?;
-    Ok((connection, response))
-}
-
-async fn exchange_preambles(
-    dialler: &Dialler,
-    url: &str,
-    offer: &Preamble,
-) -> io::Result<(Connection, Preamble)> {
-    let (reader, mut writer) = match &dialler.simulated {
-        Some(network) => network.connect(url).await?,
-        None => open(dialler, &parse_url(url)?).await?,
-    };
-    let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
-    frame::write_preamble(&mut writer, offer).await?;
-    let response = frame::read_preamble(&mut reader).await?;
-    Ok((Connection { reader, writer }, response))
-}
-
-/// Asks the member at `url` for its cluster id and its member list.
-pub async fn fetch_members(dialler: &Dialler, url: &str) -> io::Result<peer::MembersResponse> {
-    let offer = Preamble {
-        version: PROTOCOLS.newest,
-        kind: ConnectionKind::MemberList,
-        cluster: 0,
-        from: 0,
-        to: 0,
-    };
-    let (connection, _) = negotiate(dialler, url, offer, PROTOCOLS).await?;
-    let Connection {
-        mut reader,
-        mut writer,
-    } = connection;
-    let mut request = BytesMut::new();
-    frame::put_frame(
-        &mut request,
-        MessageKind::Members,
-        0,
-        &peer::MembersRequest {},
-    );
-    frame::send(&mut writer, &request).await?;
-    let response = frame::read_frame(&mut reader).await?;
-    let response = response.ok_or(io::ErrorKind::UnexpectedEof)?;
-    peer::MembersResponse::decode(response.payload).map_err(io::Error::other)
-}
-
-async fn open(dialler: &Dialler, address: &PeerAddress) -> io::Result<(BoxedReader, BoxedWriter)> {
-    let stream = match &address.endpoint {
-        Endpoint::Host(host, port) => Socket::Tcp(dialler.resolver.connect(host, *port).await?),
-        Endpoint::File(path) => Socket::connect_unix(path).await?,
-    };
-    if !address.tls {
-        return Ok(stream.into_split());
-    }
-    let Some(tls) = &dialler.tls else {
-        return Err(io::Error::other(
-            "peer TLS is not configured, but the URL is https",
-        ));
-    };
-    let stream = tls.connect(stream, &address.endpoint.name()).await;
-    let (reader, writer) = tokio::io::split(stream.map_err(io::Error::other)?);
-    Ok((Box::new(reader), Box::new(writer)))
-}
-
-/// A parsed peer URL.
-#[derive(Debug, PartialEq, Eq)]
-struct PeerAddress {
-    endpoint: Endpoint,
-    tls: bool,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-enum Endpoint {
-    Host(String, u16),
-    /// A unix socket.
-    File(PathBuf),
-}
-
-impl Endpoint {
-    /// The host name that the member's certificate must contain.
-    fn name(&self) -> Cow<'_, str> {
-        match self {
-            Endpoint::Host(host, _) => host.into(),
-            Endpoint::File(path) => unix_host(path).into(),
-        }
-    }
-}
-
-fn parse_url(url: &str) -> io::Result<PeerAddress> {
-    let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidInput, why);
-    if let Some(path) = unix_path(url) {
-        let tls = url.starts_with("unixs:");
-        let endpoint = Endpoint::File(path.to_owned());
-        return Ok(PeerAddress { endpoint, tls });
-    }
-    let parsed = HostUrl::parse(url);
-    let parsed = parsed.map_err(|error| invalid(format!("peer URL {url}: {error}")))?;
-    let endpoint = Endpoint::Host(parsed.host, parsed.port.unwrap_or(PEER_PORT));
-    let tls = parsed.tls;
-    Ok(PeerAddress { endpoint, tls })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The version that a member with versions 1 to 3 uses with a member that responds like this.
-    async fn version_with(respond: fn(u8) -> Option<u8>) -> io::Result<u8> {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-        let url = format!("http://{}", listener.local_addr()?);
-        tokio::spawn(async move {
-            while let Ok((mut socket, _)) = listener.accept().await {
-                let offer = frame::read_preamble(&mut socket).await.unwrap();
-                if let Some(version) = respond(offer.version) {
-                    let response = Preamble { version, ..offer };
-                    frame::write_preamble(&mut socket, &response).await.unwrap();
-                }
-            }
-        });
-        let dialler = Dialler::new(Resolver::system().unwrap(), None);
-        let offer = Preamble {
-            version: 3,
-            kind: ConnectionKind::Control,
-            cluster: 1,
-            from: 2,
-            to: 3,
-        };
-        let known = Protocols {
-            oldest: 1,
-            newest: 3,
-        };
-        Ok(negotiate(&dialler, &url, offer, known).await?.1.version)
-    }
-
-    #[tokio::test]
-    async fn a_later_release_finds_a_common_version_with_each_earlier_one() {
-        assert_eq!(version_with(Some).await.unwrap(), 3);
-        let this_release = |offer| Some(PROTOCOLS.respond(offer, ""));
-        assert_eq!(version_with(this_release).await.unwrap(), PROTOCOLS.newest);
-        let first_release = |offer| (offer == 1).then_some(1);
-        assert_eq!(version_with(first_release).await.unwrap(), 1);
-        let error = version_with(|_| Some(4)).await.unwrap_err().to_string();
-        assert!(
-            error.contains("version 4, but this member knows only versions 1 to 3"),
-            "{error}"
-        );
-    }
-
-    #[test]
-    fn a_peer_url_contains_a_host_and_port_or_a_socket_path() {
-        let check = |url: &str, endpoint: Endpoint, tls| {
-            assert_eq!(parse_url(url).unwrap(), PeerAddress { endpoint, tls });
-        };
-        let host = |host: &str, port| Endpoint::Host(host.to_owned(), port);
-        check("http://127.0.0.1:12380", host("127.0.0.1", 12380), false);
-        check("https://[::1]:2380", host("::1", 2380), true);
-        check("https://etcd.1:443", host("etcd.1", 443), true);
-        check(
-            "http://member-0.members",
-            host("member-0.members", 2380),
-            false,
-        );
-        check("unix:///x", Endpoint::File("/x".into()), false);
-        check("unixs://a:1", Endpoint::File("a:1".into()), true);
-        for bad in ["unix://", "ftp://a:1", "nonsense"] {
-            assert!(parse_url(bad).is_err(), "{bad}");
-        }
-    }
+    Ok(())
 }

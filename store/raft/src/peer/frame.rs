@@ -11,7 +11,7 @@
 
 use std::io;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::yield_now;
 
@@ -45,6 +45,8 @@ pub enum ConnectionKind {
     MemberList = 4,
     /// Only in a response: the member that connected was removed from the cluster.
     Removed = 5,
+    /// For the member that accepts it. That member may send a preamble later, as if it had opened the connection.
+    Spare = 6,
 }
 
 impl ConnectionKind {
@@ -55,6 +57,7 @@ impl ConnectionKind {
             3 => Some(ConnectionKind::Snapshot),
             4 => Some(ConnectionKind::MemberList),
             5 => Some(ConnectionKind::Removed),
+            6 => Some(ConnectionKind::Spare),
             _ => None,
         }
     }
@@ -179,6 +182,20 @@ pub fn put_frame(out: &mut BytesMut, kind: MessageKind, id: u64, message: &impl 
     out.extend_from_slice(&id.to_be_bytes());
     // Cannot fail: a `BytesMut` grows as needed.
     let _ = message.encode(out);
+}
+
+/// Like [`put_frame`], for a message that is already encoded.
+pub fn put_encoded(out: &mut BytesMut, kind: MessageKind, id: u64, message: &[u8]) {
+    let length = u32::try_from(HEADER_BYTES + message.len()).unwrap_or(u32::MAX);
+    out.put_u32(length);
+    out.put_u8(kind as u8);
+    out.put_u64(id);
+    out.put_slice(message);
+}
+
+/// See `connection.rs`. No request has the id of this frame, so members of version 1 ignore it on a control connection.
+pub fn put_sign_of_life(out: &mut BytesMut) {
+    put_encoded(out, MessageKind::Probe, u64::MAX, &[]);
 }
 
 /// Reads the next frame; `None` if the connection was closed between frames. Each frame has its own

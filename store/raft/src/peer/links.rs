@@ -1,21 +1,27 @@
 //! What this member knows about its link to another member.
 
+use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
 use mainstay_proto::peer;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The last contacts with one member. Each member opens its own connections, so a firewall or a
-/// wrong address can break one direction alone.
 #[derive(Debug, Default)]
-pub struct Link(Mutex<Contacts>);
+pub struct Link {
+    contacts: Mutex<Contacts>,
+    /// The append streams that have timed out since the member last confirmed an entry.
+    pub stream_timeouts: AtomicU32,
+}
 
+/// The last contacts with one member.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Contacts {
     /// The send time of the last append that the member has accepted from this leader.
     pub ack: Option<Instant>,
-    /// The last probe that the member has answered.
+    /// Since when entries or a snapshot wait for the member, and none of their bytes has arrived there.
+    pub stalled_since: Option<Instant>,
+    /// The last probe, if the member has answered it.
     pub probe: Option<AnsweredProbe>,
     /// When the last request from the member arrived.
     pub request: Option<Instant>,
@@ -27,29 +33,41 @@ pub struct AnsweredProbe {
     pub round_trip: Duration,
     /// `None` from a member of an older release.
     pub health: Option<peer::Health>,
+    /// See [`peer::ProbeResponse::has_spare`].
+    pub has_spare: Option<bool>,
 }
 
 impl Link {
     pub fn contacts(&self) -> Contacts {
-        *self.0.lock()
+        *self.contacts.lock()
     }
 
     /// Records that the member has accepted an append. `sent_at` is the send time of that append.
     pub fn record_ack(&self, sent_at: Instant) {
-        let mut contacts = self.0.lock();
+        let mut contacts = self.contacts.lock();
         contacts.ack = contacts.ack.max(Some(sent_at));
     }
 
-    pub fn record_probe(&self, sent_at: Instant, health: Option<peer::Health>) {
-        self.0.lock().probe = Some(AnsweredProbe {
+    pub fn record_probe(&self, sent_at: Instant, response: Option<&peer::ProbeResponse>) {
+        self.contacts.lock().probe = response.map(|response| AnsweredProbe {
             sent_at,
             round_trip: sent_at.elapsed(),
-            health,
+            health: response.health,
+            has_spare: response.has_spare,
         });
     }
 
+    /// Does nothing if an earlier stall has not ended.
+    pub fn begin_stall(&self, since: Instant) {
+        self.contacts.lock().stalled_since.get_or_insert(since);
+    }
+
+    pub fn end_stall(&self) {
+        self.contacts.lock().stalled_since = None;
+    }
+
     pub fn record_request(&self) {
-        self.0.lock().request = Some(Instant::now());
+        self.contacts.lock().request = Some(Instant::now());
     }
 }
 

@@ -8,8 +8,10 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::peer::client::PeerClient;
-use crate::peer::dial::{Dialler, Target, Urls};
+use crate::peer::dial::{Spare, Target, Urls};
+use crate::peer::handshake::Dialler;
 use crate::peer::links::Link;
+use crate::peer::pace::Pace;
 use crate::peer::reachability::{OtherClusters, Reachability};
 use crate::peer::{SharedTraffic, Traffic};
 use crate::process::removal::Removal;
@@ -61,6 +63,7 @@ impl Peers {
             urls,
             removal: self.removal.clone(),
             reachability: Reachability::new(self.other_clusters.clone()),
+            spare: Spare::default(),
         };
         let traffic = SharedTraffic::new(Traffic {
             link: self.link(id),
@@ -69,6 +72,19 @@ impl Peers {
         let client = PeerClient::new(target, traffic, self.runtime.clone());
         clients.insert(id, client.clone());
         client
+    }
+
+    /// The client of a member that this one knows. `id` may be any number.
+    pub fn existing(&self, id: u64) -> Option<PeerClient> {
+        self.clients.lock().get(&id).cloned()
+    }
+
+    pub fn ids(&self) -> Vec<u64> {
+        self.clients.lock().keys().copied().collect()
+    }
+
+    pub fn pace(&self) -> Pace {
+        self.dialler.pace
     }
 
     /// Whether a member of another cluster answers at the URL of one of our members.
@@ -145,7 +161,11 @@ mod tests {
 
     #[tokio::test]
     async fn acks_are_kept_when_a_client_is_dropped() {
-        let dialler = Dialler::new(Resolver::system().unwrap(), None);
+        let dialler = Dialler::new(
+            Resolver::system().unwrap(),
+            None,
+            std::time::Duration::from_secs(1),
+        );
         let peers = Peers::new(dialler, 1, 1, Removal::default());
         let last_ack = |id| peers.link(id).contacts().ack;
         assert_eq!(last_ack(2), None);

@@ -21,8 +21,12 @@ pub struct Protocols {
 /// `newest` of the previous release, or a rolling upgrade is not possible.
 pub const PROTOCOLS: Protocols = Protocols {
     oldest: 1,
-    newest: 1,
+    newest: 2,
 };
+
+/// From this version on, append and snapshot connections have signs of life while bytes arrive, and an append connection
+/// stays open after a refused append.
+pub const SIGNS_OF_LIFE: u8 = 2;
 
 /// Members connect several times per second, so each version is logged at most once in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);

@@ -56,6 +56,8 @@ impl OtherClusters {
 struct State {
     other_clusters: OtherClusters,
     has_connected: bool,
+    /// The last connection was a spare.
+    has_detour: bool,
     outage: Option<Outage>,
     /// Number of outages so far.
     outages: u64,
@@ -103,6 +105,19 @@ impl Reachability {
             tracing::info!(
                 member = format_args!("{member:x}"),
                 "a member is reachable again"
+            );
+        }
+    }
+
+    /// `reason` says why a new connection is a spare; `None` if this member has opened it.
+    pub fn record_detour(&self, member: u64, urls: &[String], reason: Option<String>) {
+        let had_detour = std::mem::replace(&mut self.0.lock().has_detour, reason.is_some());
+        if let Some(reason) = reason.filter(|_| !had_detour) {
+            tracing::warn!(
+                member = format_args!("{member:x}"),
+                urls = urls.join(","),
+                reason,
+                "cannot connect to a member; using connections that it opens"
             );
         }
     }

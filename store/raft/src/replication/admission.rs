@@ -1,48 +1,68 @@
-//! A follower accepts no more entries while its disks are far behind. Otherwise they would fill its
-//! memory or its log. For the leader it is then a slow follower.
+//! A member takes no more entries while its disks are far behind, whether it leads or follows. Otherwise the entries would
+//! fill its memory or its disks. `leadership/monitor` logs the reason, and counts the wait as a delay of this member.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use mainstay_apply::{AppliedState, Quota};
 use mainstay_wal::Wal;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
 use crate::health::Health;
-use crate::replication::append_stream::RESPONSE_TIMEOUT;
 use crate::storage::state_machine::Raft;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// The followers can commit entries that the leader has not written yet. These may take this much of its memory.
+const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
 
 pub struct Admission {
     pub raft: Raft,
     pub wal: Wal,
     pub health: Arc<Health>,
+    pub applied_state: AppliedState,
+    pub quota: Quota,
     /// The size above which `log_compaction` purges.
     pub log_bytes_max: Arc<AtomicU64>,
 }
 
+/// Why a member takes no entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Shortage {
+    #[error("too many entries wait for the disk of the log")]
+    UnwrittenEntries,
+    #[error("the log is above its limit, and the store has not flushed the entries that must go")]
+    FullLog,
+    #[error("the compacted records that are not removed yet exceed the quota")]
+    UnremovedRecords,
+}
+
 impl Admission {
-    /// Waits until raft may get the next append of a connection. Returns false if the leader has
-    /// given up this connection by now.
-    ///
-    /// Each connection limits its own unanswered appends. But the leader opens one connection after
-    /// the other, so the first append of each must wait for those of the earlier ones.
-    pub async fn wait_for_room(&self, is_first: bool) -> bool {
-        let mut deadline = None;
-        while self.is_log_full() || is_first && self.is_log_stalled() {
-            let now = Instant::now();
-            if now > *deadline.get_or_insert(now + RESPONSE_TIMEOUT) {
-                return false;
-            }
+    /// Waits until raft may get more entries.
+    pub async fn wait_for_room(&self) {
+        while self.shortage().is_some() {
             sleep(CHECK_INTERVAL).await;
         }
-        true
     }
 
-    fn is_log_stalled(&self) -> bool {
-        self.health.log.current_delay(Instant::now()) > self.health.election_timeout
+    /// Each connection limits its own unanswered appends. But a leader may open one connection after the other, so the first
+    /// append of each must call this to wait for those of the earlier ones.
+    pub async fn wait_for_earlier_connections(&self) {
+        while self.health.log.current_delay(Instant::now()) > self.health.election_timeout {
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    pub fn shortage(&self) -> Option<Shortage> {
+        if self.health.log.bytes() > UNWRITTEN_BYTES_MAX {
+            Some(Shortage::UnwrittenEntries)
+        } else if self.is_log_full() {
+            Some(Shortage::FullLog)
+        } else {
+            self.is_removal_behind()
+                .then_some(Shortage::UnremovedRecords)
+        }
     }
 
     /// True if the log is far above its limit, because a disk is too slow to apply, flush or purge.
@@ -56,5 +76,14 @@ impl Admission {
         };
         let committed = self.raft.data_metrics().borrow_watched().local_committed;
         committed.is_some_and(|id| id.index >= must_purge_upto)
+    }
+
+    /// One compaction alone never stops the writes. It can exceed a quota that was lowered.
+    fn is_removal_behind(&self) -> bool {
+        let backlog = self.applied_state.store().removal_backlog();
+        backlog.compactions > 1
+            && !self
+                .quota
+                .allows(i64::try_from(backlog.bytes).unwrap_or(i64::MAX))
     }
 }

@@ -19,6 +19,9 @@ use crate::peer::frame::MessageKind;
 use crate::replication::network::{append_response, rpc_error};
 use crate::types::{AppendRequest, AppendResponse, TypeConfig};
 
+/// A later response would not confirm the leader.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+
 type Response = Result<AppendResponse, RPCError<TypeConfig>>;
 
 /// Sends the heartbeats of one term to one member.
@@ -42,7 +45,7 @@ impl HeartbeatSender {
         if health.is_silent_in(request.vote.leader_id.term) {
             return Err(Unreachable::from_string("this leader reaches no quorum").into());
         }
-        let mut call = Box::pin(call(client.clone(), request, health.election_timeout));
+        let mut call = Box::pin(call(client.clone(), request));
         if let Ok(response) = timeout(wait, &mut call).await {
             return response;
         }
@@ -58,10 +61,10 @@ impl HeartbeatSender {
     }
 }
 
-async fn call(client: PeerClient, request: AppendRequest, time_limit: Duration) -> Response {
+async fn call(client: PeerClient, request: AppendRequest) -> Response {
     let message = codec::encode_append(&request);
     let sent_at = Instant::now();
-    let response = client.call(MessageKind::Append, &message, time_limit);
+    let response = client.call(MessageKind::Append, &message, RESPONSE_TIMEOUT);
     let response: peer::AppendResponse = response.await.map_err(rpc_error)?;
     let response = append_response(response)?;
     if response.confirms_leader() {

@@ -3,11 +3,12 @@
 
 use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use futures::Stream;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use mainstay_apply::AppliedState;
 use mainstay_proto::peer;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential};
@@ -18,7 +19,7 @@ use openraft::raft::{
 use crate::codec;
 use crate::health::Health;
 use crate::peer::PeerError;
-use crate::peer::client::PeerClient;
+use crate::peer::client::{LONG_WAIT, PeerClient};
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
 use crate::replication::append_stream;
@@ -30,14 +31,11 @@ use crate::types::{
     AppendRange, AppendRequest, AppendResponse, AppendResult, Peer, TypeConfig, Vote,
 };
 
-/// Timeout of a request for a vote or a leadership transfer. If the election timeout is short, openraft
-/// gives up earlier.
-const VOTE_TIMEOUT: Duration = Duration::from_secs(2);
-
 pub struct NetworkFactory {
     pub peers: Arc<Peers>,
     pub pins: Arc<LogPins>,
     pub health: Arc<Health>,
+    pub applied_state: AppliedState,
 }
 
 /// The connection of one openraft task to one member.
@@ -45,6 +43,7 @@ pub struct Network {
     client: PeerClient,
     pins: Arc<LogPins>,
     health: Arc<Health>,
+    applied_state: AppliedState,
     /// Heartbeats use the control connection, so that they need not wait behind many entries.
     heartbeats: Option<HeartbeatSender>,
 }
@@ -57,6 +56,7 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
             client: self.peers.client(target, node),
             pins: self.pins.clone(),
             health: self.health.clone(),
+            applied_state: self.applied_state.clone(),
             heartbeats: None,
         }
     }
@@ -97,8 +97,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
             return stream_append_sequential(self, input, option);
         }
         let follower = append_stream::Follower {
-            target: self.client.target().clone(),
-            traffic: self.client.traffic().clone(),
+            client: self.client.clone(),
             pins: self.pins.clone(),
             health: self.health.clone(),
         };
@@ -128,9 +127,10 @@ impl RaftNetworkV2<TypeConfig> for Network {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let format = self.applied_state.tenants().format();
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = send_snapshot(&self.client, &self.pins, vote, snapshot) => match sent {
+            sent = send_snapshot(&self.client, &self.pins, vote, snapshot, format) => match sent {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => {
                     tracing::warn!(%error, "cannot send the snapshot");
@@ -156,10 +156,11 @@ impl RaftNetworkV2<TypeConfig> for Network {
             from: Some(codec::encode_vote(request.from_leader())),
             to: *request.to_node_id(),
             last: request.last_log_id().map(codec::encode_log_id),
+            hand_overs: self.health.hand_overs.load(Ordering::Relaxed),
         };
         let _: peer::Empty = self
             .client
-            .call(MessageKind::Transfer, &message, VOTE_TIMEOUT)
+            .call(MessageKind::Transfer, &message, LONG_WAIT)
             .await
             .map_err(rpc_error)?;
         Ok(Ok(()))
@@ -179,7 +180,7 @@ impl Network {
         };
         let response: peer::VoteResponse = self
             .client
-            .call(kind, &message, VOTE_TIMEOUT)
+            .call(kind, &message, LONG_WAIT)
             .await
             .map_err(rpc_error)?;
         if !response.reason.is_empty() {

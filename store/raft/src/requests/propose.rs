@@ -37,13 +37,14 @@ use self::request_limits::{RequestLimits, RequestPermit};
 use crate::health::Health;
 use crate::leadership::{KnownLeader, Leadership};
 use crate::member_lists::Members;
-use crate::peer::client::PeerClient;
+use crate::peer::client::{LONG_WAIT, PeerClient};
 use crate::peer::frame::{BATCH_BYTES_MAX, MessageKind};
 use crate::peer::peers::Peers;
 use crate::process::planted::PlantedFault;
 use crate::process::random;
+use crate::replication::admission::Admission;
 use crate::storage::raft_budget::{BudgetPermit, RaftBudget};
-use crate::storage::state_machine::Raft;
+use crate::storage::state_machine::{Raft, read_state};
 use crate::types::{Command, TypeConfig};
 
 type WriteResults = BoxStream<'static, Result<WriteResult<TypeConfig>, Fatal<TypeConfig>>>;
@@ -57,19 +58,13 @@ const BATCH_ENTRIES_MAX: usize = 2048;
 const INLINE_CHECK_BYTES: usize = 128 << 10;
 /// Maximum concurrent frames to the leader. With only one, the member would idle during each round trip.
 const FORWARDS_MAX: usize = 4;
-/// Timeout for the leader's response to a frame. After a timeout, the result is unknown.
-/// Unit tests never reach it, so that a test fails if a write waits for it.
-const FORWARD_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 3600 } else { 3 });
 /// After a change of leader, wait this long for the old leader's response. If the old leader has
 /// transferred its leadership, it refuses late frames, and their commands can go to the new leader. The
 /// wait is short, because a crashed leader never responds.
 const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
 /// If raft is busy, the leader keeps a follower's frame for this long, then refuses it. The follower
-/// tries again. This time is well below the follower's `FORWARD_TIMEOUT`.
+/// tries again.
 const FORWARD_BUDGET_TIMEOUT: Duration = Duration::from_secs(1);
-/// The followers can commit entries that the leader has not written yet. The leader accepts no
-/// more commands while such entries take this much of its memory.
-const UNWRITTEN_BYTES_MAX: usize = 64 << 20;
 /// Pause before the next attempt if there was no leader, or if the leader refused the commands.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 /// How often a waiting request checks whether it can still succeed.
@@ -115,6 +110,7 @@ pub struct Proposer {
     raft: Raft,
     leadership: Arc<Leadership>,
     health: Arc<Health>,
+    admission: Arc<Admission>,
     members: Arc<Members>,
     peers: Arc<Peers>,
     waiters: Waiters,
@@ -136,6 +132,7 @@ pub struct Parts {
     pub raft: Raft,
     pub leadership: Arc<Leadership>,
     pub health: Arc<Health>,
+    pub admission: Arc<Admission>,
     pub members: Arc<Members>,
     pub peers: Arc<Peers>,
     pub waiters: Waiters,
@@ -151,6 +148,7 @@ impl Proposer {
             raft: parts.raft,
             leadership: parts.leadership,
             health: parts.health,
+            admission: parts.admission,
             members: parts.members,
             peers: parts.peers,
             waiters: parts.waiters,
@@ -213,13 +211,19 @@ impl Proposer {
         });
         loop {
             let until = deadline.min(Instant::now() + STATE_CHECK_INTERVAL);
-            match timeout_at(until, &mut reply).await {
+            let error = match timeout_at(until, &mut reply).await {
                 Ok(Ok(reply)) => return reply.map_err(ProposeError::Apply),
-                Ok(Err(_)) => return Err(ProposeError::Stopped),
-                Err(_) => {}
-            }
-            let is_late = Instant::now() >= deadline || self.health.is_disk_hung();
-            if let Some(error) = state.give_up(self.applied_state.applied_term(), is_late) {
+                // A snapshot has replaced the store, and may contain the entry.
+                Ok(Err(_)) => {
+                    reply = self.waiters.register(request);
+                    state.give_up_if_sent()
+                }
+                Err(_) => {
+                    let is_late = Instant::now() >= deadline || self.health.is_disk_hung();
+                    state.give_up(self.applied_state.applied_term(), is_late)
+                }
+            };
+            if let Some(error) = error {
                 self.failed.fetch_add(1, Ordering::Relaxed);
                 return Err(error);
             }
@@ -285,9 +289,9 @@ impl Proposer {
         // example before it has counted the first responses to a new leader. openraft refuses either
         // the whole batch or nothing. It decides before it answers the next call. So after the empty call
         // below, the first result shows whether openraft has refused the batch.
-        let empty_call = self.raft.with_raft_state(|_| ()).await;
+        let empty_call = read_state(&self.raft, |_| ()).await;
         let first_result = results.next().now_or_never();
-        if empty_call.is_ok()
+        if empty_call.is_some()
             && matches!(
                 first_result,
                 Some(Some(Ok(Err(ClientWriteError::ForwardToLeader(_)))))
@@ -308,9 +312,7 @@ impl Proposer {
     }
 
     async fn acquire_budget(&self, sizes: impl Iterator<Item = usize>) -> Option<BudgetPermit> {
-        while self.health.log.bytes() > UNWRITTEN_BYTES_MAX {
-            sleep(RETRY_PAUSE).await;
-        }
+        self.admission.wait_for_room().await;
         self.budget.acquire(sizes).await
     }
 
@@ -435,7 +437,7 @@ impl Proposer {
             sleep(LATE_RESPONSE_TIMEOUT).await;
         };
         let response: Result<peer::ForwardResponse, _> = client
-            .call_until(MessageKind::Forward, &message, FORWARD_TIMEOUT, leader_lost)
+            .call_until(MessageKind::Forward, &message, LONG_WAIT, leader_lost)
             .await;
         match response {
             Ok(response) if response.accepted => {

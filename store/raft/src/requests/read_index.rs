@@ -30,7 +30,7 @@ use crate::storage::state_machine::Raft;
 const ROUND_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// Timeout of one round.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum parallel rounds. With the current timeouts, the first round ends before this limit is reached.
+/// Maximum parallel rounds.
 const ROUNDS_MAX: usize = 8;
 /// Pause before the next attempt if all rounds failed immediately, because there is no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
@@ -142,7 +142,9 @@ impl ReadIndex {
     }
 
     async fn round(&self) -> Option<u64> {
-        timeout(ROUND_TIMEOUT, self.ask()).await.ok()?
+        timeout(self.peers.pace().stretch(ROUND_TIMEOUT), self.ask())
+            .await
+            .ok()?
     }
 
     /// Asks the leader or, if this member leads, a quorum.
@@ -196,7 +198,9 @@ impl ReadIndex {
     /// request joins the same rounds as local reads, so one round can serve the requests of several members.
     pub async fn index_as_leader(&self) -> Option<u64> {
         self.leadership.leading_term()?;
-        self.index(Instant::now() + ROUND_TIMEOUT).await.ok()
+        self.index(Instant::now() + self.peers.pace().stretch(ROUND_TIMEOUT))
+            .await
+            .ok()
     }
 }
 

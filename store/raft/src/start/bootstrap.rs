@@ -82,6 +82,7 @@ impl ProbeResponder for BootstrapState {
             versions: Some(Versions::OWN.encode()),
             health: None,
             resumes_snapshots: true,
+            has_spare: None,
         }
     }
 }

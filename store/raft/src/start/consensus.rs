@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use mainstay_apply::{AppliedState, Waiters};
+use mainstay_apply::{AppliedState, Quota, Waiters};
 use mainstay_wal::Wal;
 use openraft::{Config, SnapshotPolicy};
 use tokio::sync::Semaphore;
@@ -43,6 +43,7 @@ use crate::storage::log::Log;
 use crate::storage::log_compaction::LogCompaction;
 use crate::storage::snapshot::Source;
 use crate::storage::snapshot::pins::LogPins;
+use crate::storage::snapshot::transfers::Transfers;
 use crate::storage::state_machine::{Raft, StateMachine};
 
 /// Maximum entries in one append. The module `log` limits the size of an append in bytes.
@@ -61,7 +62,8 @@ pub(crate) struct Consensus {
     pub applied_state: AppliedState,
     apply_thread: Arc<ApplyThread>,
     pins: Arc<LogPins>,
-    log_bytes_max: Arc<AtomicU64>,
+    transfers: Arc<Transfers>,
+    admission: Arc<Admission>,
     leadership: Arc<Leadership>,
     health: Arc<Health>,
     read_index: Arc<ReadIndex>,
@@ -85,6 +87,7 @@ impl Consensus {
         let pins = Arc::new(LogPins::default());
         let health = Arc::new(Health::new(settings.election_timeout));
         let factory = NetworkFactory {
+            applied_state: applied_state.clone(),
             health: health.clone(),
             peers: peers.clone(),
             pins: pins.clone(),
@@ -93,12 +96,13 @@ impl Consensus {
         let apply_thread =
             ApplyThread::start(parts.applier, parts.observer.clone(), health.apply.clone());
         let apply_thread = Arc::new(apply_thread.map_err(StartError::Apply)?);
+        let transfers = Arc::new(Transfers::default());
         let machine = StateMachine {
             apply_thread: apply_thread.clone(),
             source: Source {
                 store: parts.store,
                 scratch: settings.scratch_dir.clone(),
-                transfers: Arc::default(),
+                transfers: transfers.clone(),
             },
             observer: parts.observer,
         };
@@ -107,7 +111,16 @@ impl Consensus {
         let committed_at_start = committed_at_start.map_err(StartError::Log)?;
         let raft = open_raft(settings, log, machine, factory).await?;
         let leadership = Leadership::new(member, &raft, peers.clone(), health.clone());
+        let admission = Admission {
+            raft: raft.clone(),
+            wal: parts.wal.clone(),
+            health: health.clone(),
+            applied_state: applied_state.clone(),
+            quota: Quota::new(settings.quota_bytes),
+            log_bytes_max: Arc::new(settings.log_compaction.log_bytes_max.into()),
+        };
         let shared = Shared {
+            admission: Arc::new(admission),
             leadership: Arc::new(leadership),
             members: Arc::new(Members::new(member, &raft)),
             raft,
@@ -116,10 +129,11 @@ impl Consensus {
             applied_state,
         };
         let changer = shared.membership_changer(settings, parts.removal.clone());
+        let read_index = Arc::new(shared.read_index());
         Ok(Consensus {
             proposer: Arc::new(shared.proposer(settings, parts.waiters)),
-            read_index: Arc::new(shared.read_index()),
-            local_leases: Arc::new(shared.local_leases()),
+            local_leases: Arc::new(shared.local_leases(read_index.clone())),
+            read_index,
             hasher: Arc::new(KeyHasher::new(shared.applied_state.clone())),
             changer: Arc::new(changer),
             wal: parts.wal,
@@ -129,7 +143,8 @@ impl Consensus {
             pauses: Arc::default(),
             apply_thread,
             pins,
-            log_bytes_max: Arc::new(settings.log_compaction.log_bytes_max.into()),
+            transfers,
+            admission: shared.admission,
             raft: shared.raft,
             peers: shared.peers,
             leadership: shared.leadership,
@@ -153,12 +168,7 @@ impl Consensus {
             leadership: self.leadership.clone(),
             health: self.health.clone(),
             peers: self.peers.clone(),
-            admission: Admission {
-                raft: self.raft.clone(),
-                wal: self.wal.clone(),
-                health: self.health.clone(),
-                log_bytes_max: self.log_bytes_max.clone(),
-            },
+            admission: self.admission.clone(),
             read_index: self.read_index.clone(),
             proposer: self.proposer.clone(),
             leases: self.local_leases.clone(),
@@ -183,7 +193,8 @@ impl Consensus {
             pins: self.pins.clone(),
             peers: self.peers.clone(),
             limits: settings.log_compaction,
-            log_bytes_max: self.log_bytes_max.clone(),
+            transfers: self.transfers.clone(),
+            log_bytes_max: self.admission.log_bytes_max.clone(),
         };
         let monitor = Monitor {
             own_id: settings.identity.member,
@@ -191,6 +202,7 @@ impl Consensus {
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),
             peers: self.peers.clone(),
+            admission: self.admission.clone(),
             transfer: self.changer.transfer.clone(),
         };
         let connectivity = self.changer.connectivity.clone();
@@ -205,15 +217,15 @@ impl Consensus {
             .removal
             .clone()
             .watch_applied(self.applied_state.clone(), own_id);
-        let promote = joining::promote_when_ready(self.changer.clone(), settings.election_timeout);
+        let promote = joining::promote_when_ready(self.changer.clone(), self.health.clone());
         let pauses = self.pauses.clone();
         let measure_pauses = pauses.measure(self.raft.clone(), own_id, settings.heartbeat);
-        let elections = Elections {
-            raft: self.raft.clone(),
-            leadership: self.leadership.clone(),
-            timeout: settings.election_timeout,
-            pre_vote: settings.pre_vote,
-        };
+        let elections = Elections::new(
+            self.raft.clone(),
+            self.leadership.clone(),
+            settings.election_timeout,
+            settings.pre_vote,
+        );
         tasks.spawn("start elections", elections.run());
         tasks.spawn("measure pauses", measure_pauses);
         tasks.spawn("confirm reads", self.read_index.clone().run());
@@ -268,6 +280,7 @@ impl Consensus {
 
 /// The handles that most components around raft need, such as the proposer and the read index.
 struct Shared {
+    admission: Arc<Admission>,
     raft: Raft,
     leadership: Arc<Leadership>,
     health: Arc<Health>,
@@ -282,6 +295,7 @@ impl Shared {
             own_id: settings.identity.member,
             request_bytes_max: settings.request_bytes_max,
             quota_bytes: settings.quota_bytes,
+            admission: self.admission.clone(),
             health: self.health.clone(),
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),
@@ -301,10 +315,12 @@ impl Shared {
         )
     }
 
-    fn local_leases(&self) -> LocalLeases {
+    fn local_leases(&self, read_index: Arc<ReadIndex>) -> LocalLeases {
         LocalLeases {
             raft: self.raft.clone(),
             leadership: self.leadership.clone(),
+            read_index,
+            pace: self.peers.pace(),
             list_lock: Arc::default(),
             applied_state: self.applied_state.clone(),
         }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::membership::identity::{Identity, InitialCluster};
 use crate::membership::same_urls::{RESOLVE_TIMEOUT, UrlComparison, compare_text, same_urls};
-use crate::peer::dial::{Dialler, fetch_members};
+use crate::peer::handshake::{Dialler, fetch_members};
 use crate::types::Peer;
 
 /// Timeout of one request to one member.
@@ -54,7 +54,12 @@ pub async fn join(
     urls.sort();
     let mut last_error = "the initial cluster has no other member".to_owned();
     for url in urls {
-        match timeout(REQUEST_TIMEOUT, fetch_members(dialler, url)).await {
+        match timeout(
+            dialler.pace.stretch(REQUEST_TIMEOUT),
+            fetch_members(dialler, url),
+        )
+        .await
+        {
             Ok(Ok(list)) => return identify(initial, own_peer, &list, &dialler.resolver).await,
             Ok(Err(error)) => last_error = error.to_string(),
             Err(_) => last_error = format!("{url} did not respond in time"),

@@ -138,7 +138,7 @@ fn store_error(dir: &Path, error: mainstay_mvcc::Error) -> DataError {
     }
 }
 
-/// For `--force-new-cluster`: if the log is lost or older than the store, so is the vote. Saves a
+/// A restored store has no vote. With `--force-new-cluster`, the vote may be older than the store. Saves a
 /// vote in the store's term, so that the next election has a later term than every entry.
 pub(crate) async fn raise_vote(wal: &Wal, term: u64, own_id: u64) -> io::Result<()> {
     let saved = wal.state().vote.map(peer::Vote::decode).transpose();

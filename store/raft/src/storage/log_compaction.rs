@@ -21,6 +21,7 @@ use crate::codec::applied;
 use crate::peer::peers::Peers;
 use crate::process::file_system::FileSystem;
 use crate::storage::snapshot::pins::LogPins;
+use crate::storage::snapshot::transfers::Transfers;
 use crate::storage::state_machine::Raft;
 use crate::types::LogId;
 
@@ -37,6 +38,7 @@ pub struct LogCompaction {
     pub applied_state: AppliedState,
     pub wal: Wal,
     pub pins: Arc<LogPins>,
+    pub transfers: Arc<Transfers>,
     pub peers: Arc<Peers>,
     pub limits: Limits,
     /// Tells `admission` the current limit of the log.
@@ -58,7 +60,29 @@ impl LogCompaction {
                 tracing::info!(upto = purged, "compacted the raft log");
                 logged = purged;
             }
-            let must_purge_upto = self.must_purge_upto(size);
+            let leads = self
+                .raft
+                .server_metrics()
+                .borrow_watched()
+                .state
+                .is_leader();
+            if !leads {
+                // Only a leader sends snapshots.
+                self.transfers.clear();
+                self.pins.clear();
+            }
+            let mut must_purge_upto = self.must_purge_upto(size);
+            let mut limit = size.for_snapshot(self.pins.largest_snapshot_bytes());
+            // openraft 0.10.2 forgets a postponed purge when the leadership ends, and ignores a second request for it. So
+            // this member needs one more committed entry, even if its log is full, and must purge that one too.
+            if !leads && purged < requested {
+                let next = self.applied_state.applied_index().min(requested + 1);
+                must_purge_upto = must_purge_upto.max(next);
+                if index(&self.raft.data_metrics().borrow_watched().local_committed) <= requested {
+                    limit = u64::MAX;
+                }
+            }
+            self.log_bytes_max.store(limit, Relaxed);
             if must_purge_upto > requested || checked_at.elapsed() >= CHECK_INTERVAL {
                 checked_at = Instant::now();
                 match self.compact(must_purge_upto, requested, size).await {
@@ -67,7 +91,10 @@ impl LogCompaction {
                 }
                 size = self.size().await;
             }
-            self.pins.end_streams_before(must_purge_upto.min(requested));
+            // openraft does not purge a part of what was requested.
+            let is_too_large = must_purge_upto > purged;
+            self.pins
+                .end_streams_before(if is_too_large { requested } else { 0 });
         }
     }
 
@@ -76,9 +103,7 @@ impl LogCompaction {
         let measure = move || (store.table_bytes(), FileSystem::of(wal.dir()).ok());
         let measured = Work::Compute.spawn(measure).await;
         let (store_bytes, disk) = measured.unwrap_or_default();
-        let size = self.limits.log_size(store_bytes, disk);
-        self.log_bytes_max.store(size.bytes_max, Relaxed);
-        size
+        self.limits.log_size(store_bytes, disk)
     }
 
     /// Entries up to this index must be removed, because the log is too large.
@@ -142,6 +167,7 @@ impl LogCompaction {
     fn slowest_follower(&self, include_absent: bool) -> Option<u64> {
         let (now, metrics) = (Instant::now(), self.raft.data_metrics());
         let metrics = metrics.borrow_watched();
+        let silence_max = self.peers.pace().stretch(FOLLOWER_SILENCE_MAX);
         let followers = metrics.replication.iter().flatten();
         let positions = followers.filter_map(|(id, matched)| {
             // A new leader does not know the position of a member that has stopped, such as the previous leader.
@@ -149,7 +175,7 @@ impl LogCompaction {
                 return Some(index(&metrics.purged));
             }
             let contacts = self.peers.link(*id).contacts();
-            let counts = include_absent || contacts.has_answered_within(FOLLOWER_SILENCE_MAX, now);
+            let counts = include_absent || contacts.has_answered_within(silence_max, now);
             (counts && *matched >= metrics.purged).then(|| index(matched))
         });
         positions.min()

@@ -9,9 +9,10 @@ use std::sync::Arc;
 
 use futures::{Stream, StreamExt};
 use mainstay_apply::{CommittedEntry, EntryPayload as ApplyPayload};
-use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, RaftState};
 use prost::Message;
+use tokio::sync::oneshot;
 
 use crate::codec::{self, applied};
 use crate::process::observer::Observer;
@@ -20,6 +21,18 @@ use crate::storage::snapshot::{self, Builder, Snapshot, SnapshotData, Source};
 use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig, term_of};
 
 pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
+
+/// Runs `read` in raft's task, after all earlier calls. `None` if raft has stopped. Unlike `Raft::with_raft_state`, it logs
+/// no error then, or if the caller stops waiting.
+pub async fn read_state<T: Send + 'static>(
+    raft: &Raft,
+    read: impl FnOnce(&RaftState<TypeConfig>) -> T + Send + 'static,
+) -> Option<T> {
+    let (sender, result) = oneshot::channel();
+    let request = raft.external_request(move |state| drop(sender.send(read(state))));
+    request.await.ok()?;
+    result.await.ok()
+}
 
 pub struct StateMachine {
     pub apply_thread: Arc<ApplyThread>,

@@ -280,7 +280,11 @@ async fn start(peer: Peer, initial: InitialCluster, listener: TcpListener, dir: 
             tls: None,
             limiter: ConnectionLimiter::new("peer", connections.clone(), connections),
         }],
-        dialler: Dialler::new(Resolver::system().expect("a resolver"), None),
+        dialler: Dialler::new(
+            Resolver::system().expect("a resolver"),
+            None,
+            ELECTION_TIMEOUT,
+        ),
         removal: Removal::default(),
         observer: Arc::new(NoopObserver),
         term: Arc::new(AtomicU64::new(0)),

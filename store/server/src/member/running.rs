@@ -93,7 +93,11 @@ pub async fn run(
         listeners::bind_peers(settings, tls.peer.as_ref(), &peer_limiter)?
     };
     let source = crate::flags::urls::peer_source(settings);
-    let dialler = Dialler::new(tls.resolver.with_source(source), tls.peer.clone());
+    let dialler = Dialler::new(
+        tls.resolver.with_source(source),
+        tls.peer.clone(),
+        settings.election_timeout,
+    );
     // `serve_not_ready` never returns: it only answers probes until another branch ends.
     let local_member = tokio::select! {
         local_member = local_member::determine(settings, &dir, &dialler) => local_member,

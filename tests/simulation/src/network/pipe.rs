@@ -73,7 +73,7 @@ impl Pipe {
         if link.is_cut
             || self.unacknowledged > UNACKNOWLEDGED_MAX
             || link.loses_large_packets && is_large
-            || random.random_bool(link.loss)
+            || link.loss > 0.0 && random.random_bool(link.loss)
         {
             let first_pause = RETRY_PAUSE_MIN + link.delay + back.delay;
             self.retry_pause = (self.retry_pause * 2).max(first_pause).min(RETRY_PAUSE_MAX);

@@ -25,8 +25,10 @@ pub const ALL: &[Story] = &[
     ("large-packets-lost", |_| {}, large_packets_lost),
     ("one-way-firewalls", |_| {}, one_way_firewalls),
     ("pinned-log", |_| {}, pinned_log),
+    ("postponed-purge", |_| {}, postponed_purge),
     ("slow-votes", |_| {}, |run| slow_votes(run, SECOND * 6 / 10, SECOND * 12)),
     ("very-slow-votes", |_| {}, |run| slow_votes(run, SECOND * 3, SECOND * 60)),
+    ("short-log-without-pre-vote", |it| (it.initial_members, it.pre_vote) = (2, false), short_log_without_pre_vote),
     ("distant-members", |it| (it.timeout, it.timeouts, it.link_delay) = (SECOND * 5, [SECOND * 5; HOSTS], SECOND), |_| Ok(())),
     ("large-put-on-leader", |_| {}, |run| large_put(run, 0)),
     ("large-put-on-follower", |_| {}, |run| large_put(run, 1)),
@@ -99,6 +101,21 @@ fn pinned_log(run: &mut Run) -> Result<()> {
     expect_writes(run, SECOND * 10, SECOND * 3)
 }
 
+/// The log of m0 is full, and a stream to m2 delays the purge. Just then m0 becomes a follower, and the only one that works.
+fn postponed_purge(run: &mut Run) -> Result<()> {
+    for millis in (0..600).step_by(50) {
+        run.set_faults(vec![links_of(2, LinkFault::Cut)]);
+        run.write(bulk(0, 2, 1_450_000, true), SECOND * 5)?;
+        run.wait(Duration::from_millis(millis))?;
+        run.admin.move_leader(&run.cluster, 1);
+        expect_writes(run, SECOND * 5, SECOND * 4)?;
+        run.set_faults(Vec::new());
+        run.expect_all_to_serve()?;
+        lead(run, 0)?;
+    }
+    Ok(())
+}
+
 fn slow_votes(run: &mut Run, sync_delay: Duration, gap_max: Duration) -> Result<()> {
     let slow = Fault::Hosts(HostFault::Sync(sync_delay), vec![0, 1, 2]);
     run.set_faults(vec![
@@ -107,6 +124,19 @@ fn slow_votes(run: &mut Run, sync_delay: Duration, gap_max: Duration) -> Result<
     ]);
     run.load.patience = sync_delay * 10;
     expect_writes(run, gap_max * 2, gap_max)
+}
+
+/// m1 lacks an entry and starts elections alone. Afterwards only m0 can win, and its messages are slow.
+fn short_log_without_pre_vote(run: &mut Run) -> Result<()> {
+    for _ in 0..5 {
+        run.set_faults(vec![links_of(1, LinkFault::Cut)]);
+        run.write(bulk(0, 1, 10, false), SECOND)?;
+        run.wait(SECOND * 10)?;
+        run.set_faults(vec![links_of(1, LinkFault::Delay(SECOND / 5))]);
+        expect_writes(run, SECOND * 15, SECOND * 12)?;
+        lead(run, 0)?;
+    }
+    Ok(())
 }
 
 /// The put needs 6 s for each link.
@@ -179,6 +209,9 @@ fn return_by_snapshot(run: &mut Run) -> Result<()> {
     for _ in 0..4 {
         run.set_faults(vec![Fault::Hosts(HostFault::Power(Power::Killed), vec![2])]);
         run.wait(SECOND * 8)?;
+        // The entry is committed while the snapshot is being prepared.
+        run.set_faults(vec![Fault::Hosts(HostFault::Flush(SECOND), vec![0])]);
+        run.wait(SECOND * 12)?;
         run.set_faults(Vec::new());
         run.expect_all_to_serve()?;
     }

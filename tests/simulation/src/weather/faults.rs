@@ -1,5 +1,6 @@
 //! Draws faults, and applies them to the weather.
 
+use std::fmt;
 use std::time::Duration;
 
 use rand::Rng;
@@ -8,7 +9,7 @@ use rand::rngs::StdRng;
 use super::{HUNG, Host, Link, NewConnections, Power, Weather};
 use crate::climate::{HOSTS, pick};
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub enum Fault {
     /// Each pair is a sender and a receiver.
     Links(LinkFault, Vec<(usize, usize)>),
@@ -35,6 +36,21 @@ pub enum HostFault {
     Apply(Duration),
     Flush(Duration),
     StarvedBackground,
+}
+
+impl fmt::Debug for Fault {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Fault::Links(fault, links) if links.len() == HOSTS * (HOSTS - 1) => {
+                write!(formatter, "{fault:?} on all links")
+            }
+            Fault::Links(fault, links) => write!(formatter, "{fault:?} on {links:?}"),
+            Fault::Hosts(fault, hosts) if hosts.len() == HOSTS => {
+                write!(formatter, "{fault:?} on all hosts")
+            }
+            Fault::Hosts(fault, hosts) => write!(formatter, "{fault:?} on {hosts:?}"),
+        }
+    }
 }
 
 impl Fault {

@@ -45,6 +45,11 @@ fn disk(context: &Context, text: &mut MetricsText) {
     )
     .value(context.store().pending_merge_bytes());
     text.gauge(
+        "mainstay_db_pending_removal_bytes",
+        "Bytes that compactions have freed, and that are not removed yet. Above the quota, writes wait.",
+    )
+    .value(context.store().removal_backlog().bytes);
+    text.gauge(
         "mainstay_db_write_stall",
         "1 while RocksDB slows down or stops writes, because its flushes or merges are behind.",
     )

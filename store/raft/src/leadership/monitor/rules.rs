@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::leadership::successor::{self, Other};
 use crate::leadership::{WRITABLE_ELECTION_TIMEOUTS, quorum_of_each};
 use crate::peer::links::Contacts;
+use crate::peer::pace::Pace;
 
 /// Another member is far faster if this member's delay is this many times as long.
 const FAR_FASTER: u32 = 5;
@@ -24,24 +26,27 @@ const SLOW_FOR_ELECTION_TIMEOUTS: f32 = 6.0;
 const REFUSE_ELECTION_TIMEOUTS: f32 = 3.0;
 /// A link with a longer round trip does not count, because a vote would not arrive in time.
 const ROUND_TRIP_ELECTION_TIMEOUTS: f32 = 0.5;
+/// A leader that entries have waited for so long without moving does not reach that member. The time is enough for one new
+/// connection.
+const STALL_MAX: Duration = Duration::from_secs(5);
+/// After the first of several hand-overs in a row, a leader that still works stays for this long. Each further one doubles it.
+const STAY_ELECTION_TIMEOUTS: f32 = 4.0;
+const STAY_DOUBLINGS_MAX: u32 = 6;
+/// A hand-over has helped if the new leader is fit for this long. That is more than any rule needs to notice a fault.
+const HELPED_ELECTION_TIMEOUTS: f32 = 8.0;
 
 /// The measurements of one moment.
 pub struct Situation {
     pub now: Instant,
     pub own_id: u64,
+    /// See [`mainstay_proto::peer::TransferRequest::hand_overs`].
+    pub hand_overs: u32,
     pub voters: Vec<BTreeSet<u64>>,
     /// See `Backlog`; the longer one of log and apply.
     pub current_delay: Duration,
     pub recent_delay: Duration,
     /// The other voters.
     pub others: Vec<Other>,
-}
-
-pub struct Other {
-    pub id: u64,
-    pub contacts: Contacts,
-    /// Whether it has the entries that were committed a moment ago. Only a leader knows that.
-    pub is_up_to_date: bool,
 }
 
 /// Why a leader hands over.
@@ -56,6 +61,10 @@ pub enum Unfit {
 pub struct Verdict {
     /// A quorum answers this member.
     pub reaches_quorum: bool,
+    /// The entries of this leader reach a quorum of the members that answer.
+    pub replicates: bool,
+    /// The last hand-over was long ago, or it has helped.
+    pub forgets_hand_overs: bool,
     /// See [`mainstay_proto::peer::Health::has_quorum`].
     pub has_quorum: bool,
     pub is_disk_hung: bool,
@@ -69,6 +78,10 @@ pub struct Rules {
     not_slow_at: Instant,
     /// The last time at which this member had a quorum, or no other member had one.
     not_isolated_at: Instant,
+    /// The last known number of hand-overs, and since when it is known.
+    hand_overs: (u32, Instant),
+    /// The last time at which this member was unfit, or a hand-over became known.
+    troubled_at: Instant,
 }
 
 impl Rules {
@@ -77,20 +90,21 @@ impl Rules {
             election_timeout,
             not_slow_at: now,
             not_isolated_at: now,
+            hand_overs: (0, now),
+            troubled_at: now,
         }
     }
 
     pub fn judge(&mut self, situation: &Situation) -> Verdict {
         let Situation { now, .. } = *situation;
-        let timeouts = |count: f32| self.election_timeout.mul_f32(count);
-        let fit = situation.others.iter();
-        let mut fit: Vec<_> = fit
-            .filter_map(|other| Some((self.delay_if_fit(other, now)?, other)))
-            .collect();
-        fit.sort_by_key(|(delay, _)| *delay);
-        let fastest = fit.first().map(|(delay, _)| *delay);
-        let candidate = fit.iter().find(|(_, other)| other.is_up_to_date);
-        let candidate_delay = candidate.map(|(delay, _)| *delay);
+        let timeout = self.election_timeout;
+        let timeouts = |count: f32| timeout.mul_f32(count);
+        let delay_if_fit = |other: &Other| other.delay_if_fit(timeout, now);
+        let fastest = situation.others.iter().filter_map(delay_if_fit).min();
+        let candidate = successor::choose(&situation.others, timeout, now);
+        let candidate =
+            candidate.filter(|other| other.is_up_to_date && delay_if_fit(other).is_some());
+        let candidate_delay = candidate.and_then(delay_if_fit);
         let is_far_slower = |own: Duration, limit: f32, other: Option<Duration>| {
             own > timeouts(limit) && other.is_some_and(|other| own / FAR_FASTER > other)
         };
@@ -98,7 +112,14 @@ impl Rules {
         let (current, recent) = (situation.current_delay, situation.recent_delay);
         let window = timeouts(WRITABLE_ELECTION_TIMEOUTS);
         let reaches_quorum = situation.is_quorum(|with| with.has_answered_within(window, now));
-        let has_quorum = situation.is_quorum(|with| self.is_good(with, now));
+        let stall_max = Pace::new(timeout).stretch(STALL_MAX);
+        let moves = |with: &Contacts| {
+            with.stalled_since
+                .is_none_or(|since| now - since < stall_max)
+        };
+        let replicates = !reaches_quorum
+            || situation.is_quorum(|with| with.has_answered_within(window, now) && moves(with));
+        let has_quorum = situation.is_quorum(|with| self.is_good(with, now) && moves(with));
         if !is_far_slower(recent, SLOW_ELECTION_TIMEOUTS, fastest) {
             self.not_slow_at = now;
         }
@@ -116,12 +137,30 @@ impl Rules {
         } else {
             None
         };
+        if self.hand_overs.0 != situation.hand_overs {
+            (self.hand_overs, self.troubled_at) = ((situation.hand_overs, now), now);
+        }
+        if unfit.is_some() {
+            self.troubled_at = now;
+        }
+        let must_stay = now - self.hand_overs.1 < self.stay_time();
+        let unfit = unfit.filter(|unfit| *unfit == Unfit::HungDisk || !must_stay);
         Verdict {
             reaches_quorum,
+            replicates,
+            forgets_hand_overs: now - self.troubled_at > timeouts(HELPED_ELECTION_TIMEOUTS),
             has_quorum,
             is_disk_hung: is_far_slower(current, REFUSE_ELECTION_TIMEOUTS, fastest),
-            successor: candidate.map(|(_, other)| other.id).zip(unfit),
+            successor: candidate.map(|other| other.id).zip(unfit),
         }
+    }
+
+    fn stay_time(&self) -> Duration {
+        let first = self.election_timeout.mul_f32(STAY_ELECTION_TIMEOUTS);
+        let doublings = self.hand_overs.0.checked_sub(1);
+        doublings.map_or(Duration::ZERO, |doublings| {
+            first * (1 << doublings.min(STAY_DOUBLINGS_MAX))
+        })
     }
 
     /// True if the link works in both directions and the other member's disks work. A member of an
@@ -137,21 +176,6 @@ impl Rules {
                         && contacts.request.is_some_and(is_recent)
                 })
         })
-    }
-
-    /// The delay of a member that could lead. It may have grown since the member reported it, so a
-    /// report that is older than usual counts with its age.
-    fn delay_if_fit(&self, other: &Other, now: Instant) -> Option<Duration> {
-        let probe = other.contacts.probe?;
-        let health = probe.health.filter(|health| health.has_quorum)?;
-        let age = now - probe.sent_at - probe.round_trip;
-        let delay = Duration::from_millis(health.delay_millis);
-        let delay = if age > self.election_timeout / 2 {
-            delay.saturating_add(age)
-        } else {
-            delay
-        };
-        (delay < self.election_timeout).then_some(delay)
     }
 }
 

@@ -139,7 +139,11 @@ fn a_member_tells_its_versions_and_does_not_store_a_newer_command() {
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
-        let dialler = Dialler::new(Resolver::system().unwrap(), None);
+        let dialler = Dialler::new(
+            Resolver::system().unwrap(),
+            None,
+            std::time::Duration::from_secs(1),
+        );
         let peers =
             crate::peer::peers::Peers::new(dialler, node.cluster_id(), LEARNER, Removal::default());
         let own = Members::new(LEARNER, &node.0.raft).peer(node.member_id());

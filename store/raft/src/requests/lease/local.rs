@@ -15,7 +15,9 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use crate::leadership::Leadership;
-use crate::storage::state_machine::Raft;
+use crate::peer::pace::Pace;
+use crate::requests::read_index::ReadIndex;
+use crate::storage::state_machine::{Raft, read_state};
 
 /// How long a request waits for committed entries to be applied. After that, the member responds "not leading".
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -23,7 +25,9 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct LocalLeases {
     pub raft: Raft,
     pub leadership: Arc<Leadership>,
+    pub read_index: Arc<ReadIndex>,
     pub applied_state: AppliedState,
+    pub pace: Pace,
     /// Locked while the leases are listed. Each list request holds the lock of the lease timers for a
     /// while, and the consensus thread must not wait behind many such requests.
     pub list_lock: Arc<Mutex<()>>,
@@ -33,6 +37,9 @@ impl LocalLeases {
     /// Renews a lease. Returns its new time to live in seconds; 0 if it does not exist, -1 if it
     /// has expired and is about to be revoked.
     pub async fn renew(&self, store: u64, id: i64) -> peer::LeaseRenewResponse {
+        if !self.is_confirmed().await {
+            return peer::LeaseRenewResponse::default();
+        }
         // There are many renewals, so read the commit index from raft's metrics instead of asking
         // raft's task. The metrics may be slightly old, so ask raft's task before reporting that a
         // lease does not exist.
@@ -55,7 +62,7 @@ impl LocalLeases {
 
     /// Returns the remaining seconds (-1 if there is no such lease) and the granted seconds.
     pub async fn ttl(&self, store: u64, id: i64) -> peer::LeaseTtlResponse {
-        if !self.can_answer() || !self.catch_up().await || !self.can_answer() {
+        if !self.is_confirmed().await || !self.catch_up().await || !self.can_answer() {
             return peer::LeaseTtlResponse::default();
         }
         let times = self
@@ -71,7 +78,7 @@ impl LocalLeases {
 
     /// Returns the lease ids, ordered by remaining time.
     pub async fn list(&self, store: u64) -> peer::LeaseListResponse {
-        if !self.can_answer() || !self.catch_up().await || !self.can_answer() {
+        if !self.is_confirmed().await || !self.catch_up().await || !self.can_answer() {
             return peer::LeaseListResponse::default();
         }
         // Sorting a million leases would block this thread for almost a second.
@@ -85,6 +92,13 @@ impl LocalLeases {
             Ok(ids) => peer::LeaseListResponse { leading: true, ids },
             Err(_) => peer::LeaseListResponse::default(),
         }
+    }
+
+    /// True if this member leads, and no other leader can have revoked a lease before this call.
+    async fn is_confirmed(&self) -> bool {
+        self.leadership.leading_term().is_some()
+            && (self.leadership.may_trust_its_clock()
+                || self.read_index.index_as_leader().await.is_some())
     }
 
     /// True if this member leads and has applied an entry of its own term, and therefore everything
@@ -122,20 +136,22 @@ impl LocalLeases {
 
     /// Waits until everything that is committed now has been applied. Returns false on a timeout.
     async fn catch_up(&self) -> bool {
-        let committed = self.raft.with_raft_state(|state| {
+        let committed = read_state(&self.raft, |state| {
             let committed = state.cluster_committed();
             committed.map_or(0, |committed| committed.index())
         });
-        match timeout(CATCH_UP_TIMEOUT, committed).await {
-            Ok(Ok(index)) => self.wait_until_applied(index).await,
+        match timeout(self.pace.stretch(CATCH_UP_TIMEOUT), committed).await {
+            Ok(Some(index)) => self.wait_until_applied(index).await,
             // Raft has stopped or is busy.
-            Ok(Err(_)) | Err(_) => false,
+            Ok(None) | Err(_) => false,
         }
     }
 
     /// Returns false on a timeout.
     async fn wait_until_applied(&self, index: u64) -> bool {
         let applied = self.applied_state.wait_applied(index);
-        timeout(CATCH_UP_TIMEOUT, applied).await.is_ok()
+        timeout(self.pace.stretch(CATCH_UP_TIMEOUT), applied)
+            .await
+            .is_ok()
     }
 }

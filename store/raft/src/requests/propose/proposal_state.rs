@@ -54,6 +54,13 @@ impl ProposalState {
         error(self.0.fetch_update(AcqRel, Acquire, cancel).ok()?)
     }
 
+    /// Cancels the request and returns the error, unless the request is still in the queue.
+    pub fn give_up_if_sent(&self) -> Option<ProposeError> {
+        let cancel = |state| (state != QUEUED).then_some(CANCELLED);
+        let was_sent = self.0.fetch_update(AcqRel, Acquire, cancel).is_ok();
+        was_sent.then_some(ProposeError::Timeout)
+    }
+
     /// Returns false if the request was cancelled.
     fn advance(&self, next: u64) -> bool {
         let advance = |state| (state != CANCELLED).then_some(next);

@@ -23,7 +23,7 @@ fn a_command_that_raft_refuses_goes_to_the_next_leader() {
     follower.put("key", PUT_TIMEOUT).unwrap();
 }
 
-/// The old leader stays frozen, and frames to it do not time out in unit tests. So a write ends before
+/// The old leader stays frozen, and the time limit of frames to it is longer than that of a write. So a write ends before
 /// its deadline only if the follower gives up its frames when the leader changes.
 #[test]
 fn writes_through_followers_continue_as_soon_as_there_is_a_new_leader() {

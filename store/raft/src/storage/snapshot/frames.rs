@@ -10,8 +10,8 @@
 //!                                 <-   SnapshotEnd: its vote, or an error
 //! ```
 //!
-//! (*) Only if `SnapshotBegin` has a `transfer`. Then the receiver also sends empty `Probe` frames while the sender
-//! waits for it. The first releases know neither.
+//! (*) Only if `SnapshotBegin` has a `transfer`. Then the receiver also sends signs of life while the sender waits for
+//! it, and from version 2 of the protocol on also while chunks arrive. The first releases know neither.
 
 use std::io::{self, ErrorKind};
 use std::pin::pin;
@@ -20,22 +20,34 @@ use std::time::Duration;
 use bytes::BytesMut;
 use mainstay_proto::peer;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::yield_now;
 use tokio::time::timeout;
 
-use crate::peer::frame::{Frame, MessageKind, put_frame, read_frame, send};
+use crate::peer::frame::{Frame, MessageKind, PART_BYTES, put_frame, read_frame, send};
 
-/// The time limit for reading or writing one frame.
+/// The time limit for a connection on which nothing moves.
 pub const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// The same if the receiver sends signs of life all the time.
+pub const SIGNS_SILENCE_MAX: Duration = Duration::from_secs(8);
 /// The first releases are silent while they read all files.
 pub const OLD_SILENCE_MAX: Duration = Duration::from_secs(3600);
-const SIGN_OF_LIFE_INTERVAL: Duration = Duration::from_secs(2);
+pub const SIGN_OF_LIFE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Reads the next frame that is not a sign of life.
 pub async fn read<R: AsyncRead + Unpin>(reader: &mut R, limit: Duration) -> io::Result<Frame> {
+    read_with_signs(reader, limit, || {}).await
+}
+
+/// Like [`read`], and calls `on_sign` for each sign of life.
+pub async fn read_with_signs<R: AsyncRead + Unpin>(
+    reader: &mut R,
+    limit: Duration,
+    on_sign: impl Fn(),
+) -> io::Result<Frame> {
     loop {
         let frame = timeout(limit, read_frame(reader)).await??;
         match frame.ok_or(ErrorKind::UnexpectedEof)? {
-            frame if frame.kind == MessageKind::Probe => {}
+            frame if frame.kind == MessageKind::Probe => on_sign(),
             frame => return Ok(frame),
         }
     }
@@ -49,13 +61,20 @@ pub async fn write<W: AsyncWrite + Unpin>(
 ) -> io::Result<usize> {
     let mut out = BytesMut::new();
     put_frame(&mut out, kind, 0, message);
-    timeout(SILENCE_MAX, send(writer, &out)).await??;
+    for (number, part) in out.chunks(PART_BYTES).enumerate() {
+        if number > 0 {
+            yield_now().await;
+        }
+        timeout(SILENCE_MAX, send(writer, part)).await??;
+    }
     Ok(out.len())
 }
 
-/// Runs `work` to its end, even if the connection breaks. Meanwhile sends signs of life, if there is a `writer`.
+/// Runs `work` to its end, even if the connection breaks. Meanwhile sends signs of life, if there is a `writer` and
+/// the work `moves`.
 pub async fn with_signs_of_life<T, W: AsyncWrite + Unpin>(
     mut writer: Option<&mut W>,
+    moves: impl Fn() -> bool,
     work: impl Future<Output = T>,
 ) -> T {
     let mut work = pin!(work);
@@ -63,9 +82,10 @@ pub async fn with_signs_of_life<T, W: AsyncWrite + Unpin>(
         if let Ok(result) = timeout(SIGN_OF_LIFE_INTERVAL, work.as_mut()).await {
             return result;
         }
-        if write(open, MessageKind::Probe, &peer::Empty {})
-            .await
-            .is_err()
+        if moves()
+            && write(open, MessageKind::Probe, &peer::Empty {})
+                .await
+                .is_err()
         {
             writer = None;
         }

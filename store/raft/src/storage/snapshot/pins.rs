@@ -73,6 +73,20 @@ impl LogPins {
         inner.pinned.values().map(|pin| pin.index).min()
     }
 
+    pub fn largest_snapshot_bytes(&self) -> u64 {
+        let inner = self.inner.lock();
+        inner
+            .pinned
+            .values()
+            .map(|pin| pin.snapshot_bytes)
+            .max()
+            .unwrap_or(0)
+    }
+
+    pub fn clear(&self) {
+        self.inner.lock().pinned.clear();
+    }
+
     /// Ends the append streams whose follower lacks the entry `index`. openraft purges nothing
     /// while a stream may still need a purged entry.
     pub fn end_streams_before(&self, index: u64) {

@@ -12,12 +12,16 @@ use mainstay_threads::Work;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Mutex, watch};
+use tokio::time::sleep;
 
-use super::frames::{self, OLD_SILENCE_MAX, with_signs_of_life};
+use super::frames::{
+    self, OLD_SILENCE_MAX, SIGN_OF_LIFE_INTERVAL, SILENCE_MAX, with_signs_of_life,
+};
 use super::received_files::ReceivedFiles;
 use super::transfers::KEEP_TIME;
 use super::{Snapshot, SnapshotData};
 use crate::codec::{self, DecodeError};
+use crate::peer::connection::Watched;
 use crate::peer::frame::MessageKind;
 use crate::process::observer::Observer;
 use crate::storage::state_machine::Raft;
@@ -135,7 +139,8 @@ impl Receiver {
         let resumes = transfer != 0;
         self.connections.send_modify(|count| *count += 1);
         let mut newer_connection = self.connections.subscribe();
-        let mut last = with_signs_of_life(resumes.then_some(&mut *writer), self.last.lock()).await;
+        let mut last =
+            with_signs_of_life(resumes.then_some(&mut *writer), || true, self.last.lock()).await;
         if let Some((_, response)) = last.installed.filter(|(id, _)| resumes && *id == transfer) {
             return Ok(response);
         }
@@ -158,7 +163,8 @@ impl Receiver {
             let snapshot = SnapshotData::Received(self.open(files, began).await?);
             install(vote, Snapshot { meta, snapshot }).await
         };
-        let response = with_signs_of_life(resumes.then_some(writer), open_and_install).await?;
+        let response =
+            with_signs_of_life(resumes.then_some(writer), || true, open_and_install).await?;
         last.installed = Some((transfer, response));
         Ok(response)
     }
@@ -205,7 +211,21 @@ async fn receive_files<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         };
         frames::write(writer, MessageKind::SnapshotChunk, &next).await?;
     }
-    files.receive(reader).await
+    let mut reader = Watched::new(reader);
+    let (activity, writer) = (
+        reader.activity.clone(),
+        (files.transfer != 0).then_some(writer),
+    );
+    let moves = || activity.waiting_time() < SIGN_OF_LIFE_INTERVAL;
+    let silence = async {
+        while activity.waiting_time() < SILENCE_MAX {
+            sleep(SIGN_OF_LIFE_INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        received = with_signs_of_life(writer, moves, files.receive(&mut reader)) => received,
+        () = silence => Err(std::io::Error::from(std::io::ErrorKind::TimedOut).into()),
+    }
 }
 
 /// The sender's vote, and the position of the snapshot.

@@ -10,7 +10,7 @@ use mainstay_threads::Work;
 use prost::Message;
 use tokio::io::AsyncRead;
 
-use super::frames::{self, SILENCE_MAX};
+use super::frames::{self, OLD_SILENCE_MAX};
 use super::progress::{Progress, total_bytes};
 use super::receive::ReceiveError;
 use super::scratch_dir::ScratchDir;
@@ -81,6 +81,7 @@ impl ReceivedFiles {
     }
 
     /// Receives the missing files and the end message. After an error, the complete files can still be used.
+    /// The caller must end this if no bytes arrive.
     pub async fn receive<R: AsyncRead + Unpin>(
         &mut self,
         reader: &mut R,
@@ -90,7 +91,7 @@ impl ReceivedFiles {
             self.receive_file(reader, file, &mut progress).await?;
             self.complete += 1;
         }
-        match frames::read(reader, SILENCE_MAX).await?.kind {
+        match frames::read(reader, OLD_SILENCE_MAX).await?.kind {
             MessageKind::SnapshotEnd => Ok(()),
             _ => Err(ReceiveError::Protocol("expected the end")),
         }
@@ -111,7 +112,7 @@ impl ReceivedFiles {
         let (mut writing, mut written, mut expected) = (Work::Write.spawn(create), 0_u64, 0);
         while written < listed.size {
             // The previous chunk is written while this one arrives.
-            let frame = frames::read(reader, SILENCE_MAX).await?;
+            let frame = frames::read(reader, OLD_SILENCE_MAX).await?;
             if frame.kind != MessageKind::SnapshotChunk {
                 return Err(ReceiveError::Protocol("expected a chunk"));
             }

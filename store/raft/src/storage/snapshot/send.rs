@@ -1,13 +1,16 @@
 //! Sends a snapshot (`frames.rs`). The sender reads each file once.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use mainstay_proto::peer;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::Instant;
 
-use super::frames::{self, OLD_SILENCE_MAX, SILENCE_MAX};
+use super::frames::{self, OLD_SILENCE_MAX, SIGNS_SILENCE_MAX, SILENCE_MAX};
 use super::linked::{Chunks, LinkedSnapshot};
 use super::pins::LogPins;
 use super::progress::{Progress, total_bytes};
@@ -17,10 +20,11 @@ use crate::codec::{self, applied};
 use crate::peer::client::PeerClient;
 use crate::peer::dial::dial;
 use crate::peer::frame::{ConnectionKind, MessageKind};
+use crate::peer::protocol::SIGNS_OF_LIFE;
 use crate::peer::{PeerError, SharedTraffic};
 use crate::types::{SnapshotMeta, Vote};
 
-const PROBE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
@@ -36,34 +40,35 @@ pub enum SendError {
     Refused(String),
     #[error("the receiver found damage in the snapshot: {0}")]
     Damaged(String),
+    #[error(
+        "the store has format {format}, but member {member:x} knows only format {known}; upgrade it"
+    )]
+    Format {
+        member: u64,
+        known: u32,
+        format: u32,
+    },
     #[error("a received snapshot cannot be sent")]
     NotLocal,
 }
 
-/// While this value exists, the append stream to the receiver of the snapshot tolerates missing responses.
-/// The reason is that a member does not respond to appends while it installs a snapshot.
+/// Resets the metric of the remaining bytes when it is dropped.
 struct SnapshotInProgress(SharedTraffic);
-
-impl SnapshotInProgress {
-    fn new(traffic: &SharedTraffic) -> SnapshotInProgress {
-        traffic.snapshots.fetch_add(1, Relaxed);
-        SnapshotInProgress(traffic.clone())
-    }
-}
 
 impl Drop for SnapshotInProgress {
     fn drop(&mut self) {
-        self.0.snapshots.fetch_sub(1, Relaxed);
         self.0.snapshot_remaining_bytes.store(0, Relaxed);
     }
 }
 
-/// Sends the current store, or the rest of an interrupted snapshot, and returns the receiver's vote.
+/// Sends the current store, or the rest of an interrupted snapshot, and returns the receiver's vote. `format` is
+/// that of the store.
 pub async fn send_snapshot(
     client: &PeerClient,
     pins: &Arc<LogPins>,
     vote: Vote,
     snapshot: Snapshot,
+    format: u32,
 ) -> Result<Vote, SendError> {
     let SnapshotData::Local(source) = snapshot.snapshot else {
         return Err(SendError::NotLocal);
@@ -75,16 +80,34 @@ pub async fn send_snapshot(
     let receiver: peer::ProbeResponse = client
         .call(MessageKind::Probe, &probe, PROBE_TIMEOUT)
         .await?;
-    let _in_progress = SnapshotInProgress::new(traffic);
+    let versions = receiver.versions.unwrap_or_default();
+    // The first releases do not tell their versions.
+    let (member, known) = (target.to, versions.format.max(1));
+    if known < format {
+        return Err(SendError::Format {
+            member,
+            known,
+            format,
+        });
+    }
+    let _in_progress = SnapshotInProgress(traffic.clone());
     let attempt = match source.transfers.resume(target.to, &snapshot.meta) {
         Some(attempt) => attempt,
         None => begin_transfer(source, pins, target.to, snapshot.meta).await?,
     };
     let linked = &attempt.transfer.linked;
     let begin = describe(linked, vote, receiver.resumes_snapshots).await?;
+    let has_signs = versions.protocol >= u32::from(SIGNS_OF_LIFE);
+    let signs_within = has_signs.then(|| target.dialler.pace.stretch(SIGNS_SILENCE_MAX));
+    if has_signs {
+        traffic.link.begin_stall(Instant::now());
+    }
     let mut connection = dial(target, ConnectionKind::Snapshot).await?;
     let (reader, writer) = (&mut connection.reader, &mut connection.writer);
-    let result = exchange(reader, writer, traffic, linked, &begin).await;
+    let result = exchange(reader, writer, traffic, linked, &begin, signs_within).await;
+    if result.is_ok() {
+        traffic.link.end_stall();
+    }
     if let Err(SendError::Damaged(_)) = result {
         // This logs whether the damage is on this member.
         drop(linked.verify().await);
@@ -142,26 +165,44 @@ pub(super) async fn describe(
     })
 }
 
-/// Sends what the receiver lacks, and waits until it has installed the snapshot.
+/// Sends what the receiver lacks, and waits until it has installed the snapshot. `signs_within` is the time limit
+/// for a receiver that sends signs of life all the time.
 pub(super) async fn exchange<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     reader: &mut R,
     writer: &mut W,
     traffic: &SharedTraffic,
     linked: &LinkedSnapshot,
     begin: &peer::SnapshotBegin,
+    signs_within: Option<Duration>,
 ) -> Result<Vote, SendError> {
+    let on_sign = || {
+        if signs_within.is_some() {
+            traffic.link.end_stall();
+            traffic.link.begin_stall(Instant::now());
+        }
+    };
     frames::write(writer, MessageKind::SnapshotBegin, begin).await?;
     let (mut first, mut silence_max) = (0, OLD_SILENCE_MAX);
     if begin.transfer != 0 {
         silence_max = SILENCE_MAX;
-        let response = frames::read(reader, silence_max).await?;
+        let response = frames::read_with_signs(reader, silence_max, on_sign).await?;
         if response.kind == MessageKind::SnapshotEnd {
             return vote_of(peer::SnapshotEnd::decode(response.payload)?);
         }
         first = peer::SnapshotChunk::decode(response.payload)?.file as usize;
     }
-    send_files(writer, traffic, linked, first).await?;
-    let response = frames::read(reader, silence_max).await?;
+    let mut response = pin!(frames::read_with_signs(
+        reader,
+        signs_within.unwrap_or(silence_max),
+        on_sign
+    ));
+    let response = tokio::select! {
+        sent = send_files(writer, traffic, linked, first) => {
+            sent?;
+            response.await?
+        }
+        early = &mut response, if signs_within.is_some() => early?,
+    };
     vote_of(peer::SnapshotEnd::decode(response.payload)?)
 }
 

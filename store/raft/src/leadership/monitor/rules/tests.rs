@@ -35,22 +35,35 @@ fn other(id: u64, voter: Voter, now: Instant) -> Other {
     let probe = AnsweredProbe {
         sent_at: now - round_trip,
         round_trip,
+        has_spare: None,
         health: (!matches!(voter, OlderRelease)).then_some(health),
     };
     Other {
         id,
         contacts: Contacts {
             ack: None,
+            stalled_since: None,
             probe: (!matches!(voter, Unreachable)).then_some(probe),
             request: (!matches!(voter, OneWay | OlderRelease)).then_some(now),
         },
+        matched: Some(1),
+        has_all_entries: false,
         is_up_to_date: !matches!(voter, Behind),
     }
 }
 
 /// The verdict of member 1 after its situation has lasted for `seconds`. The others have the ids 2,
 /// 3, and so on. The delays are in milliseconds.
-fn verdict(seconds: u32, (current, recent): (u64, u64), voters: &[Voter]) -> Verdict {
+fn verdict(seconds: u32, delays: (u64, u64), voters: &[Voter]) -> Verdict {
+    verdict_after_hand_overs(0, seconds, delays, voters)
+}
+
+fn verdict_after_hand_overs(
+    hand_overs: u32,
+    seconds: u32,
+    (current, recent): (u64, u64),
+    voters: &[Voter],
+) -> Verdict {
     let start = Instant::now() + TIMEOUT;
     let mut rules = Rules::new(TIMEOUT, start);
     let verdicts = (0..=seconds * 10).map(|tenth| {
@@ -59,6 +72,7 @@ fn verdict(seconds: u32, (current, recent): (u64, u64), voters: &[Voter]) -> Ver
         rules.judge(&Situation {
             now,
             own_id: 1,
+            hand_overs,
             voters: vec![(1..=voters.len() as u64 + 1).collect()],
             current_delay: Duration::from_millis(current),
             recent_delay: Duration::from_millis(recent),
@@ -139,4 +153,32 @@ fn a_leader_with_a_working_quorum_stays() {
 fn one_answering_member_of_five_is_no_quorum() {
     let voters = [Fine(0), Unreachable, Unreachable, Unreachable];
     assert!(!verdict(0, (0, 0), &voters).reaches_quorum);
+}
+
+#[test]
+fn each_hand_over_in_a_row_waits_twice_as_long_unless_a_disk_hangs() {
+    let voters = [Distant, Distant];
+    for (hand_overs, seconds) in [(1, 4), (2, 8), (3, 16), (u32::MAX, 256)] {
+        let after = |seconds| verdict_after_hand_overs(hand_overs, seconds, (0, 0), &voters);
+        assert_eq!(after(seconds - 1).successor, None);
+        assert_eq!(after(seconds).successor, Some((2, Unfit::Links)));
+        assert!(!after(seconds).forgets_hand_overs);
+    }
+    let hung = verdict_after_hand_overs(3, 0, (1100, 1100), &[Fine(0), Fine(0)]);
+    assert_eq!(hung.successor, Some((2, Unfit::HungDisk)));
+    assert!(verdict_after_hand_overs(3, 9, (0, 0), &[Fine(0), Fine(0)]).forgets_hand_overs);
+}
+
+#[test]
+fn a_member_that_cannot_lead_is_the_last_choice_of_a_leader_that_resigns() {
+    let now = Instant::now() + TIMEOUT;
+    let chosen = |voters: [Voter; 2]| {
+        let others = [other(2, voters[0], now), other(3, voters[1], now)];
+        successor::choose(&others, TIMEOUT, now).map(|other| other.id)
+    };
+    for unfit in [Isolated, Unreachable, Fine(5000)] {
+        assert_eq!(chosen([unfit, Behind]), Some(3));
+        assert_eq!(chosen([Fine(900), unfit]), Some(2));
+    }
+    assert_eq!(chosen([Unreachable, OlderRelease]), Some(3));
 }

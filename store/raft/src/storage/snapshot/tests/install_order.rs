@@ -92,7 +92,7 @@ fn a_snapshot_waits_until_the_previous_one_is_installed() {
         first.await.unwrap();
         second.await.unwrap();
         for response in appends {
-            response.await.unwrap();
+            drop(response.await.unwrap());
         }
     });
     assert_eq!(follower.node.status().applied_index, 700);

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use mainstay_mvcc::{Options, Store};
 use tokio::io::{AsyncReadExt, duplex, split};
 
+use super::super::frames::SIGNS_SILENCE_MAX;
 use super::super::linked::LinkedSnapshot;
 use super::super::progress::total_bytes;
 use super::super::receive::Receiver;
@@ -49,7 +50,15 @@ impl Pair {
         let sending = async {
             let ((mut reader, mut writer), traffic) = (split(near), SharedTraffic::default());
             let begin = describe(&self.linked, vote(), true).await.unwrap();
-            exchange(&mut reader, &mut writer, &traffic, &self.linked, &begin).await
+            exchange(
+                &mut reader,
+                &mut writer,
+                &traffic,
+                &self.linked,
+                &begin,
+                Some(SIGNS_SILENCE_MAX),
+            )
+            .await
         };
         let install = |vote, snapshot: Snapshot| async move {
             let SnapshotData::Received(received) = snapshot.snapshot else {

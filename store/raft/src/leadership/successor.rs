@@ -1,0 +1,53 @@
+//! Chooses the member that leads after this one, for every kind of transfer without a given target.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::peer::links::Contacts;
+
+/// Another voter, as this member sees it.
+pub struct Other {
+    pub id: u64,
+    pub contacts: Contacts,
+    /// The last entry that it has confirmed. Only a leader knows that.
+    pub matched: Option<u64>,
+    /// Whether it has the entries that were committed a moment ago.
+    pub is_up_to_date: bool,
+    pub has_all_entries: bool,
+}
+
+impl Other {
+    /// The delay of a member that could lead. It may have grown since the member reported it, so a
+    /// report that is older than usual counts with its age.
+    pub fn delay_if_fit(&self, election_timeout: Duration, now: Instant) -> Option<Duration> {
+        let probe = self.contacts.probe?;
+        let health = probe.health.filter(|health| health.has_quorum)?;
+        let age = now - probe.sent_at - probe.round_trip;
+        let delay = Duration::from_millis(health.delay_millis);
+        let delay = if age > election_timeout / 2 {
+            delay.saturating_add(age)
+        } else {
+            delay
+        };
+        (delay < election_timeout).then_some(delay)
+    }
+}
+
+/// Prefers a member that is fit, then one that answers, then one that is up to date, and then the fastest.
+pub fn choose(others: &[Other], election_timeout: Duration, now: Instant) -> Option<&Other> {
+    let known = others.iter().filter(|other| other.matched.is_some());
+    known.max_by_key(|other| {
+        let delay = other.delay_if_fit(election_timeout, now);
+        let answers = other.contacts.probe.is_some();
+        (
+            delay.is_some(),
+            answers,
+            other.is_up_to_date,
+            Reverse(delay),
+            other.matched,
+            Reverse(other.id),
+        )
+    })
+}

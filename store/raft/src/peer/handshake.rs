@@ -1,0 +1,246 @@
+//! Opens one connection to one URL, and exchanges the preambles.
+
+use std::borrow::Cow;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::BytesMut;
+use mainstay_proto::peer;
+use mainstay_transport::{
+    BoxedReader, BoxedWriter, HostUrl, Resolver, Socket, Tls, unix_host, unix_path,
+};
+use prost::Message;
+
+use super::connection::Connection;
+use super::frame::{self, ConnectionKind, MessageKind, Preamble};
+use super::pace::Pace;
+use super::protocol::{PROTOCOLS, Protocols};
+use super::simulated::SimulatedNetwork;
+
+/// etcd's peer port, for URLs without a port.
+const PEER_PORT: u16 = 2380;
+
+/// Name resolution and TLS for connections to other members.
+#[derive(Clone)]
+pub struct Dialler {
+    pub resolver: Resolver,
+    pub tls: Option<Tls>,
+    pub(crate) pace: Pace,
+    /// Replaces the sockets of this member, also those that it accepts.
+    pub simulated: Option<Arc<dyn SimulatedNetwork>>,
+}
+
+impl Dialler {
+    pub fn new(resolver: Resolver, tls: Option<Tls>, election_timeout: Duration) -> Dialler {
+        Dialler {
+            resolver,
+            tls,
+            pace: Pace::new(election_timeout),
+            simulated: None,
+        }
+    }
+
+    async fn connect(&self, url: &str) -> io::Result<Connection> {
+        let (reader, writer) = match &self.simulated {
+            Some(network) => network.connect(url).await?,
+            None => open(self, &parse_url(url)?).await?,
+        };
+        Ok(Connection::new(reader, writer))
+    }
+}
+
+/// Connects and agrees on a version of the protocol. Returns the other side's preamble too.
+pub(super) async fn negotiate(
+    dialler: &Dialler,
+    url: &str,
+    mut offer: Preamble,
+    known: Protocols,
+) -> io::Result<(Connection, Preamble)> {
+    let result = exchange_preambles(dialler.connect(url).await?, url, &offer, known).await;
+    // The first releases close the connection without a response if they do not know the offer.
+    let is_closed = |error: &io::Error| {
+        use io::ErrorKind::{ConnectionReset, UnexpectedEof};
+        matches!(error.kind(), UnexpectedEof | ConnectionReset)
+    };
+    if offer.version > known.oldest && result.as_ref().is_err_and(is_closed) {
+        offer.version = known.oldest;
+        return exchange_preambles(dialler.connect(url).await?, url, &offer, known).await;
+    }
+    result
+}
+
+/// `peer` describes the other side for the log.
+pub(super) async fn exchange_preambles(
+    mut connection: Connection,
+    peer: &str,
+    offer: &Preamble,
+    known: Protocols,
+) -> io::Result<(Connection, Preamble)> {
+    frame::write_preamble(&mut connection.writer, offer).await?;
+    let response = frame::read_preamble(&mut connection.reader).await?;
+    known.accept(offer.version, response.version, peer)?;
+    connection.version = response.version;
+    Ok((connection, response))
+}
+
+pub(super) fn uses_tls(url: &str) -> bool {
+    parse_url(url).is_ok_and(|address| address.tls)
+}
+
+/// Asks the member at `url` for its cluster id and its member list.
+pub async fn fetch_members(dialler: &Dialler, url: &str) -> io::Result<peer::MembersResponse> {
+    let offer = Preamble {
+        version: PROTOCOLS.newest,
+        kind: ConnectionKind::MemberList,
+        cluster: 0,
+        from: 0,
+        to: 0,
+    };
+    let (connection, _) = negotiate(dialler, url, offer, PROTOCOLS).await?;
+    let Connection {
+        mut reader,
+        mut writer,
+        ..
+    } = connection;
+    let mut request = BytesMut::new();
+    frame::put_frame(
+        &mut request,
+        MessageKind::Members,
+        0,
+        &peer::MembersRequest {},
+    );
+    frame::send(&mut writer, &request).await?;
+    let response = frame::read_frame(&mut reader).await?;
+    let response = response.ok_or(io::ErrorKind::UnexpectedEof)?;
+    peer::MembersResponse::decode(response.payload).map_err(io::Error::other)
+}
+
+async fn open(dialler: &Dialler, address: &PeerAddress) -> io::Result<(BoxedReader, BoxedWriter)> {
+    let stream = match &address.endpoint {
+        Endpoint::Host(host, port) => Socket::Tcp(dialler.resolver.connect(host, *port).await?),
+        Endpoint::File(path) => Socket::connect_unix(path).await?,
+    };
+    if !address.tls {
+        return Ok(stream.into_split());
+    }
+    let Some(tls) = &dialler.tls else {
+        return Err(io::Error::other(
+            "peer TLS is not configured, but the URL is https",
+        ));
+    };
+    let stream = tls.connect(stream, &address.endpoint.name()).await;
+    let (reader, writer) = tokio::io::split(stream.map_err(io::Error::other)?);
+    Ok((Box::new(reader), Box::new(writer)))
+}
+
+/// A parsed peer URL.
+#[derive(Debug, PartialEq, Eq)]
+struct PeerAddress {
+    endpoint: Endpoint,
+    tls: bool,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Endpoint {
+    Host(String, u16),
+    /// A unix socket.
+    File(PathBuf),
+}
+
+impl Endpoint {
+    /// The host name that the member's certificate must contain.
+    fn name(&self) -> Cow<'_, str> {
+        match self {
+            Endpoint::Host(host, _) => host.into(),
+            Endpoint::File(path) => unix_host(path).into(),
+        }
+    }
+}
+
+fn parse_url(url: &str) -> io::Result<PeerAddress> {
+    let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidInput, why);
+    if let Some(path) = unix_path(url) {
+        let tls = url.starts_with("unixs:");
+        let endpoint = Endpoint::File(path.to_owned());
+        return Ok(PeerAddress { endpoint, tls });
+    }
+    let parsed = HostUrl::parse(url);
+    let parsed = parsed.map_err(|error| invalid(format!("peer URL {url}: {error}")))?;
+    let endpoint = Endpoint::Host(parsed.host, parsed.port.unwrap_or(PEER_PORT));
+    let tls = parsed.tls;
+    Ok(PeerAddress { endpoint, tls })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The version that a member with versions 1 to 3 uses with a member that responds like this.
+    async fn version_with(respond: fn(u8) -> Option<u8>) -> io::Result<u8> {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+        let url = format!("http://{}", listener.local_addr()?);
+        tokio::spawn(async move {
+            while let Ok((mut socket, _)) = listener.accept().await {
+                let offer = frame::read_preamble(&mut socket).await.unwrap();
+                if let Some(version) = respond(offer.version) {
+                    let response = Preamble { version, ..offer };
+                    frame::write_preamble(&mut socket, &response).await.unwrap();
+                }
+            }
+        });
+        let dialler = Dialler::new(
+            Resolver::system().unwrap(),
+            None,
+            std::time::Duration::from_secs(1),
+        );
+        let offer = Preamble {
+            version: 3,
+            kind: ConnectionKind::Control,
+            cluster: 1,
+            from: 2,
+            to: 3,
+        };
+        let known = Protocols {
+            oldest: 1,
+            newest: 3,
+        };
+        Ok(negotiate(&dialler, &url, offer, known).await?.1.version)
+    }
+
+    #[tokio::test]
+    async fn a_later_release_finds_a_common_version_with_each_earlier_one() {
+        assert_eq!(version_with(Some).await.unwrap(), 3);
+        let this_release = |offer| Some(PROTOCOLS.respond(offer, ""));
+        assert_eq!(version_with(this_release).await.unwrap(), PROTOCOLS.newest);
+        let first_release = |offer| (offer == 1).then_some(1);
+        assert_eq!(version_with(first_release).await.unwrap(), 1);
+        let error = version_with(|_| Some(4)).await.unwrap_err().to_string();
+        assert!(
+            error.contains("version 4, but this member knows only versions 1 to 3"),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn a_peer_url_contains_a_host_and_port_or_a_socket_path() {
+        let check = |url: &str, endpoint: Endpoint, tls| {
+            assert_eq!(parse_url(url).unwrap(), PeerAddress { endpoint, tls });
+        };
+        let host = |host: &str, port| Endpoint::Host(host.to_owned(), port);
+        check("http://127.0.0.1:12380", host("127.0.0.1", 12380), false);
+        check("https://[::1]:2380", host("::1", 2380), true);
+        check("https://etcd.1:443", host("etcd.1", 443), true);
+        check(
+            "http://member-0.members",
+            host("member-0.members", 2380),
+            false,
+        );
+        check("unix:///x", Endpoint::File("/x".into()), false);
+        check("unixs://a:1", Endpoint::File("a:1".into()), true);
+        for bad in ["unix://", "ftp://a:1", "nonsense"] {
+            assert!(parse_url(bad).is_err(), "{bad}");
+        }
+    }
+}
