@@ -10,7 +10,8 @@ use xtask::paths;
 
 /// The options of the build that is not optimised. The tests of the crates and most programs share its libraries.
 /// Its server is the one with planted faults, which therefore needs no build of its own.
-pub const UNOPTIMISED: &str = "--profile test --features mainstay-server/planted-faults";
+pub const UNOPTIMISED: &str =
+    "--profile test --features mainstay-server/planted-faults,mainstay-simulation/planted-faults";
 
 /// A program, an example or a test program.
 pub struct Executable {

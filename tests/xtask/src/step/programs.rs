@@ -11,10 +11,13 @@ use super::artifacts::{self, Target, UNOPTIMISED};
 
 pub const SERVER: &str = "mainstay";
 pub const PLANTED_SERVER: &str = "mainstay-planted";
+const SIMULATION: &str = "mainstay-simulation";
+const PLANTED_SIMULATION: &str = "mainstay-simulation-planted";
 pub const EXAMPLES: &str = "examples";
 
-/// The server and the programs that put load on it. Only their speed matters.
-const OPTIMISED: &str = "--bin mainstay --bin mainstay-chaos --bin mainstay-bench";
+/// The server, the programs that put load on it, and the simulation. Only their speed matters.
+const OPTIMISED: &str =
+    "--bin mainstay --bin mainstay-chaos --bin mainstay-bench --bin mainstay-simulation";
 
 pub fn folder() -> Result<PathBuf> {
     Ok(paths::target()?.join("programs"))
@@ -30,6 +33,7 @@ pub fn build() -> Result<()> {
         .with_context(|| format!("cannot create {}", folder.display()))?;
     build_into(&folder, &format!("--bins --examples {UNOPTIMISED}"))?;
     fs::rename(folder.join(SERVER), folder.join(PLANTED_SERVER))?;
+    fs::rename(folder.join(SIMULATION), folder.join(PLANTED_SIMULATION))?;
     build_into(&folder, OPTIMISED)
 }
 

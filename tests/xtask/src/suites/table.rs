@@ -19,7 +19,8 @@ pub const SUITES: &[Suite] = &[
     compiler("old-servers", 100, "xtask step old-servers").uses(Cargo).tier(ByName),
     compiler("clippy", 0, "cargo clippy --locked --workspace --all-targets -- -D warnings").uses(Cargo).tier(Check),
     // The options are those of the suite `build`.
-    compiler("doc", 0, "cargo test --locked --workspace --doc --features mainstay-server/planted-faults").uses(Cargo),
+    compiler("doc", 0, "cargo test --locked --workspace --doc \
+        --features mainstay-server/planted-faults,mainstay-simulation/planted-faults").uses(Cargo),
     // Releases build each program alone. Its dependencies then lack the features that only other crates enable.
     compiler("alone", 0, "cargo check --locked --package mainstay-server && \
         cargo check --locked --package mainstay-operator && cargo check --locked --package kubectl-mainstay").uses(Cargo),
@@ -49,6 +50,9 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire script --long && mainstay-wire script::cluster --tls")
         .after("etcd"),
     demanding("planted", 25, 100, "mainstay-chaos planted").root_part("power cuts"),
+    suite("simulation", 20, 100, "mainstay-simulation stories && mainstay-simulation search --seeds 60 --jobs 1 && \
+        mainstay-simulation-planted planted")
+        .long("mainstay-simulation stories && mainstay-simulation search --new --seeds 5000 && mainstay-simulation-planted planted"),
     suite("client", 15, 45, "mainstay-wire client --skip etcd --skip reflector --skip fleet")
         .long("mainstay-wire client --long")
         .after("etcd")
