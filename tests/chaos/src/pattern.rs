@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, fmt};
 
-use crate::links::{has_connected_majority, majority};
+use crate::links::{Break, has_connected_majority, majority};
 
 /// Well-known patterns. The first three have their names from the authors of Omni-Paxos.
 const NAMED: [(&str, &str); 6] = [
@@ -112,10 +112,14 @@ impl Pattern {
         broken.any(|&(from, to)| !self.broken.contains(&(to, from)))
     }
 
-    /// A link counts only if it works in both directions.
+    /// A cut link counts if one of its members can connect. With other breaks, it must work in both directions.
     #[must_use]
-    pub fn shape(&self) -> Shape {
-        let reach = |a, b| !self.broken.contains(&(a, b)) && !self.broken.contains(&(b, a));
+    pub fn shape(&self, kind: Break) -> Shape {
+        let works = |from, to| !self.broken.contains(&(from, to));
+        let reach = |a, b| match kind {
+            Break::Cut => works(a, b) || works(b, a),
+            _ => works(a, b) && works(b, a),
+        };
         let all = || 0..self.members;
         let has_quorum = |a| all().filter(|&b| reach(a, b)).count() >= majority(self.members);
         match (has_connected_majority(self.members, reach), has_quorum(0)) {
@@ -213,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn only_links_that_work_both_ways_make_a_connected_majority() {
+    fn a_link_that_loses_data_counts_only_if_it_works_both_ways() {
         for (word, shape) in [
             ("chained", Shape::LeaderHasQuorum),
             ("leader-with-one-link", Shape::LeaderLostQuorum),
@@ -221,7 +225,19 @@ mod tests {
             ("quorum-loss", Shape::Star),
             ("3:A>B,B>C,C>A", Shape::NoQuorum),
         ] {
-            assert_eq!(select(word)[0].shape(), shape, "{word}");
+            assert_eq!(select(word)[0].shape(Break::BlackHole), shape, "{word}");
+        }
+    }
+
+    #[test]
+    fn a_cut_link_counts_if_one_of_its_members_can_connect() {
+        for (word, shape) in [
+            ("deaf-leader", Shape::LeaderHasQuorum),
+            ("3:A>B,B>C,C>A", Shape::LeaderHasQuorum),
+            ("3:AB,AC,B>C", Shape::LeaderLostQuorum),
+            ("3:AB,AC,BC", Shape::NoQuorum),
+        ] {
+            assert_eq!(select(word)[0].shape(Break::Cut), shape, "{word}");
         }
     }
 }

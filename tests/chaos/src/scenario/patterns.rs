@@ -61,7 +61,8 @@ impl Verdict {
     }
 
     fn must_serve(&self) -> bool {
-        self.trial.pattern.shape().has_connected_majority()
+        let Trial { pattern, kind } = &self.trial;
+        pattern.shape(*kind).has_connected_majority()
     }
 
     fn has_passed(&self) -> bool {
@@ -179,7 +180,7 @@ fn print_summary(verdicts: &[Verdict]) {
     let mut groups: BTreeMap<_, Vec<&Verdict>> = BTreeMap::new();
     for verdict in verdicts {
         let Trial { pattern, kind } = &verdict.trial;
-        let set = (pattern.is_one_way(), pattern.members, pattern.shape());
+        let set = (pattern.is_one_way(), pattern.members, pattern.shape(*kind));
         let group = groups.entry((kind.to_string(), set)).or_default();
         group.push(verdict);
     }
