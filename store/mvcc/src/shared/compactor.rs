@@ -80,6 +80,25 @@ struct Work {
     stop: bool,
     failed: bool,
     waiters: Waiters,
+    /// The kind of task that comes next.
+    turn: usize,
+}
+
+impl Work {
+    fn take_job(&mut self) -> Option<Task> {
+        (!self.closing)
+            .then(|| self.jobs.pop_front())?
+            .map(Task::Compact)
+    }
+
+    fn checkpoint(&mut self) -> Option<Task> {
+        let is_requested = self.checkpoints_written < self.checkpoints_requested;
+        is_requested.then_some(Task::Checkpoint(self.checkpoints_requested))
+    }
+
+    fn rewrite(&mut self) -> Option<Task> {
+        (!self.closing && !matches!(self.rewrite, Rewrite::NotDue)).then_some(Task::Rewrite)
+    }
 }
 
 /// The state of the rewrite of files that frees their garbage.
@@ -189,7 +208,6 @@ impl Compactor {
         if work.stop {
             return;
         }
-        work.removed.bytes += freed_bytes;
         let full = work.jobs.len() >= JOBS_MAX;
         self.backlog().add(u64::from(!full), freed_bytes);
         match work.jobs.back_mut() {
@@ -280,15 +298,13 @@ impl Compactor {
         if work.stop || work.failed {
             return None;
         }
-        if !work.closing
-            && let Some(job) = work.jobs.pop_front()
-        {
-            return Some(Task::Compact(job));
-        }
-        if work.checkpoints_written < work.checkpoints_requested {
-            return Some(Task::Checkpoint(work.checkpoints_requested));
-        }
-        (!work.closing && !matches!(work.rewrite, Rewrite::NotDue)).then_some(Task::Rewrite)
+        // The kinds take turns. Otherwise a steady stream of compactions would keep deleted keys and garbage for ever.
+        let kinds = [Work::take_job, Work::checkpoint, Work::rewrite];
+        (0..kinds.len()).find_map(|_| {
+            let kind = kinds[work.turn];
+            work.turn = (work.turn + 1) % kinds.len();
+            kind(&mut work)
+        })
     }
 
     pub fn keep_hash(&self, hash: HashKv) {
@@ -304,6 +320,7 @@ impl Compactor {
         let mut work = self.work.lock();
         work.removed.records += removed_records;
         if let Task::Compact(job) = &task {
+            work.removed.bytes += job.freed_bytes;
             self.backlog().remove_compaction(job.freed_bytes);
         }
         match (result, task) {

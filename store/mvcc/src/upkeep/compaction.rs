@@ -1,5 +1,5 @@
 //! The background work of a store. The thread of `background.rs` removes compacted records (`removal.rs`), writes
-//! checkpoints of the index, and rewrites files that have much garbage (`reclaim.rs`), in this order of priority.
+//! checkpoints of the index, and rewrites files that have much garbage (`reclaim.rs`), in turn.
 
 use std::sync::atomic::Ordering;
 

@@ -201,3 +201,31 @@ fn similar_values_compress_together_and_a_cold_list_has_all_of_them() {
         );
     }
 }
+
+#[test]
+fn deleted_keys_leave_the_index_although_a_compaction_always_waits() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
+    put(&mut writer, [999_999].into_iter(), |_| Vec::new());
+    store.checkpoint_index().unwrap();
+    drop((store, writer));
+    let options = Options {
+        manual_background: true,
+        ..Options::new(dir.path())
+    };
+    let (store, mut writer) = Store::open(options).unwrap();
+    let sizes = Vec::from_iter((0..20).map(|round| {
+        put(&mut writer, round * 2000..(round + 1) * 2000, |_| {
+            Vec::new()
+        });
+        delete(&mut writer, round * 2000, (round + 1) * 2000);
+        let mut batch = writer.begin();
+        batch.compact(store.revision()).unwrap();
+        batch.commit(Bytes::new()).unwrap();
+        while store.removal_backlog().compactions > 1 {
+            store.work_in_background();
+        }
+        store.index_bytes()
+    }));
+    assert!(sizes[19] < 8 * sizes[0], "{sizes:?}");
+}
