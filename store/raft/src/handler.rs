@@ -186,6 +186,7 @@ impl Handler {
         };
         // Without a leader, return what this member knows.
         let _ = timeout(limit, catch_up).await;
+        let applied_index = self.applied_state.applied_index();
         let members = list_members(&self.applied_state)
             .into_iter()
             .map(|member| peer::MemberRow {
@@ -198,6 +199,7 @@ impl Handler {
         peer::MembersResponse {
             cluster,
             members: members.collect(),
+            applied_index,
         }
     }
 

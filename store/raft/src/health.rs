@@ -55,8 +55,10 @@ impl Health {
     /// What this member tells the others.
     pub fn report(&self) -> peer::Health {
         let delay = self.recent_delay(Instant::now());
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         peer::Health {
-            delay_millis: u64::try_from(delay.as_millis()).unwrap_or(u64::MAX),
+            delay_millis: millis(delay),
+            election_timeout_millis: millis(self.election_timeout),
             has_quorum: self.has_quorum.load(Ordering::Relaxed),
         }
     }

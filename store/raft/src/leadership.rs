@@ -42,8 +42,9 @@ const SILENCE_ELECTION_TIMEOUTS: u32 = 2;
 /// not refuse a command that this member has already accepted from a follower.
 pub const WRITABLE_ELECTION_TIMEOUTS: f32 = 0.8;
 
-/// A leader answers lease requests by itself only if a quorum has confirmed it within this time. A later leader gives each
-/// lease its full TTL, which is at least a second. So no such lease is revoked yet, whatever the timeouts of the others are.
+/// A leader answers lease requests by itself only while the members that have confirmed it vote for nobody else, and at most
+/// for this time. A later leader gives each lease its full TTL, which is at least a second. So no such lease has expired
+/// yet, even if the timeouts of the others are not known.
 const TRUSTED_AGE_MAX: Duration = Duration::from_millis(800);
 
 type Watch<T> = WatchReceiverOf<TypeConfig, T>;
@@ -223,7 +224,13 @@ impl Leadership {
     pub fn may_trust_its_clock(&self) -> bool {
         let awake_since = self.suspensions.awake_since();
         let age_max = self.unconfirmed_max.min(TRUSTED_AGE_MAX);
-        self.confirmed(|sent| sent > awake_since && sent.elapsed() < age_max)
+        self.is_quorum(|contacts| {
+            let timeout = contacts.election_timeout;
+            let loyal_for = timeout.map_or(age_max, |it| it.mul_f32(WRITABLE_ELECTION_TIMEOUTS));
+            let is_recent =
+                |sent: Instant| sent > awake_since && sent.elapsed() < age_max.min(loyal_for);
+            contacts.ack.is_some_and(is_recent)
+        })
     }
 
     /// True if a quorum has accepted an append that this member sent at `begin` or later. Then

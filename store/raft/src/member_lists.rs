@@ -85,6 +85,12 @@ impl Members {
             .is_some()
     }
 
+    /// The index of the entry with this membership.
+    pub fn index(&self) -> u64 {
+        let metrics = self.metrics.borrow_watched();
+        metrics.membership_config.log_id().map_or(0, |id| id.index)
+    }
+
     /// Waits until the membership changes. Returns false once raft has stopped.
     pub async fn changed(&self) -> bool {
         let mut metrics = self.metrics.clone();

@@ -8,6 +8,7 @@ pub mod change;
 pub mod connectivity;
 pub mod identity;
 pub mod joining;
+pub mod newer_list;
 pub mod rules;
 pub mod same_urls;
 pub mod versions;

@@ -13,6 +13,7 @@ pub mod peers;
 pub mod protocol;
 pub mod reachability;
 pub mod simulated;
+pub mod spare;
 
 use std::io;
 use std::sync::Arc;

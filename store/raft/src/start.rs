@@ -27,6 +27,7 @@ use crate::node::Node;
 use crate::offline::force_new;
 use crate::peer::handshake::Dialler;
 use crate::process::observer::Observer;
+use crate::process::random;
 use crate::process::removal::Removal;
 use crate::process::tasks::Tasks;
 use crate::storage::log_compaction;
@@ -34,6 +35,8 @@ use crate::storage::snapshot::receive::Receiver;
 
 pub struct Settings {
     pub identity: Identity,
+    /// The peer URLs of this member according to its flags.
+    pub advertised_urls: Vec<String>,
     /// Used only while the log is empty.
     pub initial: InitialCluster,
     /// The member was added to a running cluster, so it waits for the leader and never forms a new
@@ -128,6 +131,8 @@ async fn start_node(settings: Settings, mut parts: Parts) -> Result<Node, StartE
     let server = Arc::new(PeerServer {
         cluster: identity.cluster,
         own_id: identity.member,
+        process: random::number(),
+        advertised_urls: settings.advertised_urls.clone(),
         handler: handler.clone(),
         snapshots: Receiver::new(
             settings.scratch_dir.clone(),

@@ -10,7 +10,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::task::JoinHandle;
 
-use self::roles::{Bulk, LeaseHolder, Plan, Role, Steady};
+use self::roles::{Bulk, LeaseHolder, Once, Plan, Role, Steady};
 use crate::call::{call, unknown};
 use crate::climate::HOSTS;
 use crate::cluster::Cluster;
@@ -56,6 +56,18 @@ impl Load {
             call: None,
             idle_until: Duration::ZERO,
         });
+    }
+
+    /// Begins one call, and returns the number of its client.
+    pub fn begin(&mut self, plan: Plan) -> u32 {
+        self.add(Once(Some(plan)));
+        self.clients.len() as u32 - 1
+    }
+
+    /// The result of the last call of a client.
+    pub fn outcome_of(&self, client: u32) -> Option<&Outcome> {
+        let mut operations = self.operations.iter().rev();
+        Some(&operations.find(|it| it.client == client)?.outcome)
     }
 
     /// The clients of this kind begin no further call.

@@ -131,6 +131,7 @@ fn settings(climate: &Climate, host: usize, files: &Files) -> Settings {
             member: member_id(climate, host),
             cluster: CLUSTER_ID,
         },
+        advertised_urls: peer(host).peer_urls,
         initial: initial_cluster(climate),
         joined: host >= climate.initial_members,
         force_new_cluster: false,

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use mainstay_model::{Body, Outcome, Request};
 use mainstay_proto::etcdserverpb::RangeRequest;
 
 use crate::admin::Admin;
@@ -13,7 +14,7 @@ use crate::checks::events::Events;
 use crate::checks::progress::{Majority, is_quorum};
 use crate::climate::Climate;
 use crate::cluster::Cluster;
-use crate::load::roles::{Bulk, Kind, LEASE_PREFIX};
+use crate::load::roles::{Bulk, Kind, LEASE_PREFIX, Plan};
 use crate::load::{Load, is_read};
 use crate::trace::{self, now};
 use crate::weather::faults::Fault;
@@ -78,6 +79,22 @@ impl Run {
         self.run_until(limit, |run| !run.load.has_bulk_writes())?;
         self.load.stop(Kind::Bulk);
         Ok(())
+    }
+
+    /// Makes one call. `None` if it fails.
+    pub fn call(&mut self, host: usize, request: Request) -> Result<Option<Body>> {
+        let limit = self.load.patience;
+        let client = self.load.begin(Plan {
+            host,
+            request,
+            limit,
+            pause: Duration::ZERO,
+        });
+        self.run_until(limit, |run| run.load.outcome_of(client).is_some())?;
+        Ok(match self.load.outcome_of(client) {
+            Some(Outcome::Ok(response)) => Some(response.body.clone()),
+            _ => None,
+        })
     }
 
     pub fn expect_progress(&mut self, majority: &Majority) -> Result<()> {

@@ -4,21 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use mainstay_proto::peer;
 use mainstay_transport::Slot;
+use prost::Message;
 use tokio::io::AsyncWriteExt;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::handler::Handler;
 use crate::handler::appends::serve_appends;
 use crate::handler::requests::serve_requests;
-use crate::peer::connection::Connection;
-use crate::peer::dial::SpareConnection;
+use crate::peer::connection::{Connection, Reader};
 use crate::peer::frame::{
     ConnectionKind, MessageKind, Preamble, put_frame, read_frame, read_preamble, send,
     write_preamble,
 };
 use crate::peer::protocol::PROTOCOLS;
+use crate::peer::spare::Offer;
 use crate::storage::snapshot::receive;
 
 /// Timeout for the preamble of a connection.
@@ -28,6 +30,9 @@ const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct PeerServer {
     pub cluster: u64,
     pub own_id: u64,
+    /// See [`peer::SpareOffer`].
+    pub process: u64,
+    pub advertised_urls: Vec<String>,
     pub handler: Arc<Handler>,
     pub snapshots: Arc<receive::Receiver>,
     pub stop: CancellationToken,
@@ -88,6 +93,7 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         from: server.own_id,
         to: preamble.from,
     };
+    let accepted_at = Instant::now();
     let is_too_old = preamble.version < response.version;
     if write_preamble(writer, &response).await.is_err() || is_too_old {
         return;
@@ -130,11 +136,21 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
             }
         }
         ConnectionKind::Spare => {
-            if let Some(client) = handler.peers.existing(preamble.from) {
-                client.target().spare.set(SpareConnection {
-                    connection,
-                    is_verified,
-                });
+            if let Some(message) = read_offer(reader).await
+                && let Some(client) = handler.peers.existing(preamble.from)
+            {
+                let (target, offer) = (
+                    client.target(),
+                    Offer {
+                        connection,
+                        message,
+                        is_verified,
+                        accepted_at,
+                    },
+                );
+                target
+                    .spare
+                    .offer(offer, target.to, &target.urls.get(), &from);
             }
         }
         ConnectionKind::Append
@@ -142,6 +158,11 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         | ConnectionKind::MemberList
         | ConnectionKind::Removed => {}
     }
+}
+
+async fn read_offer(reader: &mut Reader) -> Option<peer::SpareOffer> {
+    let frame = timeout(PREAMBLE_TIMEOUT, read_frame(reader)).await;
+    peer::SpareOffer::decode(frame.ok()?.ok()??.payload).ok()
 }
 
 /// Sends the member list to a member that wants to join, then closes the connection.

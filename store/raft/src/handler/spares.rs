@@ -1,16 +1,20 @@
-//! Keeps a spare connection open to each member, for that member's use (`peer/dial.rs`).
+//! Keeps a spare connection open to each member, for that member's use (`peer/spare.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::BytesMut;
+use mainstay_proto::peer;
 use tokio::io::AsyncBufReadExt;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::handler::serve::{Origin, PeerServer, serve};
 use crate::peer::client::PeerClient;
+use crate::peer::connection::Connection;
 use crate::peer::dial::dial_spare;
+use crate::peer::frame::{MessageKind, put_frame, send};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Pause after a spare could not be opened.
@@ -37,16 +41,23 @@ async fn keep_spare(server: Arc<PeerServer>, id: u64) {
             sleep(CHECK_INTERVAL).await;
             continue;
         }
-        let Some(mut connection) = dial_spare(client.target()).await else {
+        let Some(mut connection) = open_spare(&server, &client).await else {
             sleep(RETRY_PAUSE).await;
             continue;
         };
+        let opened_at = Instant::now();
         let is_closed = tokio::select! {
             bytes = connection.reader.fill_buf() => !bytes.is_ok_and(|bytes| !bytes.is_empty()),
-            () = wait_until_missing(&client) => false,
+            () = wait_until_missing(&client, opened_at) => false,
         };
         if is_closed {
-            sleep(CHECK_INTERVAL).await;
+            // The member may have refused it.
+            sleep(
+                RETRY_PAUSE
+                    .saturating_sub(opened_at.elapsed())
+                    .max(CHECK_INTERVAL),
+            )
+            .await;
             continue;
         }
         // A spare is also missing if its preamble is on the way. `serve` waits for that a while.
@@ -59,9 +70,28 @@ async fn keep_spare(server: Arc<PeerServer>, id: u64) {
     }
 }
 
+async fn open_spare(server: &PeerServer, client: &PeerClient) -> Option<Connection> {
+    let mut connection = dial_spare(client.target()).await?;
+    let membership = server.handler.applied_state.membership();
+    let own = membership
+        .nodes
+        .iter()
+        .filter(|node| node.id == server.own_id);
+    let urls = own
+        .flat_map(|node| &node.peer_urls)
+        .chain(&server.advertised_urls);
+    let offer = peer::SpareOffer {
+        process: server.process,
+        peer_urls: urls.cloned().collect(),
+    };
+    let mut out = BytesMut::new();
+    put_frame(&mut out, MessageKind::Probe, 0, &offer);
+    send(&mut connection.writer, &out).await.ok()?;
+    Some(connection)
+}
+
 /// Returns when the member says that it has no spare. It may have restarted without closing the connection.
-async fn wait_until_missing(client: &PeerClient) {
-    let opened_at = Instant::now();
+async fn wait_until_missing(client: &PeerClient, opened_at: Instant) {
     loop {
         sleep(CHECK_INTERVAL).await;
         let probe = client.traffic().link.contacts().probe;

@@ -12,7 +12,7 @@ use mainstay_proto::peer;
 use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::member_lists::Members;
+use super::newer_list::NewerList;
 use crate::peer::client::PeerClient;
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
@@ -66,7 +66,7 @@ impl Connectivity {
 /// to date. A member that does not answer does not delay the requests to the others.
 pub async fn run(
     connectivity: Arc<Connectivity>,
-    members: Arc<Members>,
+    list: Arc<NewerList>,
     peers: Arc<Peers>,
     election_timeout: Duration,
 ) {
@@ -81,17 +81,16 @@ pub async fn run(
                 continue;
             }
             _ = ticks.tick() => {}
-            is_running = members.changed() => {
+            is_running = list.members.changed() => {
                 if !is_running {
                     return;
                 }
             }
         }
         // While a cluster is being formed, the addresses come from the flags.
-        if !members.is_known() {
+        let Some(others) = list.others() else {
             continue;
-        }
-        let others = members.others();
+        };
         // Use new addresses immediately, not only with the next request.
         peers.update(&others);
         connectivity.keep_only(|id| others.iter().any(|(other, _)| *other == id));

@@ -16,6 +16,7 @@ use crate::health::Health;
 
 /// How often the leader checks joining members.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The member must reach the entry that was the last one when the round began. If that is quick, it lacks only the entries
 /// of a moment, whatever their size (section 4.2.1 of Ongaro's dissertation).
@@ -30,6 +31,8 @@ pub async fn promote_when_ready(changer: Arc<MembershipChanger>, health: Arc<Hea
     let mut ticks = interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut rounds: BTreeMap<u64, Round> = BTreeMap::new();
+    // The first round of a member is usually slow, so only a further one is logged.
+    let (mut logged_at, mut slow_before): (Option<Instant>, Option<u64>) = (None, None);
     loop {
         ticks.tick().await;
         let previous_rounds = std::mem::take(&mut rounds);
@@ -58,6 +61,16 @@ pub async fn promote_when_ready(changer: Arc<MembershipChanger>, health: Arc<Hea
                     .has_answered_within(timeout, began)
             {
                 changer.promote_joining(id).await;
+            } else if let Some(round) = round
+                && logged_at.is_none_or(|at| began - at > LOG_INTERVAL)
+                && slow_before.replace(id) == Some(id)
+            {
+                logged_at = Some(began);
+                tracing::warn!(
+                    member = format_args!("{id:x}"),
+                    behind_by = ?(began - round.began),
+                    "a new member does not vote yet, because it is too far behind; check its disk and its link"
+                );
             }
         }
     }

@@ -16,9 +16,10 @@ use tokio::time::{sleep, timeout};
 use super::PeerError;
 use super::connection::Connection;
 use super::frame::{ConnectionKind, Preamble};
-use super::handshake::{Dialler, exchange_preambles, negotiate, uses_tls};
+use super::handshake::{Dialler, exchange_preambles, negotiate};
 use super::protocol::PROTOCOLS;
 use super::reachability::Reachability;
+use super::spare::Spare;
 use crate::process::removal::Removal;
 
 /// If an attempt has not ended after this time, the next one begins beside it.
@@ -59,34 +60,6 @@ impl Urls {
     }
 }
 
-/// A connection that the other member has opened for this one. Clones share it.
-#[derive(Clone, Default)]
-pub struct Spare(Arc<Mutex<Option<SpareConnection>>>);
-
-pub struct SpareConnection {
-    pub connection: Connection,
-    /// Whether the other side has shown a valid certificate.
-    pub is_verified: bool,
-}
-
-impl Spare {
-    pub fn set(&self, spare: SpareConnection) {
-        *self.0.lock() = Some(spare);
-    }
-
-    pub fn is_present(&self) -> bool {
-        self.0.lock().is_some()
-    }
-
-    /// A connection to an https URL proves who gets the data. A spare must not prove less.
-    fn take(&self, urls: &[String]) -> Option<Connection> {
-        let is_trusted = |spare: &mut SpareConnection| {
-            spare.is_verified || !urls.iter().any(|url| uses_tls(url))
-        };
-        Some(self.0.lock().take_if(is_trusted)?.connection)
-    }
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Route {
     Url,
@@ -99,15 +72,17 @@ pub async fn dial(target: &Target, kind: ConnectionKind) -> Result<Connection, P
     let limit = target.dialler.pace.stretch(DIAL_TIMEOUT);
     let found = timeout(limit, try_routes(target, kind, &mut url_error)).await;
     let (member, urls) = (target.to, target.urls.get());
-    let source = url_error.unwrap_or_else(|| io::ErrorKind::TimedOut.into());
     let Ok(Some((connection, route))) = found else {
+        let source = url_error.unwrap_or_else(|| io::ErrorKind::TimedOut.into());
         target
             .reachability
             .record_failure(member, &urls, &source.to_string());
         return Err(PeerError::Unreachable { member, source });
     };
     target.reachability.record_success(member);
-    let detour_reason = (route == Route::Spare).then(|| source.to_string());
+    let slow = || "a new connection is slow, or gets no response".to_owned();
+    let reason = || url_error.map_or_else(slow, |error| error.to_string());
+    let detour_reason = (route == Route::Spare).then(reason);
     target
         .reachability
         .record_detour(member, &urls, detour_reason);

@@ -25,6 +25,8 @@ pub struct Contacts {
     pub probe: Option<AnsweredProbe>,
     /// When the last request from the member arrived.
     pub request: Option<Instant>,
+    /// The last one that the member has reported.
+    pub election_timeout: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +51,14 @@ impl Link {
     }
 
     pub fn record_probe(&self, sent_at: Instant, response: Option<&peer::ProbeResponse>) {
-        self.contacts.lock().probe = response.map(|response| AnsweredProbe {
+        let mut contacts = self.contacts.lock();
+        if let Some(response) = response {
+            let millis = response.health.map(|health| health.election_timeout_millis);
+            contacts.election_timeout = millis
+                .filter(|millis| *millis > 0)
+                .map(Duration::from_millis);
+        }
+        contacts.probe = response.map(|response| AnsweredProbe {
             sent_at,
             round_trip: sent_at.elapsed(),
             health: response.health,

@@ -8,11 +8,12 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::peer::client::PeerClient;
-use crate::peer::dial::{Spare, Target, Urls};
+use crate::peer::dial::{Target, Urls};
 use crate::peer::handshake::Dialler;
 use crate::peer::links::Link;
 use crate::peer::pace::Pace;
 use crate::peer::reachability::{OtherClusters, Reachability};
+use crate::peer::spare::Spare;
 use crate::peer::{SharedTraffic, Traffic};
 use crate::process::removal::Removal;
 use crate::types::Peer;
@@ -81,6 +82,10 @@ impl Peers {
 
     pub fn ids(&self) -> Vec<u64> {
         self.clients.lock().keys().copied().collect()
+    }
+
+    pub fn dialler(&self) -> &Dialler {
+        &self.dialler
     }
 
     pub fn pace(&self) -> Pace {

@@ -42,6 +42,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(2);
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A new stream sends its entries from their first byte. So each timeout doubles the next one, this many times at most.
 const DOUBLINGS_MAX: u32 = 6;
+/// Signs of life keep a slow stream open. So a longer wait would only be one for TCP's next retransmission.
+const SIGNS_DOUBLINGS_MAX: u32 = 1;
 /// How often a stream that gets no response checks whether it must fail.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -97,15 +99,20 @@ impl Follower {
         if !link.contacts().has_answered_within(silence_max, now) {
             return timeout;
         }
-        let first_limit = match version >= SIGNS_OF_LIFE {
-            true => silence_max,
-            false => target.dialler.pace.stretch(RESPONSE_TIMEOUT),
+        let (first_limit, doublings_max) = match version >= SIGNS_OF_LIFE {
+            true => (silence_max, SIGNS_DOUBLINGS_MAX),
+            false => (target.dialler.pace.stretch(RESPONSE_TIMEOUT), DOUBLINGS_MAX),
         };
-        if now - since < first_limit * (1 << link.stream_timeouts.load(Relaxed).min(DOUBLINGS_MAX))
-        {
+        let timeouts = link.stream_timeouts.load(Relaxed);
+        if now - since < first_limit * (1 << timeouts.min(doublings_max)) {
             return Ok(());
         }
-        link.stream_timeouts.fetch_add(1, Relaxed);
+        if link.stream_timeouts.fetch_add(1, Relaxed) == 1 {
+            tracing::warn!(
+                member = format_args!("{:x}", target.to),
+                "a member answers, but entries do not reach it; check whether the network passes large packets"
+            );
+        }
         timeout
     }
 }
@@ -322,7 +329,12 @@ impl Responses {
                 let since = began.max(oldest.sent_at);
                 if self.sent.lock().iter().any(|it| it.range.has_entries()) {
                     follower.check_position(oldest.range.prev)?;
-                    follower.client.traffic().link.begin_stall(since);
+                    let link = &follower.client.traffic().link;
+                    // Without signs of life, a large entry on a slow link would look like a stall.
+                    match self.version >= SIGNS_OF_LIFE {
+                        true => link.begin_stall(since),
+                        false => link.end_stall(),
+                    }
                 }
                 follower.check_silence(since, self.version)?;
             } else if self.writer.is_some() {

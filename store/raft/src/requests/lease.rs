@@ -4,6 +4,7 @@
 pub mod local;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use mainstay_apply::{AppliedState, Tenant};
@@ -138,21 +139,56 @@ impl LeaseCalls {
 
 /// Revokes expired leases while this member leads. The log entry of each revocation contains the leader's term.
 /// So if a leader was suspended and replaced, it revokes nothing when it runs again (etcd issue 15247).
+///
+/// Nobody can renew a lease while there is no quorum. So after an outage each lease gets its full TTL, as after an election,
+/// also if this member goes on in its term.
 pub async fn revoke_expired(
     leadership: Arc<Leadership>,
     applied_state: AppliedState,
     proposer: Arc<Proposer>,
+    election_timeout: Duration,
 ) {
-    let mut ticks = interval(EXPIRY_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let had_outage = AtomicBool::new(false);
+    let revoke = async {
+        let mut ticks = interval(EXPIRY_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            ticks.tick().await;
+            let Some(term) = leadership.leading_term() else {
+                continue;
+            };
+            // Only here is it certain that no revocation is under way.
+            if had_outage.swap(false, Relaxed) {
+                applied_state.set_leading(true);
+            }
+            let revokes = revokes(&applied_state, term);
+            if !revokes.is_empty() {
+                proposer.propose_as_leader(term, revokes).await;
+            }
+        }
+    };
+    tokio::join!(
+        revoke,
+        notice_outages(&leadership, election_timeout, &had_outage)
+    );
+}
+
+/// A shorter gap does not count, so that leases still expire if a quorum comes and goes.
+async fn notice_outages(
+    leadership: &Leadership,
+    election_timeout: Duration,
+    had_outage: &AtomicBool,
+) {
+    let mut gap_began = None;
     loop {
-        ticks.tick().await;
-        let Some(term) = leadership.leading_term() else {
-            continue;
-        };
-        let revokes = revokes(&applied_state, term);
-        if !revokes.is_empty() {
-            proposer.propose_as_leader(term, revokes).await;
+        sleep(EXPIRY_INTERVAL).await;
+        if !leadership.is_leader_of(leadership.term()) {
+            gap_began = None;
+            had_outage.store(false, Relaxed);
+        } else if leadership.leading_term().is_some() {
+            gap_began = None;
+        } else if gap_began.get_or_insert_with(Instant::now).elapsed() >= election_timeout {
+            had_outage.store(true, Relaxed);
         }
     }
 }

@@ -25,6 +25,7 @@ use crate::membership::change::MembershipChanger;
 use crate::membership::connectivity::{self, Connectivity};
 use crate::membership::identity::Identity;
 use crate::membership::joining;
+use crate::membership::newer_list::NewerList;
 use crate::node::{Inner, Node};
 use crate::peer::peers::Peers;
 use crate::process::removal::Removal;
@@ -50,7 +51,7 @@ use crate::storage::state_machine::{Raft, StateMachine};
 const APPEND_ENTRIES_MAX: u64 = 4096;
 /// The size of openraft's queue for the state machine. When the queue is full, openraft's task blocks: it
 /// sends no heartbeats and does not vote. Applying entries can take very long, so we choose a size that is
-/// never reached. Instead, we limit the number of entries inside raft (`propose::raft_budget` on a leader).
+/// never reached. Instead, we limit the number of entries inside raft (`storage::raft_budget` on a leader).
 const STATE_MACHINE_COMMANDS_MAX: u64 = u32::MAX as u64;
 /// Long enough for a snapshot of any size. A lost connection ends the transfer sooner.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -185,7 +186,12 @@ impl Consensus {
         let (leadership, proposer) = (self.leadership.clone(), self.proposer.clone());
         let state = &self.applied_state;
         let track_leader = track_leader(leadership.clone(), state.clone(), self.term.clone());
-        let revoke_expired = lease::revoke_expired(leadership, state.clone(), proposer.clone());
+        let revoke_expired = lease::revoke_expired(
+            leadership,
+            state.clone(),
+            proposer.clone(),
+            settings.election_timeout,
+        );
         let log_compaction = LogCompaction {
             raft: self.raft.clone(),
             applied_state: self.applied_state.clone(),
@@ -205,10 +211,20 @@ impl Consensus {
             admission: self.admission.clone(),
             transfer: self.changer.transfer.clone(),
         };
-        let connectivity = self.changer.connectivity.clone();
+        let initial = settings.initial.members.iter().filter(|_| settings.joined);
+        let list = Arc::new(NewerList {
+            identity: settings.identity,
+            initial_urls: initial.flat_map(|peer| peer.peer_urls.clone()).collect(),
+            members: self.members.clone(),
+            applied_state: state.clone(),
+            fetched: Default::default(),
+        });
+        let fetch_list = list
+            .clone()
+            .run(self.leadership.clone(), self.peers.clone());
         let check_connections = connectivity::run(
-            connectivity,
-            self.members.clone(),
+            self.changer.connectivity.clone(),
+            list,
             self.peers.clone(),
             settings.election_timeout,
         );
@@ -234,6 +250,7 @@ impl Consensus {
         tasks.spawn("revoke expired leases", revoke_expired);
         tasks.spawn("compact the log", log_compaction.run());
         tasks.spawn("monitor health", monitor.run());
+        tasks.spawn("fetch the member list", fetch_list);
         tasks.spawn("check connections", check_connections);
         tasks.spawn_until_done("wait for the removal of this member", watch_removal);
         tasks.spawn("promote joining members", promote);

@@ -174,6 +174,7 @@ mod tests {
     fn members_response(members: Vec<peer::MemberRow>) -> peer::MembersResponse {
         peer::MembersResponse {
             cluster: 77,
+            applied_index: 0,
             members,
         }
     }

@@ -189,7 +189,7 @@ impl RaftLogStorage<TypeConfig> for Log {
             callback.io_completed(result.map_err(io::Error::other));
         });
         // Do not wait here, because raft's task would be blocked. The number of entries that wait for
-        // the disk is limited by `propose::raft_budget` on a leader and `handler/appends` on a follower.
+        // the disk is limited by `raft_budget` on a leader and `handler/appends` on a follower.
         self.wal.append(entries, done).map_err(io::Error::other)
     }
 

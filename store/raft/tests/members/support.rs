@@ -310,6 +310,7 @@ fn settings(
     dir: &Path,
 ) -> Settings {
     Settings {
+        advertised_urls: Vec::new(),
         identity,
         initial,
         joined: false,

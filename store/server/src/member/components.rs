@@ -141,6 +141,11 @@ fn raft_settings(
 ) -> mainstay_raft::Settings {
     mainstay_raft::Settings {
         identity,
+        advertised_urls: settings
+            .advertised_peer_urls
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
         initial: initial_cluster,
         joined: false,
         force_new_cluster: settings.force_new_cluster,

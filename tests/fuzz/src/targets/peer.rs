@@ -126,6 +126,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         from: vote,
         to: 2,
         last: id(7),
+        hand_overs: 1,
     };
     let seeds = [
         frame(APPEND, 0, &append),

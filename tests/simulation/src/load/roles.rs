@@ -81,6 +81,21 @@ impl Role for Steady {
     }
 }
 
+/// Makes one call.
+pub struct Once(pub Option<Plan>);
+
+impl Role for Once {
+    fn kind(&self) -> Kind {
+        Kind::Finished
+    }
+
+    fn plan(&mut self, _: &Cluster, _: Duration, _: &mut StdRng) -> Option<Plan> {
+        self.0.take()
+    }
+
+    fn learn(&mut self, _: &Outcome) {}
+}
+
 /// Grants a lease, puts a key with it, renews it for a while, and then revokes it or lets it expire.
 pub struct LeaseHolder {
     id: i64,

@@ -1,6 +1,8 @@
 //! Plots that are written by hand: each has once stopped a cluster, or broken a promise. Their limits are tighter than those
 //! of random weather. m0 leads at the beginning.
 
+mod leases;
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use crate::call::is_served;
 use crate::climate::{Climate, HOSTS};
 use crate::load::is_read;
-use crate::load::roles::{Bulk, LeaseHolder};
+use crate::load::roles::Bulk;
 use crate::run::Run;
 use crate::trace::now;
 use crate::weather::faults::{Fault, HostFault, LinkFault, pairs};
@@ -23,6 +25,7 @@ type Story = (&'static str, fn(&mut Climate), fn(&mut Run) -> Result<()>);
 pub const ALL: &[Story] = &[
     ("no-new-connections", |_| {}, no_new_connections),
     ("large-packets-lost", |_| {}, large_packets_lost),
+    ("large-packets-return", |_| {}, large_packets_return),
     ("one-way-firewalls", |_| {}, one_way_firewalls),
     ("pinned-log", |_| {}, pinned_log),
     ("postponed-purge", |_| {}, postponed_purge),
@@ -35,9 +38,13 @@ pub const ALL: &[Story] = &[
     ("starved-removal", |it| it.initial_members = 1, |run| flood(run, HostFault::StarvedBackground, false)),
     ("hung-flush", |it| it.initial_members = 1, |run| flood(run, HostFault::Flush(HUNG), true)),
     ("hung-flush-hands-over", |_| {}, hung_flush_hands_over),
-    ("mixed-timeouts", |it| it.timeouts[0] = SECOND * 10, |run| stale_leader(run, None)),
-    ("suspended-leader", |_| {}, |run| stale_leader(run, Some(Power::Suspended))),
+    ("mixed-timeouts", |it| it.timeouts[0] = SECOND * 10, |run| leases::stale_leader(run, None)),
+    ("suspended-leader", |_| {}, |run| leases::stale_leader(run, Some(Power::Suspended))),
+    ("revoked-by-faster-members", |it| it.timeouts[1..].fill(SECOND / 5), leases::revoked_by_faster_members),
+    ("lease-outlasts-outage", |_| {}, leases::lease_outlasts_outage),
     ("joining-voter", |it| it.initial_members = 1, joining_voter),
+    ("joiner-behind-firewall", |_| {}, joiner_behind_firewall),
+    ("missed-leader-behind-firewall", |it| it.initial_members = 4, missed_leader_behind_firewall),
     ("return-by-snapshot", |it| (it.log_limits.catchup_entries, it.log_limits.unflushed_entries_max) = (5, 5), return_by_snapshot),
     ("delay-follows-leader", |_| {}, delay_follows_leader),
 ];
@@ -69,6 +76,20 @@ fn large_packets_lost(run: &mut Run) -> Result<()> {
         vec![(0, 1), (0, 2)],
     )]);
     expect_writes(run, SECOND * 40, SECOND * 12)
+}
+
+/// Only m0 can lead, so its silence helps nobody. The outage must not outlast the fault by a time that grows with it.
+fn large_packets_return(run: &mut Run) -> Result<()> {
+    let dead = Fault::Hosts(HostFault::Power(Power::Killed), vec![2]);
+    let lost = Fault::Links(LinkFault::LargePacketsLost, vec![(0, 1), (1, 0)]);
+    for seconds in [37, 60, 100] {
+        run.set_faults(vec![dead.clone(), lost.clone()]);
+        run.write(bulk(0, 1, 20_000, false), SECOND)?;
+        run.wait(SECOND * seconds)?;
+        run.set_faults(vec![dead.clone()]);
+        expect_writes(run, SECOND * 15, SECOND * 10)?;
+    }
+    Ok(())
 }
 
 /// No member can connect to a majority.
@@ -173,22 +194,6 @@ fn hung_flush_hands_over(run: &mut Run) -> Result<()> {
     expect_writes(run, SECOND * 15, SECOND * 4)
 }
 
-/// The leader is cut off, and its clients go on renewing their leases. Every run checks the results.
-fn stale_leader(run: &mut Run, interruption: Option<Power>) -> Result<()> {
-    (3..30).for_each(|number| run.load.add(LeaseHolder::new(number)));
-    run.wait(SECOND * 3)?;
-    let cut = links_of(0, LinkFault::Cut);
-    if let Some(power) = interruption {
-        run.set_faults(vec![
-            cut.clone(),
-            Fault::Hosts(HostFault::Power(power), vec![0]),
-        ]);
-        run.wait(SECOND * 9)?;
-    }
-    run.set_faults(vec![cut]);
-    run.wait(SECOND * 25)
-}
-
 fn joining_voter(run: &mut Run) -> Result<()> {
     run.write(bulk(0, 15, 100_000, false), SECOND * 10)?;
     run.set_faults(vec![Fault::Links(
@@ -202,6 +207,33 @@ fn joining_voter(run: &mut Run) -> Result<()> {
         "the new member does not vote"
     );
     Ok(())
+}
+
+fn joiner_behind_firewall(run: &mut Run) -> Result<()> {
+    let closed = LinkFault::Firewall(NewConnections::Lost);
+    run.set_faults(vec![Fault::Links(closed, vec![(0, 3), (1, 3), (2, 3)])]);
+    run.wait(SECOND * 5)?;
+    run.admin.add_voter(&run.cluster);
+    let votes = run.run_until(SECOND * 10, |run| run.admin.voters().len() == 4)?;
+    ensure!(votes, "the new member does not vote");
+    Ok(())
+}
+
+/// m2 is away while m4 is added and becomes the leader.
+fn missed_leader_behind_firewall(run: &mut Run) -> Result<()> {
+    run.wait(SECOND * 5)?;
+    let closed = LinkFault::Firewall(NewConnections::Refused);
+    let firewall = Fault::Links(closed, vec![(0, 2), (1, 2), (3, 2), (4, 2)]);
+    run.admin.add_voter(&run.cluster);
+    run.set_faults(vec![
+        Fault::Links(LinkFault::Cut, vec![(0, 2)]),
+        firewall.clone(),
+    ]);
+    let votes = run.run_until(SECOND * 10, |run| run.admin.voters().len() == 5)?;
+    ensure!(votes, "the new member does not vote");
+    lead(run, 4)?;
+    run.set_faults(vec![firewall]);
+    run.expect_all_to_serve()
 }
 
 /// Every run checks that a member does not wait for an entry that it has got in a snapshot.

@@ -50,8 +50,7 @@ pub const SUITES: &[Suite] = &[
         .long("mainstay-wire script --long && mainstay-wire script::cluster --tls")
         .after("etcd"),
     demanding("planted", 25, 100, "mainstay-chaos planted").root_part("power cuts"),
-    suite("simulation", 20, 100, "mainstay-simulation stories && mainstay-simulation search --seeds 60 --jobs 1 && \
-        mainstay-simulation-planted planted")
+    suite("simulation", 20, 100, "mainstay-simulation stories && mainstay-simulation search --seeds 25 --jobs 1")
         .long("mainstay-simulation stories && mainstay-simulation search --new --seeds 5000 && mainstay-simulation-planted planted"),
     suite("client", 15, 45, "mainstay-wire client --skip etcd --skip reflector --skip fleet")
         .long("mainstay-wire client --long")

@@ -99,11 +99,17 @@ impl Rules {
         let Situation { now, .. } = *situation;
         let timeout = self.election_timeout;
         let timeouts = |count: f32| timeout.mul_f32(count);
+        let stall_max = Pace::new(timeout).stretch(STALL_MAX);
+        let moves = |with: &Contacts| {
+            with.stalled_since
+                .is_none_or(|since| now - since < stall_max)
+        };
         let delay_if_fit = |other: &Other| other.delay_if_fit(timeout, now);
         let fastest = situation.others.iter().filter_map(delay_if_fit).min();
         let candidate = successor::choose(&situation.others, timeout, now);
-        let candidate =
-            candidate.filter(|other| other.is_up_to_date && delay_if_fit(other).is_some());
+        let candidate = candidate.filter(|other| {
+            other.is_up_to_date && moves(&other.contacts) && delay_if_fit(other).is_some()
+        });
         let candidate_delay = candidate.and_then(delay_if_fit);
         let is_far_slower = |own: Duration, limit: f32, other: Option<Duration>| {
             own > timeouts(limit) && other.is_some_and(|other| own / FAR_FASTER > other)
@@ -112,11 +118,6 @@ impl Rules {
         let (current, recent) = (situation.current_delay, situation.recent_delay);
         let window = timeouts(WRITABLE_ELECTION_TIMEOUTS);
         let reaches_quorum = situation.is_quorum(|with| with.has_answered_within(window, now));
-        let stall_max = Pace::new(timeout).stretch(STALL_MAX);
-        let moves = |with: &Contacts| {
-            with.stalled_since
-                .is_none_or(|since| now - since < stall_max)
-        };
         let replicates = !reaches_quorum
             || situation.is_quorum(|with| with.has_answered_within(window, now) && moves(with));
         let has_quorum = situation.is_quorum(|with| self.is_good(with, now) && moves(with));

@@ -2,7 +2,7 @@
 //! has its entries.
 //!
 //! A silent leader would never learn that the entries move again, and the others may be unable to elect a leader. So the
-//! silence ends after a while, and the next one is longer.
+//! silence ends after a while.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,14 +14,11 @@ use crate::peer::peers::Peers;
 
 /// Twice as long as the others wait before an election.
 const SILENCE_ELECTION_TIMEOUTS: u32 = 4;
-const SILENCE_DOUBLINGS_MAX: u32 = 3;
 
 pub struct Stalls {
     peers: Arc<Peers>,
     election_timeout: Duration,
     silent_until: Option<Instant>,
-    /// How often this leader has fallen silent.
-    silences: u32,
 }
 
 impl Stalls {
@@ -30,18 +27,19 @@ impl Stalls {
             peers,
             election_timeout,
             silent_until: None,
-            silences: 0,
         }
     }
 
     pub fn must_be_silent(&mut self, leads: bool, replicates: bool, others: &[Other]) -> bool {
         let now = Instant::now();
         if !leads {
-            (self.silent_until, self.silences) = (None, 0);
+            self.silent_until = None;
         } else if !replicates && self.silent_until.is_none() {
-            let timeouts = SILENCE_ELECTION_TIMEOUTS << self.silences.min(SILENCE_DOUBLINGS_MAX);
-            self.silent_until = Some(now + self.election_timeout * timeouts);
-            self.silences += 1;
+            let timeouts = others
+                .iter()
+                .filter_map(|other| other.contacts.election_timeout);
+            let longest = timeouts.fold(self.election_timeout, Duration::max);
+            self.silent_until = now.checked_add(longest.saturating_mul(SILENCE_ELECTION_TIMEOUTS));
         }
         let has_ended = self.silent_until.take_if(|until| *until <= now).is_some();
         for other in others {

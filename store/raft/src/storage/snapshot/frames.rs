@@ -4,7 +4,7 @@
 //! ```text
 //! sender                               receiver
 //! SnapshotBegin: the files        ->
-//!                                 <-   SnapshotChunk without data: the first file that it needs   (*)
+//!                                 <-   SnapshotChunk without data: the file and offset that it needs   (*)
 //! SnapshotChunk, in order         ->
 //! SnapshotEnd                     ->
 //!                                 <-   SnapshotEnd: its vote, or an error

@@ -153,7 +153,7 @@ impl Receiver {
             _ = newer_connection.changed() => Err(ReceiveError::Replaced),
         };
         if let Err(error) = received {
-            if resumes && files.complete > 0 {
+            if resumes && (files.complete > 0 || files.offset() > 0) {
                 last.interrupted = Some(files);
                 tokio::spawn(self.clone().delete_unless_resumed(newer_connection));
             }
@@ -207,6 +207,7 @@ async fn receive_files<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
     if files.transfer != 0 {
         let next = peer::SnapshotChunk {
             file: u32::try_from(files.complete).unwrap_or(u32::MAX),
+            offset: files.offset(),
             ..peer::SnapshotChunk::default()
         };
         frames::write(writer, MessageKind::SnapshotChunk, &next).await?;

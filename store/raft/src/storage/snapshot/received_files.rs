@@ -9,6 +9,7 @@ use mainstay_proto::peer;
 use mainstay_threads::Work;
 use prost::Message;
 use tokio::io::AsyncRead;
+use tokio::task::JoinHandle;
 
 use super::frames::{self, OLD_SILENCE_MAX};
 use super::progress::{Progress, total_bytes};
@@ -30,8 +31,18 @@ pub struct ReceivedFiles {
     pub dir: ScratchDir,
     /// The number of files that are complete and durable.
     pub complete: usize,
+    /// The next file, if a part of it has arrived.
+    open: Option<OpenFile>,
     /// The checksums of the files, if the sender is one of the first releases. Otherwise the chunks have them.
     checksums: Vec<u32>,
+}
+
+struct OpenFile {
+    bytes: u64,
+    /// The checksum of these bytes according to the sender.
+    expected: u32,
+    /// Writes the last chunk while the next one arrives, and returns the file with its checksum.
+    writing: JoinHandle<io::Result<(File, u32)>>,
 }
 
 impl ReceivedFiles {
@@ -59,8 +70,14 @@ impl ReceivedFiles {
             },
             dir: ScratchDir::new(scratch, "receive"),
             complete: 0,
+            open: None,
             checksums: listed.map(|file| file.crc32c).collect(),
         })
+    }
+
+    /// The bytes of the next file that have arrived.
+    pub fn offset(&self) -> u64 {
+        self.open.as_ref().map_or(0, |open| open.bytes)
     }
 
     /// Creates the directory. Fails if the missing files do not fit on the disk.
@@ -72,7 +89,7 @@ impl ReceivedFiles {
             .await
             .map_err(io::Error::other)??;
         let missing = self.info.files.get(self.complete..).unwrap_or_default();
-        let needed = total_bytes(missing).saturating_add(SPARE_BYTES);
+        let needed = (total_bytes(missing) - self.offset()).saturating_add(SPARE_BYTES);
         // Some file systems report no size.
         if size > 0 && needed > free {
             return Err(ReceiveError::NoSpace { needed, free });
@@ -80,15 +97,15 @@ impl ReceivedFiles {
         Ok(())
     }
 
-    /// Receives the missing files and the end message. After an error, the complete files can still be used.
+    /// Receives the missing files and the end message. After an error, what has arrived can still be used.
     /// The caller must end this if no bytes arrive.
     pub async fn receive<R: AsyncRead + Unpin>(
         &mut self,
         reader: &mut R,
     ) -> Result<(), ReceiveError> {
         let mut progress = Progress::begin("receiving", &self.info.files, self.complete);
-        while let Some(file) = self.info.files.get(self.complete) {
-            self.receive_file(reader, file, &mut progress).await?;
+        while let Some(file) = self.info.files.get(self.complete).cloned() {
+            self.receive_file(reader, &file, &mut progress).await?;
             self.complete += 1;
         }
         match frames::read(reader, OLD_SILENCE_MAX).await?.kind {
@@ -98,40 +115,42 @@ impl ReceivedFiles {
     }
 
     async fn receive_file<R: AsyncRead + Unpin>(
-        &self,
+        &mut self,
         reader: &mut R,
         listed: &SnapshotFile,
         progress: &mut Progress,
     ) -> Result<(), ReceiveError> {
-        let path = self.dir.dir.join(&listed.name);
-        // After a broken connection, a write to the old file may still be running.
-        let create = move || {
-            drop(std::fs::remove_file(&path));
-            File::create(&path).map(|file| (file, 0))
-        };
-        let (mut writing, mut written, mut expected) = (Work::Write.spawn(create), 0_u64, 0);
-        while written < listed.size {
-            // The previous chunk is written while this one arrives.
+        while self.offset() < listed.size {
             let frame = frames::read(reader, OLD_SILENCE_MAX).await?;
             if frame.kind != MessageKind::SnapshotChunk {
                 return Err(ReceiveError::Protocol("expected a chunk"));
             }
             let chunk = peer::SnapshotChunk::decode(frame.payload)?;
-            let end = written.saturating_add(chunk.data.len() as u64);
-            if (chunk.file as usize, chunk.offset) != (self.complete, written) || end > listed.size
+            // A sender with version 1 of the protocol resumes at the start of the file.
+            self.open.take_if(|_| chunk.offset == 0);
+            let end = chunk.offset.saturating_add(chunk.data.len() as u64);
+            if (chunk.file as usize, chunk.offset) != (self.complete, self.offset())
+                || end > listed.size
             {
                 return Err(ReceiveError::Protocol(
                     "a chunk has a wrong file, offset or size",
                 ));
             }
-            (written, expected) = (end, chunk.crc32c);
             progress.advance(chunk.data.len());
+            let writing = self.take_open(listed).writing;
             let (mut file, crc32c) = writing.await.map_err(io::Error::other)??;
-            writing = Work::Write.spawn(move || {
-                file.write_all(&chunk.data)?;
-                Ok((file, crc32c::crc32c_append(crc32c, &chunk.data)))
+            self.open = Some(OpenFile {
+                bytes: end,
+                expected: chunk.crc32c,
+                writing: Work::Write.spawn(move || {
+                    file.write_all(&chunk.data)?;
+                    Ok((file, crc32c::crc32c_append(crc32c, &chunk.data)))
+                }),
             });
         }
+        let OpenFile {
+            expected, writing, ..
+        } = self.take_open(listed);
         let (file, crc32c) = writing.await.map_err(io::Error::other)??;
         if crc32c
             != self
@@ -145,5 +164,20 @@ impl ReceivedFiles {
         // One large sync at the end would delay the syncs of the log for a long time.
         let synced = Work::Write.spawn(move || file.sync_all()).await;
         Ok(synced.map_err(io::Error::other)??)
+    }
+
+    /// Creates the file if it is not open.
+    fn take_open(&mut self, listed: &SnapshotFile) -> OpenFile {
+        let path = self.dir.dir.join(&listed.name);
+        // After a broken connection, a write to the old file may still be running.
+        let create = move || {
+            drop(std::fs::remove_file(&path));
+            File::create(&path).map(|file| (file, 0))
+        };
+        self.open.take().unwrap_or_else(|| OpenFile {
+            bytes: 0,
+            expected: 0,
+            writing: Work::Write.spawn(create),
+        })
     }
 }

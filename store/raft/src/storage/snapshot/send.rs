@@ -182,14 +182,14 @@ pub(super) async fn exchange<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         }
     };
     frames::write(writer, MessageKind::SnapshotBegin, begin).await?;
-    let (mut first, mut silence_max) = (0, OLD_SILENCE_MAX);
+    let (mut first, mut silence_max) = (peer::SnapshotChunk::default(), OLD_SILENCE_MAX);
     if begin.transfer != 0 {
         silence_max = SILENCE_MAX;
         let response = frames::read_with_signs(reader, silence_max, on_sign).await?;
         if response.kind == MessageKind::SnapshotEnd {
             return vote_of(peer::SnapshotEnd::decode(response.payload)?);
         }
-        first = peer::SnapshotChunk::decode(response.payload)?.file as usize;
+        first = peer::SnapshotChunk::decode(response.payload)?;
     }
     let mut response = pin!(frames::read_with_signs(
         reader,
@@ -197,7 +197,7 @@ pub(super) async fn exchange<R: AsyncRead + Unpin, W: AsyncWrite + Unpin>(
         on_sign
     ));
     let response = tokio::select! {
-        sent = send_files(writer, traffic, linked, first) => {
+        sent = send_files(writer, traffic, linked, &first) => {
             sent?;
             response.await?
         }
@@ -216,13 +216,14 @@ fn vote_of(end: peer::SnapshotEnd) -> Result<Vote, SendError> {
     }
 }
 
-/// Sends the files from the number `first` on, and the end message.
+/// Sends the files from the file and offset of `first` on, and the end message.
 pub(super) async fn send_files<W: AsyncWrite + Unpin>(
     writer: &mut W,
     traffic: &SharedTraffic,
     linked: &LinkedSnapshot,
-    first: usize,
+    first: &peer::SnapshotChunk,
 ) -> Result<(), SendError> {
+    let (first, first_offset) = (first.file as usize, first.offset);
     let mut progress = Progress::begin("sending", &linked.info.files, first);
     for (number, file) in linked.info.files.iter().enumerate().skip(first) {
         let mut chunks = Chunks::open(&linked.links.dir.join(&file.name), file.size).await?;
@@ -230,6 +231,10 @@ pub(super) async fn send_files<W: AsyncWrite + Unpin>(
             let remaining_bytes = &traffic.snapshot_remaining_bytes;
             remaining_bytes.store(progress.remaining_bytes, Relaxed);
             progress.advance(data.len());
+            // The receiver has this chunk, but the checksums of the later ones include it.
+            if number == first && offset < first_offset {
+                continue;
+            }
             let chunk = peer::SnapshotChunk {
                 file: u32::try_from(number).unwrap_or(u32::MAX),
                 offset,

@@ -64,9 +64,14 @@ async fn sent_bytes(linked: &LinkedSnapshot, resumes: bool) -> Vec<u8> {
     frames::write(&mut bytes, MessageKind::SnapshotBegin, &begin)
         .await
         .unwrap();
-    send_files(&mut bytes, &SharedTraffic::default(), linked, 0)
-        .await
-        .unwrap();
+    send_files(
+        &mut bytes,
+        &SharedTraffic::default(),
+        linked,
+        &Default::default(),
+    )
+    .await
+    .unwrap();
     bytes
 }
 

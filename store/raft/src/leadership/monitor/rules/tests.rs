@@ -31,6 +31,7 @@ fn other(id: u64, voter: Voter, now: Instant) -> Other {
     let health = peer::Health {
         delay_millis: if let Fine(delay) = voter { delay } else { 0 },
         has_quorum: !matches!(voter, Isolated),
+        election_timeout_millis: 0,
     };
     let probe = AnsweredProbe {
         sent_at: now - round_trip,
@@ -42,6 +43,7 @@ fn other(id: u64, voter: Voter, now: Instant) -> Other {
         id,
         contacts: Contacts {
             ack: None,
+            election_timeout: None,
             stalled_since: None,
             probe: (!matches!(voter, Unreachable)).then_some(probe),
             request: (!matches!(voter, OneWay | OlderRelease)).then_some(now),

@@ -14,6 +14,7 @@ use super::super::send::{SendError, describe, exchange};
 use super::{SnapshotData, fill, link, vote};
 use crate::members::NoopObserver;
 use crate::peer::SharedTraffic;
+use crate::process::random;
 use crate::storage::snapshot::Snapshot;
 use crate::types::Vote;
 
@@ -28,9 +29,20 @@ struct Pair {
 impl Pair {
     /// The leader has three tables of similar size. RocksDB would merge a fourth.
     async fn new() -> Pair {
+        Pair::with_tables(3, 0).await
+    }
+
+    /// The first table also has this many bytes that do not compress.
+    async fn with_tables(tables: u64, noise_bytes: u64) -> Pair {
         let dir = tempfile::tempdir().unwrap();
         let (leader, mut writer) = Store::open(Options::new(dir.path().join("leader"))).unwrap();
-        for table in 1..=3 {
+        let words = (0..noise_bytes / 8).flat_map(|_| random::number().to_le_bytes());
+        let mut batch = writer.begin();
+        let mut mutation = batch.mutate();
+        mutation.put(b"noise", words.collect(), 0, false).unwrap();
+        mutation.finish();
+        batch.commit(Default::default()).unwrap();
+        for table in 1..=tables {
             fill(&mut writer, table * 1000..=table * 1000 + 999);
             leader.flush().unwrap();
         }
@@ -90,6 +102,17 @@ async fn a_snapshot_arrives_although_no_connection_lasts_for_half_of_it() {
     let (result, bytes) = pair.send(limit).await;
     assert_eq!(result.unwrap(), vote());
     assert!(bytes < 1000, "{bytes} bytes");
+    assert_eq!(pair.installations.load(Relaxed), 1);
+}
+
+#[tokio::test]
+async fn a_snapshot_arrives_although_no_connection_lasts_for_one_file() {
+    let pair = Pair::with_tables(1, 4 << 20).await;
+    let sizes = pair.linked.info.files.iter().map(|file| file.size);
+    let limit = sizes.max().unwrap() * 6 / 10;
+    assert!(pair.send(limit).await.0.is_err());
+    let second = pair.send(limit).await.0;
+    assert!(second.is_ok() || pair.send(limit).await.0.is_ok());
     assert_eq!(pair.installations.load(Relaxed), 1);
 }
 

@@ -1,0 +1,222 @@
+//! The connection that another member has opened for this one (`handler/spares.rs`).
+//!
+//! Only one process can answer at a URL, but any copy of a member can open a spare. An entry that a copy has confirmed is lost
+//! with that copy. So a spare must come from a process that has the member's URL, and that is the only one with its id.
+
+use std::collections::VecDeque;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use mainstay_proto::peer;
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, ReadBuf};
+use tokio::time::Instant;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+
+use super::connection::{Connection, Reader};
+use super::handshake::uses_tls;
+
+const EARLIER_PROCESSES_MAX: usize = 16;
+/// A process whose spare is refused tries again each second.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Clones share the connection.
+#[derive(Clone, Default)]
+pub struct Spare(Arc<Mutex<State>>);
+
+pub struct Offer {
+    pub connection: Connection,
+    pub message: peer::SpareOffer,
+    /// Whether the other side has shown a valid certificate.
+    pub is_verified: bool,
+    /// The other process has run after this time.
+    pub accepted_at: Instant,
+}
+
+#[derive(Default)]
+struct State {
+    unused: Option<Offer>,
+    current: Option<Process>,
+    earlier: VecDeque<u64>,
+    logged_at: Option<Instant>,
+}
+
+struct Process {
+    id: u64,
+    known_since: Instant,
+    /// Ends all connections that began as its spares.
+    close: CancellationToken,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum Refusal {
+    #[error(
+        "the process has other peer URLs than the member; if the member has moved, stop its old copy"
+    )]
+    OtherUrls,
+    #[error("two processes run as this member; stop the copy, and then restart the member")]
+    TwoProcesses,
+}
+
+impl Spare {
+    /// Keeps the connection, or logs why not. `urls` are those of the member.
+    pub fn offer(&self, offer: Offer, member: u64, urls: &[String], from: &str) {
+        let mut state = self.0.lock();
+        if let Err(reason) = state.offer(offer, urls)
+            && state.logged_at.is_none_or(|at| at.elapsed() > LOG_INTERVAL)
+        {
+            state.logged_at = Some(Instant::now());
+            let member = format!("{member:x}");
+            tracing::warn!(member, from, %reason, "refused a spare connection");
+        }
+    }
+
+    pub fn is_present(&self) -> bool {
+        self.0.lock().unused.is_some()
+    }
+
+    /// For an https URL, the spare must have come with a certificate.
+    pub(super) fn take(&self, urls: &[String]) -> Option<Connection> {
+        let mut state = self.0.lock();
+        state.unused.take_if(|offer| !offer.has_one_of(urls));
+        let needs_certificate = urls.iter().any(|url| uses_tls(url));
+        let is_trusted = |offer: &mut Offer| offer.is_verified || !needs_certificate;
+        let Connection { reader, writer, .. } = state.unused.take_if(is_trusted)?.connection;
+        let closed = Box::pin(state.current.as_ref()?.close.clone().cancelled_owned());
+        Some(Connection::new(
+            Box::new(Closable { reader, closed }),
+            writer,
+        ))
+    }
+}
+
+impl Offer {
+    fn has_one_of(&self, urls: &[String]) -> bool {
+        self.message.peer_urls.iter().any(|url| urls.contains(url))
+    }
+}
+
+impl State {
+    fn offer(&mut self, offer: Offer, urls: &[String]) -> Result<(), Refusal> {
+        if !offer.has_one_of(urls) {
+            return Err(Refusal::OtherUrls);
+        }
+        let id = offer.message.process;
+        match &self.current {
+            Some(current) if current.id == id => {}
+            // The network has delayed the offer, and the process may have ended. If not, it makes another one.
+            Some(current) if offer.accepted_at <= current.known_since => return Ok(()),
+            _ => self.replace_process(id)?,
+        }
+        self.unused = Some(offer);
+        Ok(())
+    }
+
+    /// A process that appears again after another one has run at the same time as that one. Then neither is trusted.
+    fn replace_process(&mut self, id: u64) -> Result<(), Refusal> {
+        self.unused = None;
+        if let Some(previous) = self.current.take() {
+            previous.close.cancel();
+            self.earlier.push_front(previous.id);
+            self.earlier.truncate(EARLIER_PROCESSES_MAX);
+        }
+        if self.earlier.contains(&id) {
+            return Err(Refusal::TwoProcesses);
+        }
+        self.current = Some(Process {
+            id,
+            known_since: Instant::now(),
+            close: CancellationToken::new(),
+        });
+        Ok(())
+    }
+}
+
+struct Closable {
+    reader: Reader,
+    closed: Pin<Box<WaitForCancellationFutureOwned>>,
+}
+
+impl AsyncRead for Closable {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.closed.as_mut().poll(context).is_ready() {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        Pin::new(&mut self.reader).poll_read(context, buffer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, repeat, sink};
+
+    use super::*;
+
+    fn urls(port: u16) -> Vec<String> {
+        vec![format!("http://member:{port}")]
+    }
+
+    fn offer_at(spare: &Spare, process: u64, port: u16, at: Instant) -> Result<(), Refusal> {
+        let offer = Offer {
+            connection: Connection::new(Box::new(repeat(process as u8)), Box::new(sink())),
+            message: peer::SpareOffer {
+                process,
+                peer_urls: urls(port),
+            },
+            is_verified: false,
+            accepted_at: at,
+        };
+        spare.0.lock().offer(offer, &urls(1))
+    }
+
+    fn offer(spare: &Spare, process: u64, port: u16) -> Result<(), Refusal> {
+        offer_at(
+            spare,
+            process,
+            port,
+            Instant::now() + Duration::from_secs(1),
+        )
+    }
+
+    #[test]
+    fn a_copy_at_an_earlier_url_gets_no_entries() {
+        let spare = Spare::default();
+        assert_eq!(offer(&spare, 7, 2), Err(Refusal::OtherUrls));
+        assert!(!spare.is_present());
+        offer(&spare, 8, 1).unwrap();
+        assert!(spare.take(&urls(3)).is_none(), "the member has moved since");
+    }
+
+    #[tokio::test]
+    async fn a_new_process_ends_the_connections_of_the_previous_one() {
+        let (spare, before) = (Spare::default(), Instant::now());
+        offer(&spare, 7, 1).unwrap();
+        let mut old = spare.take(&urls(1)).unwrap().reader.into_inner();
+        assert_eq!(old.read_u8().await.unwrap(), 7);
+        offer(&spare, 8, 1).unwrap();
+        assert!(old.read_u8().await.is_err());
+        offer_at(&spare, 7, 1, before).expect("a late offer is no second process");
+        let mut new = spare.take(&urls(1)).unwrap().reader;
+        assert_eq!(new.read_u8().await.unwrap(), 8);
+    }
+
+    #[test]
+    fn two_processes_of_one_member_get_no_entries_until_a_restart() {
+        let spare = Spare::default();
+        offer(&spare, 7, 1).unwrap();
+        offer(&spare, 8, 1).unwrap();
+        for process in [7, 8, 7, 7] {
+            assert_eq!(offer(&spare, process, 1), Err(Refusal::TwoProcesses));
+            assert!(!spare.is_present());
+        }
+        offer(&spare, 9, 1).unwrap();
+        assert!(spare.is_present());
+    }
+}
