@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{ServerName, UnixTime};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -36,6 +36,21 @@ impl Tls {
         let chain = peer_chain(stream.get_ref().1);
         let monitor = CertificateMonitor::new(self.clone(), chain, Some(name), changes);
         Ok(VerifiedStream::new(stream, monitor))
+    }
+
+    /// True if a listener would accept the server of this connection as a client. `None` is a connection without TLS.
+    pub fn accepts_as_client<S>(&self, stream: Option<&VerifiedStream<TlsStream<S>>>) -> bool {
+        let chain = stream.map_or_else(Vec::new, |stream| peer_chain(stream.get_ref().get_ref().1));
+        self.current()
+            .client_verifier
+            .as_ref()
+            .is_none_or(|verifier| {
+                chain.split_first().is_some_and(|(leaf, rest)| {
+                    verifier
+                        .verify_client_cert(leaf, rest, UnixTime::now())
+                        .is_ok()
+                })
+            })
     }
 }
 

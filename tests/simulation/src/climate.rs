@@ -21,6 +21,8 @@ pub struct Climate {
     /// The speed of each clock, at most 1.
     pub clock_rates: [f64; HOSTS],
     pub pre_vote: bool,
+    /// The last initial member starts when the others have formed the cluster, and nobody can connect to it at first.
+    pub has_late_member: bool,
     pub log_limits: LogCompactionLimits,
     pub link_delay: Duration,
     pub sync_delay: Duration,
@@ -58,6 +60,7 @@ impl Climate {
             link_delay: timeout.mul_f64(pick(random, &[0.0, 0.0, 0.01, 0.05, 0.15])),
             sync_delay: timeout.mul_f64(pick(random, &[0.0, 0.0, 0.01, 0.04])),
             tick: timeout / pick(random, &[100, 100, 250]),
+            has_late_member: random.random_bool(0.05),
         }
     }
 
@@ -70,6 +73,7 @@ impl Climate {
             timeouts: [timeout; HOSTS],
             clock_rates: [1.0; HOSTS],
             pre_vote: true,
+            has_late_member: false,
             log_limits: LogCompactionLimits {
                 unflushed_entries_max: 100_000,
                 catchup_entries: 5000,

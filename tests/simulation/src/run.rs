@@ -17,7 +17,8 @@ use crate::cluster::Cluster;
 use crate::load::roles::{Bulk, Kind, LEASE_PREFIX, Plan};
 use crate::load::{Load, is_read};
 use crate::trace::{self, now};
-use crate::weather::faults::Fault;
+use crate::weather::faults::{Fault, HostFault, LinkFault};
+use crate::weather::{NewConnections, Power};
 
 /// Bounds and goals are checked after this many ticks.
 const CHECK_TICKS: u64 = 10;
@@ -57,14 +58,30 @@ impl Run {
     }
 
     fn form_and_recover(&mut self, plot: impl FnOnce(&mut Run) -> Result<()>) -> Result<()> {
+        if self.cluster.climate.has_late_member {
+            self.start_last_member_late()?;
+        }
         self.expect_all_to_serve()
             .context("the cluster does not form")?;
+        self.set_faults(Vec::new());
         plot(self).map_err(|error| anyhow::anyhow!("{error:#}; faults: {:?}", self.faults))?;
         self.set_faults(Vec::new());
         self.load.stop(Kind::LeaseHolder);
         self.expect_all_to_serve()
             .context("the cluster does not recover")?;
         self.expect_leases_to_expire()
+    }
+
+    fn start_last_member_late(&mut self) -> Result<()> {
+        let late = self.cluster.climate.initial_members - 1;
+        self.set_faults(vec![Fault::Hosts(HostFault::Power(Power::Off), vec![late])]);
+        self.wait(self.cluster.climate.longest_timeout() * 5)?;
+        let links = Vec::from_iter((0..late).map(|host| (host, late)));
+        self.set_faults(vec![Fault::Links(
+            LinkFault::Firewall(NewConnections::Lost),
+            links,
+        )]);
+        Ok(())
     }
 
     pub fn set_faults(&mut self, faults: Vec<Fault>) {

@@ -14,7 +14,8 @@ use tokio_util::sync::CancellationToken;
 use crate::handler::Handler;
 use crate::handler::appends::serve_appends;
 use crate::handler::requests::serve_requests;
-use crate::peer::connection::{Connection, Reader};
+use crate::membership::same_urls::same_urls;
+use crate::peer::connection::Connection;
 use crate::peer::frame::{
     ConnectionKind, MessageKind, Preamble, put_frame, read_frame, read_preamble, send,
     write_preamble,
@@ -36,6 +37,22 @@ pub struct PeerServer {
     pub handler: Arc<Handler>,
     pub snapshots: Arc<receive::Receiver>,
     pub stop: CancellationToken,
+}
+
+impl PeerServer {
+    /// Exchanges the first frames of a spare connection.
+    pub async fn introduce(&self, connection: &mut Connection) -> Option<peer::SpareOffer> {
+        let own = peer::SpareOffer {
+            process: self.process,
+            peer_urls: self.advertised_urls.clone(),
+        };
+        let mut out = BytesMut::new();
+        put_frame(&mut out, MessageKind::Probe, 0, &own);
+        send(&mut connection.writer, &out).await.ok()?;
+        let limit = self.handler.peers.pace().stretch(PREAMBLE_TIMEOUT);
+        let frame = timeout(limit, read_frame(&mut connection.reader)).await;
+        peer::SpareOffer::decode(frame.ok()?.ok()??.payload).ok()
+    }
 }
 
 /// Where a connection comes from.
@@ -136,21 +153,25 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
             }
         }
         ConnectionKind::Spare => {
-            if let Some(message) = read_offer(reader).await
-                && let Some(client) = handler.peers.existing(preamble.from)
+            if let Some(client) = handler.peers.existing(preamble.from)
+                && let Some(other) = server.introduce(&mut connection).await
             {
-                let (target, offer) = (
-                    client.target(),
-                    Offer {
-                        connection,
-                        message,
-                        is_verified,
-                        accepted_at,
+                let (target, deadline) = (client.target(), Instant::now());
+                let urls = target.urls.get();
+                let is_same =
+                    same_urls(&other.peer_urls, &urls, &target.dialler.resolver, deadline).await;
+                let offer = Offer {
+                    connection,
+                    process: other.process,
+                    urls: if is_same == Ok(true) {
+                        urls.clone()
+                    } else {
+                        other.peer_urls
                     },
-                );
-                target
-                    .spare
-                    .offer(offer, target.to, &target.urls.get(), &from);
+                    is_verified,
+                    accepted_at,
+                };
+                target.spare.offer(offer, target.to, &urls, &from);
             }
         }
         ConnectionKind::Append
@@ -158,11 +179,6 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         | ConnectionKind::MemberList
         | ConnectionKind::Removed => {}
     }
-}
-
-async fn read_offer(reader: &mut Reader) -> Option<peer::SpareOffer> {
-    let frame = timeout(PREAMBLE_TIMEOUT, read_frame(reader)).await;
-    peer::SpareOffer::decode(frame.ok()?.ok()??.payload).ok()
 }
 
 /// Sends the member list to a member that wants to join, then closes the connection.

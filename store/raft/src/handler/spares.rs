@@ -4,21 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
-use mainstay_proto::peer;
 use tokio::io::AsyncBufReadExt;
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::handler::serve::{Origin, PeerServer, serve};
 use crate::peer::client::PeerClient;
 use crate::peer::connection::Connection;
 use crate::peer::dial::dial_spare;
-use crate::peer::frame::{MessageKind, put_frame, send};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Pause after a spare could not be opened.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(4);
 
 /// Runs until the member stops.
 pub async fn keep_spares(server: Arc<PeerServer>) {
@@ -35,13 +34,14 @@ pub async fn keep_spares(server: Arc<PeerServer>) {
 }
 
 async fn keep_spare(server: Arc<PeerServer>, id: u64) {
+    let mut pause = CHECK_INTERVAL;
     while let Some(client) = server.handler.peers.existing(id) {
         let probe = client.traffic().link.contacts().probe;
         if probe.is_none_or(|probe| probe.has_spare.is_none()) {
             sleep(CHECK_INTERVAL).await;
             continue;
         }
-        let Some(mut connection) = open_spare(&server, &client).await else {
+        let Some((mut connection, is_replaced)) = open_spare(&server, &client).await else {
             sleep(RETRY_PAUSE).await;
             continue;
         };
@@ -49,15 +49,15 @@ async fn keep_spare(server: Arc<PeerServer>, id: u64) {
         let is_closed = tokio::select! {
             bytes = connection.reader.fill_buf() => !bytes.is_ok_and(|bytes| !bytes.is_empty()),
             () = wait_until_missing(&client, opened_at) => false,
+            () = is_replaced.cancelled() => true,
         };
         if is_closed {
             // The member may have refused it.
-            sleep(
-                RETRY_PAUSE
-                    .saturating_sub(opened_at.elapsed())
-                    .max(CHECK_INTERVAL),
-            )
-            .await;
+            pause = match opened_at.elapsed() < RETRY_PAUSE {
+                true => (pause * 2).min(REFUSED_PAUSE_MAX),
+                false => CHECK_INTERVAL,
+            };
+            sleep(pause).await;
             continue;
         }
         // A spare is also missing if its preamble is on the way. `serve` waits for that a while.
@@ -70,24 +70,18 @@ async fn keep_spare(server: Arc<PeerServer>, id: u64) {
     }
 }
 
-async fn open_spare(server: &PeerServer, client: &PeerClient) -> Option<Connection> {
-    let mut connection = dial_spare(client.target()).await?;
-    let membership = server.handler.applied_state.membership();
-    let own = membership
-        .nodes
-        .iter()
-        .filter(|node| node.id == server.own_id);
-    let urls = own
-        .flat_map(|node| &node.peer_urls)
-        .chain(&server.advertised_urls);
-    let offer = peer::SpareOffer {
-        process: server.process,
-        peer_urls: urls.cloned().collect(),
-    };
-    let mut out = BytesMut::new();
-    put_frame(&mut out, MessageKind::Probe, 0, &offer);
-    send(&mut connection.writer, &out).await.ok()?;
-    Some(connection)
+/// The token is cancelled when another process appears as that member.
+async fn open_spare(
+    server: &PeerServer,
+    client: &PeerClient,
+) -> Option<(Connection, CancellationToken)> {
+    let (target, dialled_at) = (client.target(), Instant::now());
+    let mut connection = dial_spare(target).await?;
+    let other = server.introduce(&mut connection).await?;
+    Some((
+        connection,
+        target.spare.record_process(other.process, dialled_at),
+    ))
 }
 
 /// Returns when the member says that it has no spare. It may have restarted without closing the connection.

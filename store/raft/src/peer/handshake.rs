@@ -42,10 +42,10 @@ impl Dialler {
         }
     }
 
-    async fn connect(&self, url: &str) -> io::Result<Connection> {
+    async fn connect(&self, url: &str, kind: ConnectionKind) -> io::Result<Connection> {
         let (reader, writer) = match &self.simulated {
             Some(network) => network.connect(url).await?,
-            None => open(self, &parse_url(url)?).await?,
+            None => open(self, &parse_url(url)?, kind).await?,
         };
         Ok(Connection::new(reader, writer))
     }
@@ -58,7 +58,8 @@ pub(super) async fn negotiate(
     mut offer: Preamble,
     known: Protocols,
 ) -> io::Result<(Connection, Preamble)> {
-    let result = exchange_preambles(dialler.connect(url).await?, url, &offer, known).await;
+    let result =
+        exchange_preambles(dialler.connect(url, offer.kind).await?, url, &offer, known).await;
     // The first releases close the connection without a response if they do not know the offer.
     let is_closed = |error: &io::Error| {
         use io::ErrorKind::{ConnectionReset, UnexpectedEof};
@@ -66,7 +67,8 @@ pub(super) async fn negotiate(
     };
     if offer.version > known.oldest && result.as_ref().is_err_and(is_closed) {
         offer.version = known.oldest;
-        return exchange_preambles(dialler.connect(url).await?, url, &offer, known).await;
+        return exchange_preambles(dialler.connect(url, offer.kind).await?, url, &offer, known)
+            .await;
     }
     result
 }
@@ -117,12 +119,24 @@ pub async fn fetch_members(dialler: &Dialler, url: &str) -> io::Result<peer::Mem
     peer::MembersResponse::decode(response.payload).map_err(io::Error::other)
 }
 
-async fn open(dialler: &Dialler, address: &PeerAddress) -> io::Result<(BoxedReader, BoxedWriter)> {
+async fn open(
+    dialler: &Dialler,
+    address: &PeerAddress,
+    kind: ConnectionKind,
+) -> io::Result<(BoxedReader, BoxedWriter)> {
     let stream = match &address.endpoint {
         Endpoint::Host(host, port) => Socket::Tcp(dialler.resolver.connect(host, *port).await?),
         Endpoint::File(path) => Socket::connect_unix(path).await?,
     };
+    // This member serves requests on a spare, so the other side must pass the checks of the listener.
+    let check = |stream: Option<&_>| match &dialler.tls {
+        Some(tls) if kind == ConnectionKind::Spare && !tls.accepts_as_client(stream) => Err(
+            io::Error::other("the member has no certificate that allows requests"),
+        ),
+        _ => Ok(()),
+    };
     if !address.tls {
+        check(None)?;
         return Ok(stream.into_split());
     }
     let Some(tls) = &dialler.tls else {
@@ -131,7 +145,9 @@ async fn open(dialler: &Dialler, address: &PeerAddress) -> io::Result<(BoxedRead
         ));
     };
     let stream = tls.connect(stream, &address.endpoint.name()).await;
-    let (reader, writer) = tokio::io::split(stream.map_err(io::Error::other)?);
+    let stream = stream.map_err(io::Error::other)?;
+    check(Some(&stream))?;
+    let (reader, writer) = tokio::io::split(stream);
     Ok((Box::new(reader), Box::new(writer)))
 }
 

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use mainstay_proto::peer;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::Instant;
@@ -20,8 +19,8 @@ use super::connection::{Connection, Reader};
 use super::handshake::uses_tls;
 
 const EARLIER_PROCESSES_MAX: usize = 16;
-/// A process whose spare is refused tries again each second.
-const LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// A process whose spare is refused tries again and again.
+const LOG_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Clones share the connection.
 #[derive(Clone, Default)]
@@ -29,7 +28,9 @@ pub struct Spare(Arc<Mutex<State>>);
 
 pub struct Offer {
     pub connection: Connection,
-    pub message: peer::SpareOffer,
+    pub process: u64,
+    /// The URLs of the member, if the process has these. Otherwise those of the process.
+    pub urls: Vec<String>,
     /// Whether the other side has shown a valid certificate.
     pub is_verified: bool,
     /// The other process has run after this time.
@@ -54,9 +55,10 @@ struct Process {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum Refusal {
     #[error(
-        "the process has other peer URLs than the member; if the member has moved, stop its old copy"
+        "the process has the peer URLs {0:?}; stop it if it is the old copy of a moved member, and otherwise correct its \
+         --initial-advertise-peer-urls"
     )]
-    OtherUrls,
+    OtherUrls(Vec<String>),
     #[error("two processes run as this member; stop the copy, and then restart the member")]
     TwoProcesses,
 }
@@ -70,8 +72,21 @@ impl Spare {
         {
             state.logged_at = Some(Instant::now());
             let member = format!("{member:x}");
-            tracing::warn!(member, from, %reason, "refused a spare connection");
+            tracing::warn!(member, from, ?urls, %reason, "refused a spare connection");
         }
+    }
+
+    /// Records the process that answers at the URL, and has run after `dialled_at`. The token is cancelled when another one
+    /// appears; the caller must then ask again.
+    pub fn record_process(&self, id: u64, dialled_at: Instant) -> CancellationToken {
+        let (mut state, token) = (self.0.lock(), CancellationToken::new());
+        match state.record_process(id, dialled_at) {
+            Ok(Some(process)) => return process.close.clone(),
+            Ok(None) => token.cancel(),
+            // The other process offers spares, and `offer` logs that.
+            Err(_) => {}
+        }
+        token
     }
 
     pub fn is_present(&self) -> bool {
@@ -81,7 +96,7 @@ impl Spare {
     /// For an https URL, the spare must have come with a certificate.
     pub(super) fn take(&self, urls: &[String]) -> Option<Connection> {
         let mut state = self.0.lock();
-        state.unused.take_if(|offer| !offer.has_one_of(urls));
+        state.unused.take_if(|offer| offer.urls != urls);
         let needs_certificate = urls.iter().any(|url| uses_tls(url));
         let is_trusted = |offer: &mut Offer| offer.is_verified || !needs_certificate;
         let Connection { reader, writer, .. } = state.unused.take_if(is_trusted)?.connection;
@@ -93,26 +108,28 @@ impl Spare {
     }
 }
 
-impl Offer {
-    fn has_one_of(&self, urls: &[String]) -> bool {
-        self.message.peer_urls.iter().any(|url| urls.contains(url))
-    }
-}
-
 impl State {
     fn offer(&mut self, offer: Offer, urls: &[String]) -> Result<(), Refusal> {
-        if !offer.has_one_of(urls) {
-            return Err(Refusal::OtherUrls);
+        if offer.urls != urls {
+            return Err(Refusal::OtherUrls(offer.urls));
         }
-        let id = offer.message.process;
+        if self
+            .record_process(offer.process, offer.accepted_at)?
+            .is_some()
+        {
+            self.unused = Some(offer);
+        }
+        Ok(())
+    }
+
+    /// `None` if the network has delayed this news, so that the process may have ended.
+    fn record_process(&mut self, id: u64, ran_after: Instant) -> Result<Option<&Process>, Refusal> {
         match &self.current {
             Some(current) if current.id == id => {}
-            // The network has delayed the offer, and the process may have ended. If not, it makes another one.
-            Some(current) if offer.accepted_at <= current.known_since => return Ok(()),
+            Some(current) if ran_after <= current.known_since => return Ok(None),
             _ => self.replace_process(id)?,
         }
-        self.unused = Some(offer);
-        Ok(())
+        Ok(self.current.as_ref())
     }
 
     /// A process that appears again after another one has run at the same time as that one. Then neither is trusted.
@@ -166,10 +183,8 @@ mod tests {
     fn offer_at(spare: &Spare, process: u64, port: u16, at: Instant) -> Result<(), Refusal> {
         let offer = Offer {
             connection: Connection::new(Box::new(repeat(process as u8)), Box::new(sink())),
-            message: peer::SpareOffer {
-                process,
-                peer_urls: urls(port),
-            },
+            process,
+            urls: urls(port),
             is_verified: false,
             accepted_at: at,
         };
@@ -188,7 +203,7 @@ mod tests {
     #[test]
     fn a_copy_at_an_earlier_url_gets_no_entries() {
         let spare = Spare::default();
-        assert_eq!(offer(&spare, 7, 2), Err(Refusal::OtherUrls));
+        assert_eq!(offer(&spare, 7, 2), Err(Refusal::OtherUrls(urls(2))));
         assert!(!spare.is_present());
         offer(&spare, 8, 1).unwrap();
         assert!(spare.take(&urls(3)).is_none(), "the member has moved since");
@@ -205,6 +220,17 @@ mod tests {
         offer_at(&spare, 7, 1, before).expect("a late offer is no second process");
         let mut new = spare.take(&urls(1)).unwrap().reader;
         assert_eq!(new.read_u8().await.unwrap(), 8);
+    }
+
+    #[test]
+    fn a_copy_gets_no_entries_while_another_process_answers_at_the_url() {
+        let (spare, later) = (Spare::default(), Instant::now() + Duration::from_secs(1));
+        let at_url = spare.record_process(7, later);
+        offer(&spare, 8, 1).unwrap();
+        assert!(at_url.is_cancelled());
+        assert!(!spare.record_process(7, later).is_cancelled());
+        assert!(!spare.is_present());
+        assert_eq!(offer(&spare, 8, 1), Err(Refusal::TwoProcesses));
     }
 
     #[test]

@@ -211,7 +211,7 @@ impl Consensus {
             admission: self.admission.clone(),
             transfer: self.changer.transfer.clone(),
         };
-        let initial = settings.initial.members.iter().filter(|_| settings.joined);
+        let initial = settings.initial.members.iter();
         let list = Arc::new(NewerList {
             identity: settings.identity,
             initial_urls: initial.flat_map(|peer| peer.peer_urls.clone()).collect(),

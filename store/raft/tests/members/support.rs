@@ -309,8 +309,12 @@ fn settings(
     store: mainstay_mvcc::Options,
     dir: &Path,
 ) -> Settings {
+    let own = initial
+        .by_id()
+        .into_iter()
+        .find(|(id, _)| *id == identity.member);
     Settings {
-        advertised_urls: Vec::new(),
+        advertised_urls: own.unwrap().1.peer_urls,
         identity,
         initial,
         joined: false,

@@ -141,6 +141,36 @@ async fn validity_purpose_and_names_are_checked() {
 }
 
 #[tokio::test]
+async fn a_server_counts_as_a_client_only_if_the_listener_would_accept_its_certificate() {
+    for (allowed, for_clients, expected) in [
+        ("member", true, true),
+        ("other", true, false),
+        ("member", false, false),
+    ] {
+        let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("ca").unwrap());
+        let files = |name, leaf| write_files(&authority, dir.path(), name, &leaf, &authority.pem());
+        let server = open(
+            files(
+                "server",
+                Leaf {
+                    for_clients,
+                    ..Leaf::default()
+                },
+            ),
+            TlsPolicy::default(),
+        );
+        let policy = TlsPolicy {
+            allowed_cns: vec![allowed.into()],
+            ..TlsPolicy::default()
+        };
+        let client = open(files("client", Leaf::default()), policy);
+        let (_accepted, stream) = handshake(&server, &client, "localhost").await;
+        assert_eq!(client.accepts_as_client(Some(&stream.unwrap())), expected);
+        assert!(!client.accepts_as_client::<()>(None));
+    }
+}
+
+#[tokio::test]
 async fn a_client_must_connect_from_a_host_in_its_certificate() {
     let from_loopback = |names: &[&str]| Case {
         leaf: Leaf {

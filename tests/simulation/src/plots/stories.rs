@@ -43,6 +43,7 @@ pub const ALL: &[Story] = &[
     ("revoked-by-faster-members", |it| it.timeouts[1..].fill(SECOND / 5), leases::revoked_by_faster_members),
     ("lease-outlasts-outage", |_| {}, leases::lease_outlasts_outage),
     ("joining-voter", |it| it.initial_members = 1, joining_voter),
+    ("late-member-behind-firewall", |it| it.has_late_member = true, |_| Ok(())),
     ("joiner-behind-firewall", |_| {}, joiner_behind_firewall),
     ("missed-leader-behind-firewall", |it| it.initial_members = 4, missed_leader_behind_firewall),
     ("return-by-snapshot", |it| (it.log_limits.catchup_entries, it.log_limits.unflushed_entries_max) = (5, 5), return_by_snapshot),

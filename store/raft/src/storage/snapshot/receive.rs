@@ -4,7 +4,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
 
 use mainstay_mvcc::{Options, ReceivedSnapshot};
 use mainstay_proto::peer;
@@ -12,7 +11,7 @@ use mainstay_threads::Work;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Mutex, watch};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::frames::{
     self, OLD_SILENCE_MAX, SIGN_OF_LIFE_INTERVAL, SILENCE_MAX, with_signs_of_life,
@@ -43,7 +42,8 @@ pub struct Receiver {
 /// What is left of the last transfer.
 #[derive(Default)]
 struct LastTransfer {
-    interrupted: Option<ReceivedFiles>,
+    /// With the time of the interruption.
+    interrupted: Option<(ReceivedFiles, Instant)>,
     /// The id of an installed transfer, and the response, which the sender may not have got.
     installed: Option<(u64, Vote)>,
 }
@@ -145,7 +145,8 @@ impl Receiver {
             return Ok(response);
         }
         let is_same = |kept: &ReceivedFiles| kept.transfer == transfer && kept.info == files.info;
-        if let Some(kept) = last.interrupted.take().filter(is_same) {
+        let kept = last.interrupted.take().map(|(kept, _)| kept);
+        if let Some(kept) = kept.filter(is_same) {
             files = kept;
         }
         let received = tokio::select! {
@@ -154,8 +155,8 @@ impl Receiver {
         };
         if let Err(error) = received {
             if resumes && (files.complete > 0 || files.offset() > 0) {
-                last.interrupted = Some(files);
-                tokio::spawn(self.clone().delete_unless_resumed(newer_connection));
+                last.interrupted = Some((files, Instant::now()));
+                tokio::spawn(self.clone().delete_unless_resumed());
             }
             return Err(error);
         }
@@ -188,13 +189,11 @@ impl Receiver {
         Ok(received)
     }
 
-    async fn delete_unless_resumed(self: Arc<Self>, mut newer_connection: watch::Receiver<u64>) {
-        if tokio::time::timeout(KEEP_TIME, newer_connection.changed())
-            .await
-            .is_err()
-        {
-            self.last.lock().await.interrupted = None;
-        }
+    async fn delete_unless_resumed(self: Arc<Self>) {
+        sleep(KEEP_TIME).await;
+        let mut last = self.last.lock().await;
+        last.interrupted
+            .take_if(|(_, since)| since.elapsed() >= KEEP_TIME);
     }
 }
 

@@ -8,7 +8,7 @@ pub const CLUSTER: &[Flag] = &[
     flag("listen-peer-urls", "http://localhost:2380", Text, "URLS",
         "Where the member listens for other members."),
     flag("initial-advertise-peer-urls", "http://localhost:2380", Text, "URLS",
-        "The URLs at which other members reach this member. Used only at the first start."),
+        "The URLs at which other members reach this member. After the first start, only `etcdctl member update` changes them for the others."),
     flag("initial-cluster", "default=http://localhost:2380", Text, "NAME=URL,...",
         "All members with their peer URLs. Used only at the first start. If not set, this member \
          is the only one."),
