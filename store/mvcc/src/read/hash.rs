@@ -13,6 +13,7 @@ use crate::{
     error::Error,
     format::{
         backend_row::BackendRow,
+        record::Record,
         revision::{EMPTY_STORE, Revision},
     },
     index::bounds::Bounds,
@@ -23,6 +24,7 @@ use crate::{
 
 /// The name of etcd's bucket. The hash begins with it.
 const SEED: &[u8] = b"key";
+const ATTEMPTS_MAX: u32 = 8;
 
 impl Store {
     /// etcd's HashKV. A `revision` of 0 means the latest revision.
@@ -68,12 +70,43 @@ fn hash_kv_at(inner: &Inner, revision: i64, compact: i64) -> Result<HashKv, Erro
     }
 }
 
+/// A hash blocks no removal, because all stores of the database would wait for that. It begins again if a compaction is
+/// committed while it reads the index. Only the last attempt blocks the removal for that time.
 fn compute(inner: &Inner, revision: i64, required_compact: Option<i64>) -> Result<HashKv, Error> {
-    let _guard = inner.compactor.block_removal();
-    let (current, compact_revision) = {
-        let shared = inner.shared.read();
-        (shared.revision, shared.compact)
+    let mut attempts = 1;
+    let (view, records) = loop {
+        let guard = (attempts == ATTEMPTS_MAX).then(|| inner.compactor.block_removal());
+        let (current, compact) = {
+            let shared = inner.shared.read();
+            (shared.revision, shared.compact)
+        };
+        let records = records_upto(inner, if revision == 0 { current } else { revision });
+        let view = read_index(inner, revision, required_compact, (current, compact));
+        if guard.is_some() || inner.compact_revision() == compact {
+            break (view?, records);
+        }
+        attempts += 1;
     };
+    Ok(HashKv {
+        hash: digest(inner, records, view.compact_revision, &view.survivors)?,
+        compact_revision: view.compact_revision,
+        hash_revision: view.hash_revision,
+    })
+}
+
+/// What a hash needs from the index.
+struct IndexView {
+    hash_revision: i64,
+    compact_revision: i64,
+    survivors: Vec<Revision>,
+}
+
+fn read_index(
+    inner: &Inner,
+    revision: i64,
+    required_compact: Option<i64>,
+    (current, compact_revision): (i64, i64),
+) -> Result<IndexView, Error> {
     let has_other_compact = required_compact.is_some_and(|required| required != compact_revision);
     if has_other_compact || (revision > 0 && revision < compact_revision) {
         return Err(Error::Compacted);
@@ -87,13 +120,21 @@ fn compute(inner: &Inner, revision: i64, required_compact: Option<i64>) -> Resul
         None if compact_revision > 0 => find_survivors(inner, compact_revision, compact_revision)?,
         found => found,
     };
-    let survivors = survivors.unwrap_or_default();
-    let hash = digest(inner, hash_revision, compact_revision, &survivors)?;
-    Ok(HashKv {
-        hash,
-        compact_revision,
+    Ok(IndexView {
         hash_revision,
+        compact_revision,
+        survivors: survivors.unwrap_or_default(),
     })
+}
+
+/// Later removals do not change the result.
+fn records_upto(inner: &Inner, main: i64) -> impl Iterator<Item = Result<Record, Error>> {
+    let records = || {
+        inner
+            .db
+            .records_uncached(Revision::default(), Revision::last_of(main))
+    };
+    (main >= 0).then(records).into_iter().flatten()
 }
 
 /// The hash of a compaction to the revision `main`, computed before any record is removed.
@@ -104,7 +145,12 @@ pub(crate) fn of_compaction(
     previous_compact: i64,
 ) -> Result<HashKv, Error> {
     let survivors = find_survivors(inner, main, previous_compact)?.unwrap_or_default();
-    let hash = digest(inner, main, previous_compact, &survivors)?;
+    let hash = digest(
+        inner,
+        records_upto(inner, main),
+        previous_compact,
+        &survivors,
+    )?;
     Ok(HashKv {
         hash,
         compact_revision: previous_compact,
@@ -112,19 +158,17 @@ pub(crate) fn of_compaction(
     })
 }
 
-/// Hashes the records up to the revision `main`. A record at or below the revision `compact` counts only if
-/// it is in `survivors`. The caller must make sure that no records are removed during the call.
-fn digest(inner: &Inner, main: i64, compact: i64, survivors: &[Revision]) -> Result<u32, Error> {
+/// A record at or below the revision `compact` counts only if it is in `survivors`.
+fn digest(
+    inner: &Inner,
+    records: impl Iterator<Item = Result<Record, Error>>,
+    compact: i64,
+    survivors: &[Revision],
+) -> Result<u32, Error> {
     let mut crc = crc32c::crc32c(SEED);
-    if main < 0 {
-        return Ok(crc);
-    }
     let mut survivors = survivors.iter().peekable();
     let mut row = BackendRow::default();
-    for record in inner
-        .db
-        .records_uncached(Revision::default(), Revision::last_of(main))
-    {
+    for record in records {
         let record = record?;
         inner.hash_progress.fetch_add(1, Relaxed);
         if record.revision.main <= compact {
@@ -174,4 +218,28 @@ fn hash(inner: &Inner) -> Result<u32, Error> {
         crc = crc32c::crc32c_append(crc, &value);
     }
     Ok(crc)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use crate::{Options, Store};
+
+    #[test]
+    fn a_hash_and_the_removal_do_not_wait_for_each_other() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
+        for key in ["a", "b", "a", "c", "b"] {
+            writer.put_one(key);
+        }
+        let removal = store.inner().compactor.removal_lock.write();
+        let mut batch = writer.begin();
+        batch.compact(5).unwrap();
+        batch.commit(Bytes::new()).unwrap();
+        let before_removal = store.hash_kv(0).unwrap();
+        drop(removal);
+        store.wait_compacted(5).unwrap();
+        assert_eq!(store.hash_kv(0).unwrap(), before_removal);
+    }
 }
