@@ -18,6 +18,20 @@ impl Pace {
     }
 
     pub fn stretch(self, limit: Duration) -> Duration {
-        limit.mul_f64(self.0)
+        Duration::try_from_secs_f64(limit.as_secs_f64() * self.0).unwrap_or(Duration::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_limit_stays_no_limit() {
+        for (millis, seconds) in [(100, 2), (1000, 2), (5000, 10)] {
+            let pace = Pace::new(Duration::from_millis(millis));
+            assert_eq!(pace.stretch(Duration::from_secs(2)).as_secs(), seconds);
+            assert_eq!(pace.stretch(Duration::MAX), Duration::MAX);
+        }
     }
 }
