@@ -4,6 +4,7 @@ use std::{
     collections::{HashMap, HashSet},
     fmt,
     sync::Arc,
+    time::Duration,
 };
 
 use mainstay_mvcc::Store;
@@ -161,6 +162,13 @@ impl AppliedState {
                 true => tenant.leases.timers().promote(),
                 false => tenant.leases.timers().demote(),
             }
+        }
+    }
+
+    /// See [`mainstay_lease::Timers::run_for`].
+    pub fn run_leases_for(&self, span: Duration) {
+        for tenant in self.tenants().all() {
+            tenant.leases.timers().run_for(span);
         }
     }
 

@@ -53,6 +53,10 @@ struct State {
     promotion: u64,
     /// When this member last became leader.
     leader_since: Duration,
+    /// The time of the leases does not go beyond this one. See [`Timers::run_for`].
+    time_max: Option<Duration>,
+    /// How long it has stood still so far.
+    time_missed: Duration,
     table: Table,
 }
 
@@ -87,8 +91,8 @@ impl Timers {
 
     /// Call this when the member becomes leader. Every lease gets its full TTL plus the grace time.
     pub fn promote(&self) {
-        let now = (self.now)();
         let mut state = self.state.lock();
+        let now = self.time(&state);
         state.leading = true;
         state.promotion += 1;
         state.leader_since = now;
@@ -97,6 +101,16 @@ impl Timers {
     /// Call this when the member is no longer leader. The member then stops expiring leases.
     pub fn demote(&self) {
         self.state.lock().leading = false;
+    }
+
+    /// Lets the time of the leases run for `span` from now on. Then it stands still until the next call. A leader calls
+    /// this as long as it can renew leases, so none expires because its holder got no response.
+    pub fn run_for(&self, span: Duration) {
+        let mut state = self.state.lock();
+        let real = (self.now)();
+        let time = real.saturating_sub(state.time_missed);
+        let time = state.time_max.map_or(time, |max| time.min(max));
+        (state.time_missed, state.time_max) = (real - time, Some(time + span));
     }
 
     pub fn is_leading(&self) -> bool {
@@ -108,7 +122,7 @@ impl Timers {
         let mut state = self.state.lock();
         // Read the clock under the lock. A time from before the lock was taken could be too old: this
         // call could then renew a lease that `expired` has just returned on another thread.
-        let now = (self.now)();
+        let now = self.time(&state);
         if !state.leading {
             return Renewal::NotLeader;
         }
@@ -127,8 +141,8 @@ impl Timers {
     /// Remaining seconds, rounded down, and granted seconds. `None` if the lease does not exist or
     /// this member is not the leader.
     pub fn times(&self, id: i64) -> Option<(i64, i64)> {
-        let now = (self.now)();
         let state = self.state.lock();
+        let now = self.time(&state);
         let lease = state.table.leases.get(&id).filter(|_| state.leading)?;
         let left = self.deadline(&state, lease).saturating_sub(now).as_secs();
         Some((
@@ -157,8 +171,8 @@ impl Timers {
 
     /// Returns at most `max` expired leases. The leader must now propose to revoke them.
     pub fn expired(&self, max: usize) -> Vec<i64> {
-        let now = (self.now)();
         let mut state = self.state.lock();
+        let now = self.time(&state);
         let mut ids = Vec::new();
         if !state.leading {
             return ids;
@@ -183,7 +197,8 @@ impl Timers {
 
     /// Whether [`Timers::expired`] has leases to check now.
     pub fn has_due(&self) -> bool {
-        self.next_deadline().is_some_and(|due| due <= (self.now)())
+        let due = self.next_deadline();
+        due.is_some_and(|due| due <= self.time(&self.state.lock()))
     }
 
     /// When to call [`Timers::expired`] next, or `None` if this member is not the leader. That call
@@ -202,15 +217,15 @@ impl Timers {
     pub fn add(&self, id: i64, granted_seconds: i64) {
         let ttl = to_duration(granted_seconds);
         self.totals.count_grant(ttl.as_secs());
-        self.state
-            .lock()
-            .set(id, granted_seconds, (self.now)() + ttl);
+        let mut state = self.state.lock();
+        let deadline = self.time(&state) + ttl;
+        state.set(id, granted_seconds, deadline);
     }
 
     /// Call this when the revoke of a lease is applied.
     pub fn remove(&self, id: i64) {
-        let now = (self.now)();
         let mut state = self.state.lock();
+        let now = self.time(&state);
         let lease = state.table.leases.get(&id).filter(|_| state.leading);
         let expired = lease.is_some_and(|lease| self.deadline(&state, lease) <= now);
         state.table.remove(id);
@@ -231,8 +246,10 @@ impl Timers {
 
     /// Replaces all leases with those of a newly opened store. Each item is a lease id and its granted seconds.
     pub fn load(&self, leases: impl Iterator<Item = (i64, i64)>) {
-        let now = (self.now)();
-        let promotion = self.state.lock().promotion;
+        let (now, promotion) = {
+            let state = self.state.lock();
+            (self.time(&state), state.promotion)
+        };
         let mut table = Table::default();
         for (id, granted_seconds) in leases {
             let deadline = now + to_duration(granted_seconds) + self.grace;
@@ -241,6 +258,11 @@ impl Timers {
         // Drop the old table outside the lock, because that can take long.
         let old = std::mem::replace(&mut self.state.lock().table, table);
         drop(old);
+    }
+
+    fn time(&self, state: &State) -> Duration {
+        let time = (self.now)().saturating_sub(state.time_missed);
+        state.time_max.map_or(time, |max| time.min(max))
     }
 
     fn deadline(&self, state: &State, lease: &LeaseTimer) -> Duration {
@@ -317,6 +339,26 @@ mod tests {
         let clock = time.clone();
         let now = Arc::new(move || Duration::from_millis(clock.load(Ordering::Relaxed)));
         (Timers::new(now, GRACE), time)
+    }
+
+    #[test]
+    fn the_time_of_a_lease_stands_still_while_nobody_can_renew_it() {
+        let (timers, time) = timers();
+        timers.promote();
+        timers.add(7, 3);
+        for remaining in [2, 1] {
+            timers.run_for(Duration::from_secs(1));
+            time.fetch_add(60_000, Ordering::Relaxed);
+            assert_eq!(
+                (timers.remaining(7), timers.expired(10)),
+                (Some(remaining), vec![])
+            );
+        }
+        timers.add(8, 3);
+        timers.run_for(Duration::from_secs(1));
+        assert_eq!(timers.remaining(8), Some(3), "a late grant gains nothing");
+        time.fetch_add(1000, Ordering::Relaxed);
+        assert_eq!(timers.expired(10), vec![7]);
     }
 
     #[test]

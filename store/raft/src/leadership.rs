@@ -297,6 +297,8 @@ pub async fn track_leader(
         let leads = state == ServerState::Leader && vote.committed;
         if leads && leading_term != Some(current_term) {
             applied_state.set_leading(true);
+            // Until this member can renew leases (`requests/lease.rs`).
+            applied_state.run_leases_for(Duration::ZERO);
             leading_term = Some(current_term);
         } else if !leads && leading_term.take().is_some() {
             applied_state.set_leading(false);

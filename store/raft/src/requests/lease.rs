@@ -4,7 +4,6 @@
 pub mod local;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use mainstay_apply::{AppliedState, Tenant};
@@ -14,7 +13,6 @@ use mainstay_threads::run_in_own_task;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 
-use crate::leadership::Leadership;
 use crate::member_lists::Members;
 use crate::peer::frame::MessageKind;
 use crate::peer::peers::Peers;
@@ -140,55 +138,29 @@ impl LeaseCalls {
 /// Revokes expired leases while this member leads. The log entry of each revocation contains the leader's term.
 /// So if a leader was suspended and replaced, it revokes nothing when it runs again (etcd issue 15247).
 ///
-/// Nobody can renew a lease while there is no quorum. So after an outage each lease gets its full TTL, as after an election,
-/// also if this member goes on in its term.
+/// The time of the leases runs only while a renewal would succeed. Otherwise an outage that ends without an election, or a
+/// long apply, would take the locks from their holders.
 pub async fn revoke_expired(
-    leadership: Arc<Leadership>,
-    applied_state: AppliedState,
+    local: Arc<LocalLeases>,
     proposer: Arc<Proposer>,
     election_timeout: Duration,
 ) {
-    let had_outage = AtomicBool::new(false);
-    let revoke = async {
-        let mut ticks = interval(EXPIRY_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
-            let Some(term) = leadership.leading_term() else {
-                continue;
-            };
-            // Only here is it certain that no revocation is under way.
-            if had_outage.swap(false, Relaxed) {
-                applied_state.set_leading(true);
-            }
-            let revokes = revokes(&applied_state, term);
-            if !revokes.is_empty() {
-                proposer.propose_as_leader(term, revokes).await;
-            }
-        }
-    };
-    tokio::join!(
-        revoke,
-        notice_outages(&leadership, election_timeout, &had_outage)
-    );
-}
-
-/// A shorter gap does not count, so that leases still expire if a quorum comes and goes.
-async fn notice_outages(
-    leadership: &Leadership,
-    election_timeout: Duration,
-    had_outage: &AtomicBool,
-) {
-    let mut gap_began = None;
+    let mut ticks = interval(EXPIRY_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    // A renewal may take as long as the slowest round trip that still counts as healthy.
+    let span = EXPIRY_INTERVAL + election_timeout / 2;
     loop {
-        sleep(EXPIRY_INTERVAL).await;
-        if !leadership.is_leader_of(leadership.term()) {
-            gap_began = None;
-            had_outage.store(false, Relaxed);
-        } else if leadership.leading_term().is_some() {
-            gap_began = None;
-        } else if gap_began.get_or_insert_with(Instant::now).elapsed() >= election_timeout {
-            had_outage.store(true, Relaxed);
+        ticks.tick().await;
+        let Some(term) = local.leadership.leading_term() else {
+            continue;
+        };
+        if !(local.is_ready_to_renew().await && local.can_answer()) {
+            continue;
+        }
+        local.applied_state.run_leases_for(span);
+        let revokes = revokes(&local.applied_state, term);
+        if !revokes.is_empty() {
+            proposer.propose_as_leader(term, revokes).await;
         }
     }
 }

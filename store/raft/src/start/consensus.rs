@@ -185,10 +185,9 @@ impl Consensus {
     pub fn spawn(&self, settings: &Settings, tasks: &Tasks) {
         let (leadership, proposer) = (self.leadership.clone(), self.proposer.clone());
         let state = &self.applied_state;
-        let track_leader = track_leader(leadership.clone(), state.clone(), self.term.clone());
+        let track_leader = track_leader(leadership, state.clone(), self.term.clone());
         let revoke_expired = lease::revoke_expired(
-            leadership,
-            state.clone(),
+            self.local_leases.clone(),
             proposer.clone(),
             settings.election_timeout,
         );

@@ -37,20 +37,11 @@ impl LocalLeases {
     /// Renews a lease. Returns its new time to live in seconds; 0 if it does not exist, -1 if it
     /// has expired and is about to be revoked.
     pub async fn renew(&self, store: u64, id: i64) -> peer::LeaseRenewResponse {
-        if !self.is_confirmed().await {
-            return peer::LeaseRenewResponse::default();
-        }
-        // There are many renewals, so read the commit index from raft's metrics instead of asking
-        // raft's task. The metrics may be slightly old, so ask raft's task before reporting that a
-        // lease does not exist.
-        let committed = self.raft.data_metrics().borrow_watched().cluster_committed;
-        let committed = committed.map_or(0, |committed| committed.index());
-        if committed > self.applied_state.applied_index()
-            && !self.wait_until_applied(committed).await
-        {
+        if !self.is_ready_to_renew().await {
             return peer::LeaseRenewResponse::default();
         }
         let response = self.renew_now(store, id);
+        // Raft's metrics may be slightly old, so ask raft's task before reporting that a lease does not exist.
         if !response.leading || response.ttl != 0 {
             return response;
         }
@@ -58,6 +49,16 @@ impl LocalLeases {
             true => self.renew_now(store, id),
             false => peer::LeaseRenewResponse::default(),
         }
+    }
+
+    /// There are many renewals, so this reads the commit index from raft's metrics instead of asking raft's task.
+    pub(super) async fn is_ready_to_renew(&self) -> bool {
+        if !self.is_confirmed().await {
+            return false;
+        }
+        let committed = self.raft.data_metrics().borrow_watched().cluster_committed;
+        let committed = committed.map_or(0, |committed| committed.index());
+        committed <= self.applied_state.applied_index() || self.wait_until_applied(committed).await
     }
 
     /// Returns the remaining seconds (-1 if there is no such lease) and the granted seconds.
@@ -103,7 +104,7 @@ impl LocalLeases {
 
     /// True if this member leads and has applied an entry of its own term, and therefore everything
     /// that was committed under earlier leaders.
-    fn can_answer(&self) -> bool {
+    pub(super) fn can_answer(&self) -> bool {
         let term = self.leadership.leading_term();
         term.is_some_and(|term| self.applied_state.applied_term() == term)
             && self
