@@ -105,6 +105,8 @@ impl Handler {
             response.health = Some(self.health.report());
             let client = self.peers.existing(message.member);
             response.has_spare = client.map(|client| client.target().spare.is_present());
+            let applied = self.applied_state.applied_index();
+            response.durable_index = self.health.log.is_empty().then_some(applied);
             return Ok(response.encode_to_vec());
         }
         if matches!(kind, MessageKind::Vote | MessageKind::PreVote) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use mainstay_proto::peer;
 use mainstay_transport::Slot;
+use openraft::async_runtime::WatchReceiver;
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio::time::{Instant, timeout};
@@ -42,7 +43,10 @@ pub struct PeerServer {
 impl PeerServer {
     /// Exchanges the first frames of a spare connection.
     pub async fn introduce(&self, connection: &mut Connection) -> Option<peer::SpareOffer> {
+        let last_log = self.handler.raft.data_metrics().borrow_watched().last_log;
+        let applied = self.handler.applied_state.applied_index();
         let own = peer::SpareOffer {
+            last_index: last_log.map_or(0, |id| id.index).max(applied),
             process: self.process,
             peer_urls: self.advertised_urls.clone(),
         };
@@ -111,6 +115,10 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         to: preamble.from,
     };
     let accepted_at = Instant::now();
+    let client = server.handler.peers.existing(preamble.from);
+    let known_index = client
+        .as_ref()
+        .map_or(0, |client| client.traffic().link.contacts().durable_index);
     let is_too_old = preamble.version < response.version;
     if write_preamble(writer, &response).await.is_err() || is_too_old {
         return;
@@ -153,7 +161,7 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
             }
         }
         ConnectionKind::Spare => {
-            if let Some(client) = handler.peers.existing(preamble.from)
+            if let Some(client) = client
                 && let Some(other) = server.introduce(&mut connection).await
             {
                 let (target, deadline) = (client.target(), Instant::now());
@@ -163,6 +171,7 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
                 let offer = Offer {
                     connection,
                     process: other.process,
+                    lacks_entries: other.last_index < known_index,
                     urls: if is_same == Ok(true) {
                         urls.clone()
                     } else {

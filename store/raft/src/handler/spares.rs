@@ -15,8 +15,8 @@ use crate::peer::connection::Connection;
 use crate::peer::dial::dial_spare;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Pause after a spare could not be opened.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// A spare that is closed within this time was probably refused.
+const REFUSAL_TIME: Duration = Duration::from_secs(1);
 const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(4);
 
 /// Runs until the member stops.
@@ -38,11 +38,13 @@ async fn keep_spare(server: Arc<PeerServer>, id: u64) {
     while let Some(client) = server.handler.peers.existing(id) {
         let probe = client.traffic().link.contacts().probe;
         if probe.is_none_or(|probe| probe.has_spare.is_none()) {
-            sleep(CHECK_INTERVAL).await;
+            pause = CHECK_INTERVAL;
+            sleep(pause).await;
             continue;
         }
         let Some((mut connection, is_replaced)) = open_spare(&server, &client).await else {
-            sleep(RETRY_PAUSE).await;
+            pause = (pause * 2).min(REFUSED_PAUSE_MAX);
+            sleep(pause).await;
             continue;
         };
         let opened_at = Instant::now();
@@ -52,8 +54,7 @@ async fn keep_spare(server: Arc<PeerServer>, id: u64) {
             () = is_replaced.cancelled() => true,
         };
         if is_closed {
-            // The member may have refused it.
-            pause = match opened_at.elapsed() < RETRY_PAUSE {
+            pause = match opened_at.elapsed() < REFUSAL_TIME {
                 true => (pause * 2).min(REFUSED_PAUSE_MAX),
                 false => CHECK_INTERVAL,
             };
@@ -78,15 +79,18 @@ async fn open_spare(
     let (target, dialled_at) = (client.target(), Instant::now());
     let mut connection = dial_spare(target).await?;
     let other = server.introduce(&mut connection).await?;
+    target.urls.record_process(other.process);
     Some((
         connection,
         target.spare.record_process(other.process, dialled_at),
     ))
 }
 
-/// Returns when the member says that it has no spare. It may have restarted without closing the connection.
+/// Returns when the member says that it has no spare: it may have restarted without closing the connection. Also returns when
+/// its URLs change, so that the next spare finds out who answers there.
 async fn wait_until_missing(client: &PeerClient, opened_at: Instant) {
-    loop {
+    let urls = client.target().urls.get();
+    while client.target().urls.get() == urls {
         sleep(CHECK_INTERVAL).await;
         let probe = client.traffic().link.contacts().probe;
         if probe.is_some_and(|probe| probe.sent_at > opened_at && probe.has_spare == Some(false)) {

@@ -13,6 +13,7 @@ use mainstay_transport::{BoxedReader, BoxedWriter};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, BufReader, ReadBuf};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::protocol::PROTOCOLS;
 
@@ -38,6 +39,14 @@ impl Connection {
         }
     }
 
+    /// Reads fail once the token is cancelled.
+    pub fn close_with(&mut self, token: CancellationToken) {
+        self.reader
+            .get_mut()
+            .ends
+            .push(Box::pin(token.cancelled_owned()));
+    }
+
     pub fn activity(&self) -> Activity {
         self.reader.get_ref().activity.clone()
     }
@@ -46,6 +55,7 @@ impl Connection {
 /// A reader that records its [`Activity`].
 pub struct Watched<R> {
     reader: R,
+    ends: Vec<Pin<Box<WaitForCancellationFutureOwned>>>,
     pub activity: Activity,
 }
 
@@ -64,7 +74,11 @@ impl<R> Watched<R> {
             waits_since: None,
         };
         let activity = Activity(Arc::new(Mutex::new(times)));
-        Watched { reader, activity }
+        Watched {
+            reader,
+            ends: Vec::new(),
+            activity,
+        }
     }
 }
 
@@ -74,6 +88,13 @@ impl<R: AsyncRead + Unpin> AsyncRead for Watched<R> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self
+            .ends
+            .iter_mut()
+            .any(|end| end.as_mut().poll(context).is_ready())
+        {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
         let result = Pin::new(&mut self.reader).poll_read(context, buffer);
         let mut times = self.activity.0.lock();
         if result.is_ready() {

@@ -12,6 +12,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::PeerError;
 use super::connection::Connection;
@@ -45,18 +46,45 @@ pub struct Target {
 
 /// The current peer URLs of a member. Clones share them, so an update applies to all.
 #[derive(Clone, Debug, Default)]
-pub struct Urls(Arc<Mutex<Vec<String>>>);
+pub struct Urls(Arc<Mutex<UrlState>>);
+
+#[derive(Debug, Default)]
+struct UrlState {
+    current: Vec<String>,
+    /// Closes the connections that were made so far.
+    close: CancellationToken,
+    /// The process that has last answered, and the URLs at which it first did.
+    answered: Option<(u64, Vec<String>)>,
+}
 
 impl Urls {
     pub fn set(&self, urls: &[String]) {
-        let mut current = self.0.lock();
-        if *current != urls {
-            *current = urls.to_vec();
+        let mut state = self.0.lock();
+        if state.current != urls {
+            state.current = urls.to_vec();
         }
     }
 
     pub fn get(&self) -> Vec<String> {
-        self.0.lock().clone()
+        self.0.lock().current.clone()
+    }
+
+    /// Records the process that answers at the URLs. If the member has moved, the open connections may lead to its old copy, so
+    /// they are closed. Until then they may be needed to commit the change.
+    pub fn record_process(&self, process: u64) {
+        let mut state = self.0.lock();
+        if state
+            .answered
+            .as_ref()
+            .is_some_and(|(last, _)| *last == process)
+        {
+            return;
+        }
+        let urls = state.current.clone();
+        let earlier = state.answered.replace((process, urls));
+        if earlier.is_some_and(|(_, urls)| urls != state.current) {
+            std::mem::take(&mut state.close).cancel();
+        }
     }
 }
 
@@ -145,8 +173,10 @@ async fn try_routes(
 }
 
 async fn dial_url(target: &Target, url: &str, offer: Preamble) -> io::Result<Connection> {
-    let (connection, response) = negotiate(&target.dialler, url, offer, PROTOCOLS).await?;
+    let close = target.urls.0.lock().close.clone();
+    let (mut connection, response) = negotiate(&target.dialler, url, offer, PROTOCOLS).await?;
     check_member(target, url, &response)?;
+    connection.close_with(close);
     Ok(connection)
 }
 
@@ -176,4 +206,24 @@ fn check_member(target: &Target, url: &str, response: &Preamble) -> io::Result<(
         ));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_are_closed_when_another_process_answers_at_another_url() {
+        let urls = Urls::default();
+        let closes = |url: &str, process| {
+            let connection = urls.0.lock().close.clone();
+            urls.set(&[url.to_owned()]);
+            urls.record_process(process);
+            connection.is_cancelled()
+        };
+        assert!(!closes("http://old:1", 7));
+        assert!(!closes("http://old:1", 8), "a restart");
+        assert!(!closes("http://new:1", 8), "one process with both URLs");
+        assert!(closes("http://new:1", 9));
+    }
 }

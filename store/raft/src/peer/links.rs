@@ -27,6 +27,8 @@ pub struct Contacts {
     pub request: Option<Instant>,
     /// The last one that the member has reported.
     pub election_timeout: Option<Duration>,
+    /// The last one that the member has reported; see [`peer::ProbeResponse::durable_index`].
+    pub durable_index: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +55,7 @@ impl Link {
     pub fn record_probe(&self, sent_at: Instant, response: Option<&peer::ProbeResponse>) {
         let mut contacts = self.contacts.lock();
         if let Some(response) = response {
+            contacts.durable_index = response.durable_index.unwrap_or(contacts.durable_index);
             let millis = response.health.map(|health| health.election_timeout_millis);
             contacts.election_timeout = millis
                 .filter(|millis| *millis > 0)

@@ -1,21 +1,18 @@
 //! The connection that another member has opened for this one (`handler/spares.rs`).
 //!
 //! Only one process can answer at a URL, but any copy of a member can open a spare. An entry that a copy has confirmed is lost
-//! with that copy. So a spare must come from a process that has the member's URL, and that is the only one with its id.
+//! with that copy. So a spare must come from a process that has the member's URL and its entries, and that is the only one
+//! with its id.
 
 use std::collections::VecDeque;
-use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::Instant;
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+use tokio_util::sync::CancellationToken;
 
-use super::connection::{Connection, Reader};
+use super::connection::Connection;
 use super::handshake::uses_tls;
 
 const EARLIER_PROCESSES_MAX: usize = 16;
@@ -29,6 +26,8 @@ pub struct Spare(Arc<Mutex<State>>);
 pub struct Offer {
     pub connection: Connection,
     pub process: u64,
+    /// The member has had entries that this process lacks.
+    pub lacks_entries: bool,
     /// The URLs of the member, if the process has these. Otherwise those of the process.
     pub urls: Vec<String>,
     /// Whether the other side has shown a valid certificate.
@@ -42,6 +41,8 @@ struct State {
     unused: Option<Offer>,
     current: Option<Process>,
     earlier: VecDeque<u64>,
+    /// Cancelled when a further process appears.
+    no_trusted_process: CancellationToken,
     logged_at: Option<Instant>,
 }
 
@@ -59,6 +60,10 @@ enum Refusal {
          --initial-advertise-peer-urls"
     )]
     OtherUrls(Vec<String>),
+    #[error(
+        "the process lacks entries that the member has had; stop it if it is an old copy, and otherwise replace the member"
+    )]
+    OlderData,
     #[error("two processes run as this member; stop the copy, and then restart the member")]
     TwoProcesses,
 }
@@ -79,14 +84,17 @@ impl Spare {
     /// Records the process that answers at the URL, and has run after `dialled_at`. The token is cancelled when another one
     /// appears; the caller must then ask again.
     pub fn record_process(&self, id: u64, dialled_at: Instant) -> CancellationToken {
-        let (mut state, token) = (self.0.lock(), CancellationToken::new());
+        let mut state = self.0.lock();
         match state.record_process(id, dialled_at) {
-            Ok(Some(process)) => return process.close.clone(),
-            Ok(None) => token.cancel(),
+            Ok(Some(process)) => process.close.clone(),
+            Ok(None) => {
+                let token = CancellationToken::new();
+                token.cancel();
+                token
+            }
             // The other process offers spares, and `offer` logs that.
-            Err(_) => {}
+            Err(_) => state.no_trusted_process.clone(),
         }
-        token
     }
 
     pub fn is_present(&self) -> bool {
@@ -99,12 +107,9 @@ impl Spare {
         state.unused.take_if(|offer| offer.urls != urls);
         let needs_certificate = urls.iter().any(|url| uses_tls(url));
         let is_trusted = |offer: &mut Offer| offer.is_verified || !needs_certificate;
-        let Connection { reader, writer, .. } = state.unused.take_if(is_trusted)?.connection;
-        let closed = Box::pin(state.current.as_ref()?.close.clone().cancelled_owned());
-        Some(Connection::new(
-            Box::new(Closable { reader, closed }),
-            writer,
-        ))
+        let mut connection = state.unused.take_if(is_trusted)?.connection;
+        connection.close_with(state.current.as_ref()?.close.clone());
+        Some(connection)
     }
 }
 
@@ -112,6 +117,9 @@ impl State {
     fn offer(&mut self, offer: Offer, urls: &[String]) -> Result<(), Refusal> {
         if offer.urls != urls {
             return Err(Refusal::OtherUrls(offer.urls));
+        }
+        if offer.lacks_entries {
+            return Err(Refusal::OlderData);
         }
         if self
             .record_process(offer.process, offer.accepted_at)?
@@ -143,6 +151,7 @@ impl State {
         if self.earlier.contains(&id) {
             return Err(Refusal::TwoProcesses);
         }
+        std::mem::take(&mut self.no_trusted_process).cancel();
         self.current = Some(Process {
             id,
             known_since: Instant::now(),
@@ -152,29 +161,13 @@ impl State {
     }
 }
 
-struct Closable {
-    reader: Reader,
-    closed: Pin<Box<WaitForCancellationFutureOwned>>,
-}
-
-impl AsyncRead for Closable {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        if self.closed.as_mut().poll(context).is_ready() {
-            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
-        }
-        Pin::new(&mut self.reader).poll_read(context, buffer)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, repeat, sink};
 
     use super::*;
+
+    const OLD_COPY: u64 = 1;
 
     fn urls(port: u16) -> Vec<String> {
         vec![format!("http://member:{port}")]
@@ -184,6 +177,7 @@ mod tests {
         let offer = Offer {
             connection: Connection::new(Box::new(repeat(process as u8)), Box::new(sink())),
             process,
+            lacks_entries: process == OLD_COPY,
             urls: urls(port),
             is_verified: false,
             accepted_at: at,
@@ -198,6 +192,15 @@ mod tests {
             port,
             Instant::now() + Duration::from_secs(1),
         )
+    }
+
+    #[test]
+    fn a_copy_with_older_data_gets_no_entries_and_does_not_disturb_the_member() {
+        let spare = Spare::default();
+        assert_eq!(offer(&spare, OLD_COPY, 1), Err(Refusal::OlderData));
+        offer(&spare, 8, 1).unwrap();
+        assert_eq!(offer(&spare, OLD_COPY, 1), Err(Refusal::OlderData));
+        assert!(spare.is_present());
     }
 
     #[test]
@@ -228,9 +231,12 @@ mod tests {
         let at_url = spare.record_process(7, later);
         offer(&spare, 8, 1).unwrap();
         assert!(at_url.is_cancelled());
-        assert!(!spare.record_process(7, later).is_cancelled());
+        let at_url = spare.record_process(7, later);
+        assert!(!at_url.is_cancelled());
         assert!(!spare.is_present());
         assert_eq!(offer(&spare, 8, 1), Err(Refusal::TwoProcesses));
+        offer(&spare, 9, 1).unwrap();
+        assert!(at_url.is_cancelled(), "the copy may have restarted");
     }
 
     #[test]

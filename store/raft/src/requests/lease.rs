@@ -137,31 +137,35 @@ impl LeaseCalls {
 
 /// Revokes expired leases while this member leads. The log entry of each revocation contains the leader's term.
 /// So if a leader was suspended and replaced, it revokes nothing when it runs again (etcd issue 15247).
-///
-/// The time of the leases runs only while a renewal would succeed. Otherwise an outage that ends without an election, or a
-/// long apply, would take the locks from their holders.
-pub async fn revoke_expired(
-    local: Arc<LocalLeases>,
-    proposer: Arc<Proposer>,
-    election_timeout: Duration,
-) {
+pub async fn revoke_expired(local: Arc<LocalLeases>, proposer: Arc<Proposer>) {
     let mut ticks = interval(EXPIRY_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    // A renewal may take as long as the slowest round trip that still counts as healthy.
-    let span = EXPIRY_INTERVAL + election_timeout / 2;
     loop {
         ticks.tick().await;
-        let Some(term) = local.leadership.leading_term() else {
+        let Some(term) = local
+            .leadership
+            .leading_term()
+            .filter(|_| local.can_answer())
+        else {
             continue;
         };
-        if !(local.is_ready_to_renew().await && local.can_answer()) {
-            continue;
-        }
-        local.applied_state.run_leases_for(span);
         let revokes = revokes(&local.applied_state, term);
         if !revokes.is_empty() {
             proposer.propose_as_leader(term, revokes).await;
         }
+    }
+}
+
+/// Lets the time of the leases run while a renewal would succeed. Otherwise an outage that ends without an election, or a
+/// long apply, would take the locks from their holders.
+pub async fn run_time(local: Arc<LocalLeases>, election_timeout: Duration) {
+    // A renewal may take as long as the slowest round trip that still counts as healthy.
+    let span = EXPIRY_INTERVAL + election_timeout / 2;
+    loop {
+        if local.is_ready_to_renew().await && local.can_answer() {
+            local.applied_state.run_leases_for(span);
+        }
+        sleep(EXPIRY_INTERVAL).await;
     }
 }
 

@@ -83,6 +83,7 @@ impl ProbeResponder for BootstrapState {
             health: None,
             resumes_snapshots: true,
             has_spare: None,
+            durable_index: None,
         }
     }
 }

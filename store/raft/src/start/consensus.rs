@@ -186,11 +186,8 @@ impl Consensus {
         let (leadership, proposer) = (self.leadership.clone(), self.proposer.clone());
         let state = &self.applied_state;
         let track_leader = track_leader(leadership, state.clone(), self.term.clone());
-        let revoke_expired = lease::revoke_expired(
-            self.local_leases.clone(),
-            proposer.clone(),
-            settings.election_timeout,
-        );
+        let revoke_expired = lease::revoke_expired(self.local_leases.clone(), proposer.clone());
+        let run_lease_time = lease::run_time(self.local_leases.clone(), settings.election_timeout);
         let log_compaction = LogCompaction {
             raft: self.raft.clone(),
             applied_state: self.applied_state.clone(),
@@ -246,6 +243,7 @@ impl Consensus {
         tasks.spawn("confirm reads", self.read_index.clone().run());
         tasks.spawn("propose", proposer.run());
         tasks.spawn("follow the leader", track_leader);
+        tasks.spawn("run the time of leases", run_lease_time);
         tasks.spawn("revoke expired leases", revoke_expired);
         tasks.spawn("compact the log", log_compaction.run());
         tasks.spawn("monitor health", monitor.run());

@@ -45,6 +45,7 @@ pub const ALL: &[Story] = &[
     ("lease-outlasts-short-outage", |it| (it.timeout, it.timeouts) = (SECOND * 5, [SECOND * 5; HOSTS]), leases::lease_outlasts_outage),
     ("lease-outlasts-slow-commit", |_| {}, leases::lease_outlasts_slow_commit),
     ("lease-outlasts-long-apply", |it| it.initial_members = 1, leases::lease_outlasts_long_apply),
+    ("lease-ends-during-revocations", |_| {}, leases::lease_ends_during_revocations),
     ("joining-voter", |it| it.initial_members = 1, joining_voter),
     ("late-member-behind-firewall", |it| it.has_late_member = true, |_| Ok(())),
     ("joiner-behind-firewall", |_| {}, joiner_behind_firewall),

@@ -80,6 +80,20 @@ pub fn lease_outlasts_long_apply(run: &mut Run) -> Result<()> {
     Ok(())
 }
 
+/// Each revocation takes long, and another lease is always due.
+pub fn lease_ends_during_revocations(run: &mut Run) -> Result<()> {
+    for ttl in 2..=10 {
+        run.call(0, Request::LeaseGrant { id: ttl, ttl })?;
+    }
+    run.set_faults(vec![Fault::Hosts(
+        HostFault::Sync(SECOND * 2),
+        vec![0, 1, 2],
+    )]);
+    run.wait(SECOND * 12)?;
+    ensure!(!renews(run, 0, 10)?, "the lease has outlived its TTL");
+    Ok(())
+}
+
 fn renews(run: &mut Run, host: usize, id: i64) -> Result<bool> {
     run.load.patience = SECOND * 20;
     let response = run.call(host, Request::LeaseKeepAlive { id })?;

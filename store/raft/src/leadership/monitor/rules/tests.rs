@@ -43,6 +43,7 @@ fn other(id: u64, voter: Voter, now: Instant) -> Other {
         id,
         contacts: Contacts {
             ack: None,
+            durable_index: 0,
             election_timeout: None,
             stalled_since: None,
             probe: (!matches!(voter, Unreachable)).then_some(probe),
