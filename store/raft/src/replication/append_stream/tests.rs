@@ -61,8 +61,8 @@ where
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_timeout_doubles_the_next_one() {
-    for (version, limits) in [(1, [5, 10, 20]), (SIGNS_OF_LIFE, [2, 4, 8])] {
+async fn each_timeout_doubles_the_next_one_up_to_a_limit() {
+    for (version, limits) in [(1, [5, 10, 20]), (SIGNS_OF_LIFE, [2, 4, 4])] {
         let follower = follower();
         for limit in limits {
             let (mut responses, _far) = start_with(&follower, version, stream::iter([append()]));
