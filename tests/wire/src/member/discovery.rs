@@ -99,6 +99,8 @@ pub async fn secure_registry(scenario: &mut Scenario) -> Result<()> {
         scenario.peer(at).set_flags([
             format!("--discovery-token={TOKEN}"),
             format!("--discovery-endpoints={endpoint}"),
+            // etcd's limit of 2 s includes the login, whose hash takes longer on a busy machine.
+            "--discovery-dial-timeout=20s".to_owned(),
             "--discovery-user=joiner".to_owned(),
             format!("--discovery-password={password}"),
             format!("--discovery-cert={}", pair.cert.display()),
