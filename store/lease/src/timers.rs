@@ -108,8 +108,7 @@ impl Timers {
     pub fn run_for(&self, span: Duration) {
         let mut state = self.state.lock();
         let real = (self.now)();
-        let time = real.saturating_sub(state.time_missed);
-        let time = state.time_max.map_or(time, |max| time.min(max));
+        let time = state.time_at(real);
         (state.time_missed, state.time_max) = (real - time, Some(time + span));
     }
 
@@ -261,8 +260,7 @@ impl Timers {
     }
 
     fn time(&self, state: &State) -> Duration {
-        let time = (self.now)().saturating_sub(state.time_missed);
-        state.time_max.map_or(time, |max| time.min(max))
+        state.time_at((self.now)())
     }
 
     fn deadline(&self, state: &State, lease: &LeaseTimer) -> Duration {
@@ -285,6 +283,12 @@ impl fmt::Debug for Timers {
 }
 
 impl State {
+    /// The time of the leases when the clock shows `real`.
+    fn time_at(&self, real: Duration) -> Duration {
+        let time = real.saturating_sub(self.time_missed);
+        self.time_max.map_or(time, |max| time.min(max))
+    }
+
     fn set(&mut self, id: i64, granted_seconds: i64, deadline: Duration) {
         self.table
             .set(id, granted_seconds, deadline, self.promotion);

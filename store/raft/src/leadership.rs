@@ -42,9 +42,8 @@ const SILENCE_ELECTION_TIMEOUTS: u32 = 2;
 /// not refuse a command that this member has already accepted from a follower.
 pub const WRITABLE_ELECTION_TIMEOUTS: f32 = 0.8;
 
-/// A leader answers lease requests by itself only while the members that have confirmed it vote for nobody else, and at most
-/// for this time. A later leader gives each lease its full TTL, which is at least a second. So no such lease has expired
-/// yet, even if the timeouts of the others are not known.
+/// A leader answers lease requests by itself for at most this time after a quorum has confirmed it. A later leader gives each
+/// lease its full TTL, which is at least a second. So that leader has revoked nothing yet, whatever its timeouts are.
 const TRUSTED_AGE_MAX: Duration = Duration::from_millis(800);
 
 type Watch<T> = WatchReceiverOf<TypeConfig, T>;
@@ -256,7 +255,7 @@ impl Leadership {
     }
 }
 
-fn committed_index(raft: &Raft) -> Option<u64> {
+pub fn committed_index(raft: &Raft) -> Option<u64> {
     let committed = raft.data_metrics().borrow_watched().cluster_committed;
     committed.map(|id| id.index)
 }

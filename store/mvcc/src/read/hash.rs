@@ -70,8 +70,8 @@ fn hash_kv_at(inner: &Inner, revision: i64, compact: i64) -> Result<HashKv, Erro
     }
 }
 
-/// A hash blocks no removal, because all stores of the database would wait for that. It begins again if a compaction is
-/// committed while it reads the index. Only the last attempt blocks the removal for that time.
+/// Begins again if a compaction is committed while it reads the index. Only the last attempt blocks the removal of compacted
+/// records instead, because all stores of the database wait for that.
 fn compute(inner: &Inner, revision: i64, required_compact: Option<i64>) -> Result<HashKv, Error> {
     let mut attempts = 1;
     let (view, records) = loop {
@@ -80,8 +80,9 @@ fn compute(inner: &Inner, revision: i64, required_compact: Option<i64>) -> Resul
             let shared = inner.shared.read();
             (shared.revision, shared.compact)
         };
-        let records = records_upto(inner, if revision == 0 { current } else { revision });
-        let view = read_index(inner, revision, required_compact, (current, compact));
+        let hash_revision = if revision == 0 { current } else { revision };
+        let records = records_upto(inner, hash_revision);
+        let view = read_index(inner, hash_revision, required_compact, (current, compact));
         if guard.is_some() || inner.compact_revision() == compact {
             break (view?, records);
         }
@@ -103,18 +104,17 @@ struct IndexView {
 
 fn read_index(
     inner: &Inner,
-    revision: i64,
+    hash_revision: i64,
     required_compact: Option<i64>,
     (current, compact_revision): (i64, i64),
 ) -> Result<IndexView, Error> {
     let has_other_compact = required_compact.is_some_and(|required| required != compact_revision);
-    if has_other_compact || (revision > 0 && revision < compact_revision) {
+    if has_other_compact || (hash_revision > 0 && hash_revision < compact_revision) {
         return Err(Error::Compacted);
     }
-    if revision > current {
+    if hash_revision > current {
         return Err(Error::FutureRevision);
     }
-    let hash_revision = if revision == 0 { current } else { revision };
     let survivors = match find_survivors(inner, hash_revision, compact_revision)? {
         // If no key exists at the revision, etcd hashes everything that the compaction has left.
         None if compact_revision > 0 => find_survivors(inner, compact_revision, compact_revision)?,

@@ -17,6 +17,7 @@ use crate::handler::appends::serve_appends;
 use crate::handler::requests::serve_requests;
 use crate::membership::same_urls::same_urls;
 use crate::peer::connection::Connection;
+use crate::peer::dial::Target;
 use crate::peer::frame::{
     ConnectionKind, MessageKind, Preamble, put_frame, read_frame, read_preamble, send,
     write_preamble,
@@ -164,19 +165,13 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
             if let Some(client) = client
                 && let Some(other) = server.introduce(&mut connection).await
             {
-                let (target, deadline) = (client.target(), Instant::now());
+                let target = client.target();
                 let urls = target.urls.get();
-                let is_same =
-                    same_urls(&other.peer_urls, &urls, &target.dialler.resolver, deadline).await;
                 let offer = Offer {
                     connection,
                     process: other.process,
                     lacks_entries: other.last_index < known_index,
-                    urls: if is_same == Ok(true) {
-                        urls.clone()
-                    } else {
-                        other.peer_urls
-                    },
+                    urls: spelled_like(&urls, other.peer_urls, target).await,
                     is_verified,
                     accepted_at,
                 };
@@ -187,6 +182,14 @@ async fn serve_connection(server: &PeerServer, mut connection: Connection, origi
         | ConnectionKind::Snapshot
         | ConnectionKind::MemberList
         | ConnectionKind::Removed => {}
+    }
+}
+
+/// Returns `known` if `given` means the same addresses, and otherwise `given`.
+async fn spelled_like(known: &[String], given: Vec<String>, target: &Target) -> Vec<String> {
+    match same_urls(&given, known, &target.dialler.resolver, Instant::now()).await {
+        Ok(true) => known.to_vec(),
+        Ok(false) | Err(_) => given,
     }
 }
 

@@ -36,39 +36,51 @@ pub async fn keep_spares(server: Arc<PeerServer>) {
 async fn keep_spare(server: Arc<PeerServer>, id: u64) {
     let mut pause = CHECK_INTERVAL;
     while let Some(client) = server.handler.peers.existing(id) {
-        let probe = client.traffic().link.contacts().probe;
-        if probe.is_none_or(|probe| probe.has_spare.is_none()) {
-            pause = CHECK_INTERVAL;
-            sleep(pause).await;
-            continue;
-        }
-        let Some((mut connection, is_replaced)) = open_spare(&server, &client).await else {
-            pause = (pause * 2).min(REFUSED_PAUSE_MAX);
-            sleep(pause).await;
-            continue;
+        pause = match offer_spare(&server, &client).await {
+            Outcome::Used => Duration::ZERO,
+            Outcome::NotNeeded => CHECK_INTERVAL,
+            Outcome::Refused => (pause.max(CHECK_INTERVAL) * 2).min(REFUSED_PAUSE_MAX),
         };
-        let opened_at = Instant::now();
-        let is_closed = tokio::select! {
-            bytes = connection.reader.fill_buf() => !bytes.is_ok_and(|bytes| !bytes.is_empty()),
-            () = wait_until_missing(&client, opened_at) => false,
-            () = is_replaced.cancelled() => true,
-        };
-        if is_closed {
-            pause = match opened_at.elapsed() < REFUSAL_TIME {
-                true => (pause * 2).min(REFUSED_PAUSE_MAX),
-                false => CHECK_INTERVAL,
-            };
-            sleep(pause).await;
-            continue;
-        }
-        // A spare is also missing if its preamble is on the way. `serve` waits for that a while.
-        let origin = Origin {
-            from: format!("a spare connection to member {id:x}"),
-            slot: None,
-            is_verified: false,
-        };
-        tokio::spawn(serve(server.clone(), connection, origin));
+        sleep(pause).await;
     }
+}
+
+enum Outcome {
+    Used,
+    /// The member does not know spares, or has closed this one after a while.
+    NotNeeded,
+    Refused,
+}
+
+/// Opens one spare, and holds it until the member uses or closes it.
+async fn offer_spare(server: &Arc<PeerServer>, client: &PeerClient) -> Outcome {
+    let probe = client.traffic().link.contacts().probe;
+    if probe.is_none_or(|probe| probe.has_spare.is_none()) {
+        return Outcome::NotNeeded;
+    }
+    let Some((mut connection, is_replaced)) = open_spare(server, client).await else {
+        return Outcome::Refused;
+    };
+    let opened_at = Instant::now();
+    let is_closed = tokio::select! {
+        bytes = connection.reader.fill_buf() => !bytes.is_ok_and(|bytes| !bytes.is_empty()),
+        () = wait_until_missing(client, opened_at) => false,
+        () = is_replaced.cancelled() => true,
+    };
+    if is_closed {
+        return match opened_at.elapsed() < REFUSAL_TIME {
+            true => Outcome::Refused,
+            false => Outcome::NotNeeded,
+        };
+    }
+    // A spare is also missing if its preamble is on the way. `serve` waits for that a while.
+    let origin = Origin {
+        from: format!("a spare connection to member {:x}", client.target().to),
+        slot: None,
+        is_verified: false,
+    };
+    tokio::spawn(serve(server.clone(), connection, origin));
+    Outcome::Used
 }
 
 /// The token is cancelled when another process appears as that member.

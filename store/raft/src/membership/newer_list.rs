@@ -1,6 +1,7 @@
 //! A member that hears from no leader asks the others for their member list. Its own may lack the leader: the member is
 //! new, or it has missed a change. If that leader cannot connect, it needs a spare connection to send the missing entries.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -70,9 +71,9 @@ impl NewerList {
         self.applied_state.applied_index().max(self.members.index())
     }
 
-    fn urls(&self) -> Vec<String> {
+    fn urls(&self) -> BTreeSet<String> {
         let others = self.others().into_iter().flatten();
-        let mut urls: Vec<String> = others.flat_map(|(_, peer)| peer.peer_urls).collect();
+        let mut urls: BTreeSet<String> = others.flat_map(|(_, peer)| peer.peer_urls).collect();
         if self.members.peer(self.identity.member).is_none() {
             urls.extend(self.initial_urls.iter().cloned());
         }

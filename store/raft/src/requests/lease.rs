@@ -142,11 +142,7 @@ pub async fn revoke_expired(local: Arc<LocalLeases>, proposer: Arc<Proposer>) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
-        let Some(term) = local
-            .leadership
-            .leading_term()
-            .filter(|_| local.can_answer())
-        else {
+        let Some(term) = local.answering_term() else {
             continue;
         };
         let revokes = revokes(&local.applied_state, term);

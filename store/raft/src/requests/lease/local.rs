@@ -10,11 +10,10 @@ use mainstay_apply::AppliedState;
 use mainstay_lease::{Leases, Renewal};
 use mainstay_proto::peer;
 use mainstay_threads::Work;
-use openraft::async_runtime::WatchReceiver;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use crate::leadership::Leadership;
+use crate::leadership::{Leadership, committed_index};
 use crate::peer::pace::Pace;
 use crate::requests::read_index::ReadIndex;
 use crate::storage::state_machine::{Raft, read_state};
@@ -56,8 +55,7 @@ impl LocalLeases {
         if !self.is_confirmed().await {
             return false;
         }
-        let committed = self.raft.data_metrics().borrow_watched().cluster_committed;
-        let committed = committed.map_or(0, |committed| committed.index());
+        let committed = committed_index(&self.raft).unwrap_or(0);
         committed <= self.applied_state.applied_index() || self.wait_until_applied(committed).await
     }
 
@@ -102,17 +100,17 @@ impl LocalLeases {
                 || self.read_index.index_as_leader().await.is_some())
     }
 
-    /// True if this member leads and has applied an entry of its own term, and therefore everything
-    /// that was committed under earlier leaders.
     pub(super) fn can_answer(&self) -> bool {
-        let term = self.leadership.leading_term();
-        term.is_some_and(|term| self.applied_state.applied_term() == term)
-            && self
-                .applied_state
-                .default_tenant()
-                .leases
-                .timers()
-                .is_leading()
+        self.answering_term().is_some()
+    }
+
+    /// The term in which this member leads, once it has applied an entry of that term, and therefore everything
+    /// that was committed under earlier leaders.
+    pub(super) fn answering_term(&self) -> Option<u64> {
+        let term = self.leadership.leading_term()?;
+        let state = &self.applied_state;
+        let has_promoted = || state.default_tenant().leases.timers().is_leading();
+        (state.applied_term() == term && has_promoted()).then_some(term)
     }
 
     /// `None` if the store does not exist. The leases of all stores begin to lead under the lock that this call takes.
