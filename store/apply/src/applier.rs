@@ -11,7 +11,7 @@ use crate::{
     AppliedPosition, AppliedState, CommittedEntry, Error, LogPosition, Reply, StoreRefusal,
     TenantOptions, Tenants, Waiters,
     command::BatchContext,
-    entry::{DecodedEntries, DecodedEntry, Payload},
+    entry::{DecodedCommand, DecodedEntries, DecodedEntry, Payload},
     error::SplitRefusal,
     publish::Members,
     quota::{Quota, Space},
@@ -42,7 +42,7 @@ pub struct ApplyOptions {
 
 /// Applies entries and owns the only writer of each store. After an error the member must stop.
 pub struct Applier {
-    pub(crate) member_id: u64,
+    member_id: u64,
     pub(crate) quota: Quota,
     pub(crate) long_delete_keys: u64,
     pub(crate) tenant_options: TenantOptions,
@@ -97,7 +97,8 @@ impl Applier {
     /// Other threads can read the values in parallel ([`Store::read_ahead`]); without them, the applier would
     /// wait for the disk once for each value.
     pub fn keys_to_read_ahead(&self, decoded: &DecodedEntries) -> Vec<Bytes> {
-        let keys = decoded.value_reads(self.tenants.default.hub.wants_prev());
+        let want_prev = self.tenants.default.hub.wants_prev();
+        let keys = decoded.value_reads(want_prev, |command| self.is_awaited(command));
         let store = self.applied_state.store();
         let mut sample = keys.iter().step_by(CACHE_CHECK_STEP);
         match keys.len() > 1 && sample.any(|key| !store.is_cached(key)) {
@@ -111,7 +112,10 @@ impl Applier {
         assert_not_consensus_thread("apply");
         let mut requests = RequestCounts::default();
         let mut batch = Vec::with_capacity(decoded.entries.len());
-        for entry in decoded.entries {
+        for mut entry in decoded.entries {
+            if let Payload::Command(command) = &mut entry.payload {
+                command.is_awaited = self.is_awaited(command);
+            }
             #[cfg(feature = "planted-faults")]
             let entry = self.plant_store_id(entry);
             let is_alone = self.needs_own_commit(&entry);
@@ -144,6 +148,10 @@ impl Applier {
         }
         self.apply_batch(batch, &mut requests)?;
         Ok(requests)
+    }
+
+    fn is_awaited(&self, command: &DecodedCommand) -> bool {
+        command.proposer == self.member_id && self.waiters.is_waiting(command.request_number)
     }
 
     #[cfg(feature = "planted-faults")]
@@ -184,8 +192,11 @@ impl Applier {
         }
         self.applied = applied;
         requests.add(&command.body, &reply);
-        let is_own = command.proposer == self.member_id;
-        let replies = Vec::from_iter(is_own.then_some((command.request_number, reply)));
+        let replies = Vec::from_iter(
+            command
+                .is_awaited
+                .then_some((command.request_number, reply)),
+        );
         self.publish(DEFAULT_STORE, 0, Vec::new(), replies);
         Ok(())
     }
@@ -223,7 +234,6 @@ impl Applier {
         let mut leases = target.tenant.leases.begin_update();
         let mut auth = target.tenant.auth.begin_update();
         let mut context = BatchContext {
-            member_id: self.member_id,
             quota: self.quota,
             space,
             tenants: &self.tenants,

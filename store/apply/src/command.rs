@@ -25,7 +25,6 @@ use crate::{
 
 /// State that all commands of a batch share, in addition to leases and users.
 pub(crate) struct BatchContext<'a> {
-    pub member_id: u64,
     pub quota: Quota,
     pub space: Space,
     pub tenants: &'a Tenants,
@@ -35,7 +34,7 @@ pub(crate) struct BatchContext<'a> {
 }
 
 impl BatchContext<'_> {
-    /// Applies one command. Returns the reply if this member received the request.
+    /// Applies one command. Returns the reply if a request waits for it.
     pub fn apply_command<'l>(
         &mut self,
         batch: &mut Batch<'_>,
@@ -44,6 +43,7 @@ impl BatchContext<'_> {
         command: DecodedCommand,
     ) -> Result<Option<(u64, Reply)>, Error> {
         let DecodedCommand {
+            is_awaited,
             proposer,
             request_number,
             caller,
@@ -58,6 +58,7 @@ impl BatchContext<'_> {
             leases,
             alarms,
             auth,
+            is_awaited,
             proposer,
             term,
             index,
@@ -77,7 +78,7 @@ impl BatchContext<'_> {
             changes::log_auth(index, &caller, &body);
         }
         self.requests.add(&body, &reply);
-        Ok((proposer == self.member_id).then_some((request_number, reply)))
+        Ok(is_awaited.then_some((request_number, reply)))
     }
 }
 

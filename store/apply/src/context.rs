@@ -13,6 +13,8 @@ pub(crate) struct Context<'c, 'w, 'l> {
     pub leases: &'c mut LeaseUpdate<'l>,
     pub alarms: &'c mut Alarms,
     pub auth: &'c mut AuthUpdate<'l>,
+    /// See [`crate::entry::DecodedCommand::is_awaited`].
+    pub is_awaited: bool,
     /// The member that received the request.
     pub proposer: u64,
     /// Term and index of the entry.

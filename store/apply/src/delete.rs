@@ -16,7 +16,7 @@ pub(crate) fn apply(
 ) -> Result<Outcome, Failure> {
     let mut attachments = Vec::new();
     let mut mutation = context.batch.mutate();
-    let response = execute(&mut mutation, &mut attachments, request)?;
+    let response = execute(&mut mutation, &mut attachments, request, context.is_awaited)?;
     mutation.finish();
     attach_all(context.leases, attachments);
     Ok(Outcome::DeleteRange(response))
@@ -27,8 +27,10 @@ pub(crate) fn execute(
     mutation: &mut Mutation<'_>,
     attachments: &mut Vec<Attachment>,
     request: &DeleteRangeRequest,
+    is_awaited: bool,
 ) -> Result<DeleteRangeResponse, Failure> {
-    let deleted_kvs = mutation.delete_range(&request.key, &request.range_end, request.prev_kv)?;
+    let wants_prev = request.prev_kv && is_awaited;
+    let deleted_kvs = mutation.delete_range(&request.key, &request.range_end, wants_prev)?;
     let leased = deleted_kvs.iter().filter(|kv| kv.lease != 0);
     attachments.extend(leased.map(|kv| Attachment {
         key: kv.key.clone(),
@@ -36,11 +38,7 @@ pub(crate) fn execute(
         to: 0,
     }));
     let deleted = i64::try_from(deleted_kvs.len()).unwrap_or(i64::MAX);
-    let prev_kvs = if request.prev_kv {
-        deleted_kvs
-    } else {
-        Vec::new()
-    };
+    let prev_kvs = if wants_prev { deleted_kvs } else { Vec::new() };
     Ok(DeleteRangeResponse {
         header: header(mutation.current_revision()),
         deleted,

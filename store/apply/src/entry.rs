@@ -175,13 +175,19 @@ impl DecodedEntries {
 
     /// The keys whose values these entries might read. `want_prev` selects the keys whose previous
     /// values watchers need.
-    pub(crate) fn value_reads(&self, want_prev: Option<mainstay_mvcc::KeyFilter>) -> Vec<&Bytes> {
+    pub(crate) fn value_reads(
+        &self,
+        want_prev: Option<mainstay_mvcc::KeyFilter>,
+        is_awaited: impl Fn(&DecodedCommand) -> bool,
+    ) -> Vec<&Bytes> {
         let mut reads = ValueReads {
             want_prev,
+            is_awaited: false,
             keys: Vec::new(),
         };
         for entry in &self.entries {
             if let (Payload::Command(command), DEFAULT_STORE) = (&entry.payload, entry.store()) {
+                reads.is_awaited = is_awaited(command);
                 reads.add_command(&command.body);
             }
         }
@@ -232,6 +238,8 @@ impl DecodedEntry {
 
 /// A decoded command entry.
 pub(crate) struct DecodedCommand {
+    /// Whether a request waits for the reply on this member. Otherwise apply reads nothing that only the reply needs.
+    pub is_awaited: bool,
     /// The member that received the request.
     pub proposer: u64,
     /// The number that the proposer gave to the request.
@@ -265,6 +273,7 @@ pub(crate) fn decode(index: u64, bytes: &Bytes) -> Result<DecodedCommand, Error>
     } = command;
     let body = body.ok_or(Error::UnknownCommand { index })?;
     Ok(DecodedCommand {
+        is_awaited: false,
         proposer,
         request_number,
         caller: caller(origin),

@@ -8,7 +8,7 @@ use mainstay_proto::{
 use mainstay_threads::wake_together;
 
 use crate::{
-    Applier, Error, Outcome, Reply,
+    Applier, Error, Outcome,
     authorize::PermissionCheck,
     context::header,
     entry::{DecodedCommand, DecodedEntry, Payload},
@@ -73,11 +73,11 @@ impl Applier {
             prev_kvs: Vec::new(),
         }));
         requests.add(&command.body, &reply);
-        let received_here = command.proposer == self.member_id;
-        let replies: Vec<(u64, Reply)> = received_here
-            .then_some((command.request_number, reply))
-            .into_iter()
-            .collect();
+        let replies = Vec::from_iter(
+            command
+                .is_awaited
+                .then_some((command.request_number, reply)),
+        );
         self.publish(command.store, deleted.revision, Vec::new(), replies);
         Ok(true)
     }
@@ -96,11 +96,13 @@ impl TenantWriter {
     }
 }
 
-/// Returns the command if it is a delete of a range without `prev_kv`.
+/// Returns the command if it is a delete of a range whose previous values nobody needs.
 fn delete_of(entry: &DecodedEntry) -> Option<(&DecodedCommand, &DeleteRangeRequest)> {
     match &entry.payload {
         Payload::Command(command) => match &command.body {
-            Body::DeleteRange(delete) if !delete.prev_kv && !delete.range_end.is_empty() => {
+            Body::DeleteRange(delete)
+                if !(delete.prev_kv && command.is_awaited) && !delete.range_end.is_empty() =>
+            {
                 Some((command, delete))
             }
             _ => None,

@@ -21,7 +21,7 @@ pub(crate) fn apply(
     check_lease(context.leases, request)?;
     let mut attachments = Vec::new();
     let mut mutation = context.batch.mutate();
-    let response = execute(&mut mutation, &mut attachments, request)?;
+    let response = execute(&mut mutation, &mut attachments, request, context.is_awaited)?;
     mutation.finish();
     attach_all(context.leases, attachments);
     Ok(Outcome::Put(response))
@@ -44,7 +44,9 @@ pub(crate) fn execute(
     mutation: &mut Mutation<'_>,
     attachments: &mut Vec<Attachment>,
     request: &PutRequest,
+    is_awaited: bool,
 ) -> Result<PutResponse, Failure> {
+    let wants_prev = request.prev_kv && is_awaited;
     let old_meta = mutation.key_meta(&request.key);
     let (mut value, mut lease) = (request.value.clone(), request.lease);
     if request.ignore_value {
@@ -53,7 +55,7 @@ pub(crate) fn execute(
     if request.ignore_lease {
         lease = old_meta.ok_or(ApplyError::KeyNotFound)?.lease;
     }
-    let prev = mutation.put(&request.key, value, lease, request.prev_kv)?;
+    let prev = mutation.put(&request.key, value, lease, wants_prev)?;
     let old_lease = old_meta.map_or(0, |meta| meta.lease);
     if old_lease != lease {
         attachments.push(Attachment {
@@ -62,7 +64,7 @@ pub(crate) fn execute(
             to: lease,
         });
     }
-    let prev_kv = prev.filter(|_| request.prev_kv);
+    let prev_kv = prev.filter(|_| wants_prev);
     Ok(PutResponse {
         header: header(mutation.current_revision()),
         prev_kv,

@@ -30,6 +30,7 @@ pub(crate) fn apply(
         &mut attachments,
         branch.ops(request),
         &branch,
+        context.is_awaited,
     )?;
     let revision = mutation.finish();
     attach_all(context.leases, attachments);
@@ -119,26 +120,30 @@ fn execute(
     attachments: &mut Vec<Attachment>,
     list: &[RequestOp],
     branch: &Branch,
+    is_awaited: bool,
 ) -> Result<Vec<ResponseOp>, Failure> {
     let mut nested = branch.nested.iter();
     let mut responses = Vec::with_capacity(list.len());
     for op in list {
         let response = match op.request.as_ref().ok_or(ApplyError::KeyNotFound)? {
+            // `check` has found all errors that a range can have.
+            Request::RequestRange(_) if !is_awaited => continue,
             Request::RequestRange(request) => {
                 let mut response = range_response(mutation.range(request)?);
                 response.header = header(mutation.current_revision());
                 Response::ResponseRange(response)
             }
             Request::RequestPut(request) => {
-                Response::ResponsePut(put::execute(mutation, attachments, request)?)
+                Response::ResponsePut(put::execute(mutation, attachments, request, is_awaited)?)
             }
             Request::RequestDeleteRange(request) => {
-                let response = crate::delete::execute(mutation, attachments, request)?;
+                let response = crate::delete::execute(mutation, attachments, request, is_awaited)?;
                 Response::ResponseDeleteRange(response)
             }
             Request::RequestTxn(inner) => {
                 let branch = nested.next().ok_or(ApplyError::KeyNotFound)?;
-                let responses = execute(mutation, attachments, branch.ops(inner), branch)?;
+                let responses =
+                    execute(mutation, attachments, branch.ops(inner), branch, is_awaited)?;
                 Response::ResponseTxn(nested_response(branch, responses))
             }
         };

@@ -14,6 +14,8 @@ use mainstay_proto::{
 pub(crate) struct ValueReads<'a> {
     /// The keys whose previous values watchers need.
     pub want_prev: Option<KeyFilter>,
+    /// Whether a request waits for the next command.
+    pub is_awaited: bool,
     pub keys: Vec<&'a Bytes>,
 }
 
@@ -32,13 +34,13 @@ impl<'a> ValueReads<'a> {
     }
 
     fn add_put(&mut self, put: &'a PutRequest) {
-        if put.prev_kv || put.ignore_value || self.is_watched(&put.key) {
+        if (put.prev_kv && self.is_awaited) || put.ignore_value || self.is_watched(&put.key) {
             self.keys.push(&put.key);
         }
     }
 
     fn add_delete(&mut self, delete: &'a DeleteRangeRequest) {
-        if delete.prev_kv || self.is_watched(&delete.key) {
+        if (delete.prev_kv && self.is_awaited) || self.is_watched(&delete.key) {
             self.keys.push(&delete.key);
         }
     }
@@ -54,7 +56,9 @@ impl<'a> ValueReads<'a> {
             match &op.request {
                 Some(Request::RequestPut(put)) => self.add_put(put),
                 Some(Request::RequestDeleteRange(delete)) => self.add_delete(delete),
-                Some(Request::RequestRange(range)) if !range.keys_only && !range.count_only => {
+                Some(Request::RequestRange(range))
+                    if self.is_awaited && !range.keys_only && !range.count_only =>
+                {
                     self.keys.push(&range.key);
                 }
                 Some(Request::RequestTxn(inner)) => self.add_txn(inner),

@@ -28,6 +28,12 @@ impl Waiters {
         receiver
     }
 
+    pub(crate) fn is_waiting(&self, request_number: u64) -> bool {
+        self.shard(request_number)
+            .lock()
+            .contains_key(&request_number)
+    }
+
     /// Sends the reply if the request is still waiting.
     pub fn reply(&self, request_number: u64, reply: Reply) {
         let waiter = self.shard(request_number).lock().remove(&request_number);

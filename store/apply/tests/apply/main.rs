@@ -9,3 +9,4 @@ mod read_ahead;
 mod rules;
 mod support;
 mod txn;
+mod unawaited;

@@ -431,7 +431,7 @@ proptest! {
     fn apply_agrees_with_the_model(
         batches in prop::collection::vec(prop::collection::vec(a_command(), 1..6), 1..12),
     ) {
-        let mut harness = Harness::new(-1);
+        let (mut harness, mut follower) = (Harness::new(-1), Harness::new(-1));
         let mut model = Model { kvs: BTreeMap::new(), leases: BTreeSet::new(), revision: 1 };
         for mut batch in batches {
             let mut expected = Vec::new();
@@ -447,6 +447,12 @@ proptest! {
                 prop_assert_eq!(reply, expected, "{:?}", body);
             }
             assert_same_state(&harness, &model)?;
+            // This member has no waiters, and other batches.
+            for body in batch {
+                let entry = follower.entry(0, body);
+                follower.applier.apply(&[entry]).expect("apply does not stop");
+            }
+            assert_same_state(&follower, &model)?;
         }
         assert_same_state(&harness.reopen(-1), &model)?;
     }

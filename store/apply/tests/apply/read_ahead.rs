@@ -45,6 +45,11 @@ fn only_needed_values_that_are_on_disk_are_read_ahead() {
     }
     let mut harness = harness.reopen(0);
     harness.ok(put("young", "value"));
+    assert!(
+        !reads_ahead(&mut harness, put_with_prev_kv("old")),
+        "nobody waits for the value"
+    );
+    let _waiter = harness.waiters.register(0);
 
     for (what, expected, body) in [
         ("an overwrite", false, put("old", "new")),

@@ -103,8 +103,18 @@ impl Harness {
     }
 
     pub fn entry_of(&mut self, caller: Caller, request_id: u64, body: Body) -> CommittedEntry {
+        self.entry_from(MEMBER, caller, request_id, body)
+    }
+
+    pub fn entry_from(
+        &mut self,
+        proposer: u64,
+        caller: Caller,
+        request_id: u64,
+        body: Body,
+    ) -> CommittedEntry {
         self.index += 1;
-        let command = mainstay_apply::encode(MEMBER, request_id, caller, self.quota_bytes, body)
+        let command = mainstay_apply::encode(proposer, request_id, caller, self.quota_bytes, body)
             .expect("the command is not nested too deeply");
         CommittedEntry {
             term: self.term,
