@@ -20,6 +20,18 @@ use tokio::time::Instant;
 use self::backlog::Backlog;
 use crate::process::planted::PlantedFault;
 
+/// See [`Health::election_delay`]. Both count the longest election timeout of the members. After two, every other member
+/// has started an election.
+const STALLED_DELAY_TIMEOUTS: u32 = 3;
+const STALLED_MEMORY_TIMEOUTS: u32 = 60;
+
+/// A time at which this member led, but its entries reached no quorum.
+#[derive(Clone, Copy)]
+pub struct Stall {
+    pub at: Instant,
+    pub longest_timeout: Duration,
+}
+
 /// What this member knows about its own condition.
 pub struct Health {
     pub election_timeout: Duration,
@@ -36,6 +48,7 @@ pub struct Health {
     pub hand_overs: AtomicU32,
     /// The term in which this member leads but must send nothing.
     pub silent_term: watch::Sender<Option<u64>>,
+    pub last_stall: Mutex<Option<Stall>>,
 }
 
 impl Health {
@@ -49,6 +62,7 @@ impl Health {
             has_quorum: AtomicBool::new(false),
             is_disk_hung: AtomicBool::new(false),
             silent_term: watch::Sender::new(None),
+            last_stall: Mutex::new(None),
         }
     }
 
@@ -82,6 +96,20 @@ impl Health {
             let mut silent_term = self.silent_term.subscribe();
             // Cannot fail: `self` owns the sender.
             let _ = silent_term.wait_for(|silent| *silent != Some(term)).await;
+        }
+    }
+
+    /// The least time without a contact before this member starts an election. After a stall it lets all others try first.
+    /// Otherwise two members that cannot send entries could take turns for ever, while a healthy one with a longer
+    /// timeout still waits.
+    pub fn election_delay(&self) -> Duration {
+        let Some(stall) = *self.last_stall.lock() else {
+            return Duration::ZERO;
+        };
+        let timeouts = |count: u32| stall.longest_timeout.saturating_mul(count);
+        match stall.at.elapsed() < timeouts(STALLED_MEMORY_TIMEOUTS) {
+            true => timeouts(STALLED_DELAY_TIMEOUTS),
+            false => Duration::ZERO,
         }
     }
 

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use mainstay_apply::{AppliedState, Outcome};
 use mainstay_auth::Caller;
 use mainstay_lease::Leases;
@@ -37,6 +39,10 @@ use crate::storage::state_machine::Raft;
 
 /// Pause before the next attempt to publish the name and client URLs of this member.
 const PUBLISH_PAUSE: Duration = Duration::from_millis(200);
+/// An attempt may have been lost, so another one begins after this many election timeouts.
+const PUBLISH_REPEAT_TIMEOUTS: u32 = 5;
+/// The earlier attempt goes on for this long: with slow disks, no attempt may end in the shorter time.
+const PUBLISH_ATTEMPT_TIMEOUTS: u32 = 40;
 
 /// A background task may have ended only because raft is stopping. So after a task has failed, wait this
 /// long for raft's error, and report that error instead if it comes.
@@ -231,13 +237,18 @@ impl Node {
             name,
             client_urls,
         };
+        let (mut attempts, election_timeout) = (FuturesUnordered::new(), self.0.election_timeout);
         loop {
-            let deadline = Instant::now() + self.0.election_timeout * 5;
-            match self.propose(Body::Publish(publish.clone()), deadline).await {
-                Ok(_) | Err(ProposeError::Stopped) => return,
-                Err(error) => tracing::debug!(%error, "cannot publish this member yet"),
+            let deadline = Instant::now() + election_timeout * PUBLISH_ATTEMPT_TIMEOUTS;
+            attempts.push(self.propose(Body::Publish(publish.clone()), deadline));
+            match timeout(election_timeout * PUBLISH_REPEAT_TIMEOUTS, attempts.next()).await {
+                Ok(Some(Ok(_) | Err(ProposeError::Stopped))) => return,
+                Ok(Some(Err(error))) => {
+                    tracing::debug!(%error, "cannot publish this member yet");
+                    sleep(PUBLISH_PAUSE).await;
+                }
+                Ok(None) | Err(_) => tracing::debug!("this member still waits for its own entry"),
             }
-            sleep(PUBLISH_PAUSE).await;
         }
     }
 

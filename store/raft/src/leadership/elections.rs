@@ -13,6 +13,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::alias::InstantOf;
 
+use crate::health::Health;
 use crate::leadership::Leadership;
 use crate::process::random;
 use crate::storage::state_machine::{Raft, read_state};
@@ -31,6 +32,7 @@ type Instant = InstantOf<TypeConfig>;
 pub struct Elections {
     raft: Raft,
     leadership: Arc<Leadership>,
+    health: Arc<Health>,
     timeout: Duration,
     pre_vote: bool,
     /// The next wait begins no earlier than this.
@@ -50,13 +52,14 @@ impl Elections {
     pub fn new(
         raft: Raft,
         leadership: Arc<Leadership>,
-        timeout: Duration,
+        health: Arc<Health>,
         pre_vote: bool,
     ) -> Elections {
         Elections {
             raft,
             leadership,
-            timeout,
+            timeout: health.election_timeout,
+            health,
             pre_vote,
             waits_from: TypeConfig::now(),
             terms_without_leader: 0,
@@ -75,7 +78,7 @@ impl Elections {
         let contact = self.last_contact().await?;
         let due = self.due(contact);
         tokio::select! {
-            () = TypeConfig::sleep_until(due) => {}
+            () = self.sleep_until(due, contact) => {}
             changed = changes.changed() => return changed.ok(),
         }
         if self.last_contact().await? == contact {
@@ -87,6 +90,14 @@ impl Elections {
             self.waits_from = TypeConfig::now();
         }
         Some(())
+    }
+
+    async fn sleep_until(&self, due: Instant, contact: LastContact) {
+        TypeConfig::sleep_until(due).await;
+        let delay = self.health.election_delay();
+        if let Some(at) = contact.at.filter(|_| !delay.is_zero()) {
+            TypeConfig::sleep(delay.saturating_sub(TypeConfig::now() - at)).await;
+        }
     }
 
     /// The time of the next election, unless there is a further contact.

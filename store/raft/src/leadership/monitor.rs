@@ -37,7 +37,7 @@ impl Monitor {
     pub async fn run(self) {
         let timeout = self.health.election_timeout;
         let mut rules = Rules::new(timeout, Instant::now());
-        let mut stalls = Stalls::new(self.peers.clone(), timeout);
+        let mut stalls = Stalls::new(self.peers.clone(), self.health.clone());
         let (mut committed_before, mut shortage_logged_at) = (None, None);
         let mut hand_over = JoinSet::new();
         loop {
@@ -141,7 +141,7 @@ impl Monitor {
 
     fn explain(&self, successor: u64, unfit: Unfit) {
         let reason = match unfit {
-            Unfit::HungDisk => "a disk of this member does not respond",
+            Unfit::HungDisk => "a disk of this member does not respond, or it takes no entries",
             Unfit::SlowDisk => "a disk of this member is far slower than those of another member",
             Unfit::Links => "too few healthy members have a fast link to and from this member",
         };

@@ -235,7 +235,7 @@ impl Consensus {
         let elections = Elections::new(
             self.raft.clone(),
             self.leadership.clone(),
-            settings.election_timeout,
+            self.health.clone(),
             settings.pre_vote,
         );
         tasks.spawn("start elections", elections.run());

@@ -58,8 +58,9 @@ impl Majority {
         disk.unwrap_or_default() + round_trip.unwrap_or_default() + cluster.climate.tick * 4
     }
 
-    /// The time to send the data of a member to another one, twice: as a snapshot and as entries.
-    pub fn transfer_time(&self, cluster: &Cluster) -> Duration {
+    /// The time to send the data of a member to another one, twice: as a snapshot and as entries. A put that is
+    /// in no log yet also travels twice: to the leader, and from there.
+    fn transfer_time(&self, cluster: &Cluster, bytes_in_flight: u64) -> Duration {
         let members = cluster
             .machines
             .iter()
@@ -71,7 +72,7 @@ impl Majority {
                 .sum();
             log_bytes + member.state.store().table_bytes()
         });
-        let bytes = 2.0 * sizes.max().unwrap_or(0) as f64;
+        let bytes = 2.0 * (sizes.max().unwrap_or(0) + bytes_in_flight) as f64;
         let links = pairs(&self.0)
             .into_iter()
             .map(|(a, b)| cluster.weather.links[a][b]);
@@ -83,14 +84,14 @@ impl Majority {
             + self.step_time(cluster).mul_f64(bytes / BUFFER_BYTES as f64)
     }
 
-    pub fn time_to_serve(&self, cluster: &Cluster) -> Duration {
+    pub fn time_to_serve(&self, cluster: &Cluster, bytes_in_flight: u64) -> Duration {
         cluster
             .climate
             .longest_timeout()
             .max(Duration::from_secs(1))
             * RECOVERY_TIMEOUTS
             + self.step_time(cluster) * RECOVERY_STEPS
-            + self.transfer_time(cluster)
+            + self.transfer_time(cluster, bytes_in_flight)
     }
 }
 

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use mainstay_raft::Node;
 
 use crate::call::is_served;
 use crate::climate::{Climate, HOSTS};
@@ -26,11 +27,13 @@ pub const ALL: &[Story] = &[
     ("no-new-connections", |_| {}, no_new_connections),
     ("large-packets-lost", |_| {}, large_packets_lost),
     ("large-packets-return", |_| {}, large_packets_return),
+    ("stalled-leaders-take-turns", |it| (it.initial_members, it.timeouts[2]) = (5, SECOND * 3), stalled_leaders_take_turns),
     ("one-way-firewalls", |_| {}, one_way_firewalls),
     ("pinned-log", |_| {}, pinned_log),
     ("postponed-purge", |_| {}, postponed_purge),
     ("slow-votes", |_| {}, |run| slow_votes(run, SECOND * 6 / 10, SECOND * 12)),
     ("very-slow-votes", |_| {}, |run| slow_votes(run, SECOND * 3, SECOND * 60)),
+    ("start-with-slow-disks", |_| {}, start_with_slow_disks),
     ("short-log-without-pre-vote", |it| (it.initial_members, it.pre_vote) = (2, false), short_log_without_pre_vote),
     ("distant-members", |it| (it.timeout, it.timeouts, it.link_delay) = (SECOND * 5, [SECOND * 5; HOSTS], SECOND), |_| Ok(())),
     ("large-put-on-leader", |_| {}, |run| large_put(run, 0)),
@@ -51,6 +54,7 @@ pub const ALL: &[Story] = &[
     ("joiner-behind-firewall", |_| {}, joiner_behind_firewall),
     ("missed-leader-behind-firewall", |it| it.initial_members = 4, missed_leader_behind_firewall),
     ("return-by-snapshot", |it| (it.log_limits.catchup_entries, it.log_limits.unflushed_entries_max) = (5, 5), return_by_snapshot),
+    ("snapshots-of-two-leaders", |it| (it.log_limits.catchup_entries, it.log_limits.unflushed_entries_max) = (5, 5), snapshots_of_two_leaders),
     ("delay-follows-leader", |_| {}, delay_follows_leader),
 ];
 
@@ -95,6 +99,15 @@ fn large_packets_return(run: &mut Run) -> Result<()> {
         expect_writes(run, SECOND * 15, SECOND * 10)?;
     }
     Ok(())
+}
+
+/// The entries of m0 and m1 reach only each other. The other three need m2, which is the last to give up a leader.
+fn stalled_leaders_take_turns(run: &mut Run) -> Result<()> {
+    let mut links = pairs(&[0, 1, 2, 3, 4]);
+    links.retain(|(from, to)| (*from < 2) != (*to < 2));
+    run.set_faults(vec![Fault::Links(LinkFault::LargePacketsLost, links)]);
+    run.write(bulk(0, 1, 20_000, false), SECOND)?;
+    expect_writes(run, SECOND * 60, SECOND * 35)
 }
 
 /// No member can connect to a majority.
@@ -150,6 +163,21 @@ fn slow_votes(run: &mut Run, sync_delay: Duration, gap_max: Duration) -> Result<
     ]);
     run.load.patience = sync_delay * 10;
     expect_writes(run, gap_max * 2, gap_max)
+}
+
+/// A member that starts must publish its name, although every write needs more than five timeouts.
+fn start_with_slow_disks(run: &mut Run) -> Result<()> {
+    run.set_faults(vec![Fault::Hosts(
+        HostFault::Sync(SECOND * 6),
+        vec![0, 1, 2],
+    )]);
+    let publish = |node: Node| async move { node.publish("m1".to_owned(), Vec::new()).await };
+    let task = run.cluster.machines[1]
+        .spawn(publish)
+        .context("m1 does not run")?;
+    let has_ended = run.run_until(SECOND * 60, |_| task.is_finished())?;
+    ensure!(has_ended, "m1 still waits for its own entry");
+    Ok(())
 }
 
 /// m1 lacks an entry and starts elections alone. Afterwards only m0 can win, and its messages are slow.
@@ -253,6 +281,18 @@ fn return_by_snapshot(run: &mut Run) -> Result<()> {
         run.expect_all_to_serve()?;
     }
     Ok(())
+}
+
+/// The disk of m0 hangs while it sends a snapshot to m2, so it never learns that m1 has taken over. m1 needs m2.
+fn snapshots_of_two_leaders(run: &mut Run) -> Result<()> {
+    run.set_faults(vec![links_of(2, LinkFault::Cut)]);
+    run.write(bulk(0, 10, 100_000, false), SECOND * 5)?;
+    run.wait(SECOND * 8)?;
+    run.set_faults(vec![
+        Fault::Links(LinkFault::BytesPerSecond(250_000), vec![(0, 2), (1, 2)]),
+        Fault::Hosts(HostFault::Sync(HUNG), vec![0]),
+    ]);
+    expect_writes(run, SECOND * 40, SECOND * 25)
 }
 
 fn delay_follows_leader(run: &mut Run) -> Result<()> {

@@ -35,8 +35,9 @@ pub struct Receiver {
     observer: Arc<dyn Observer>,
     /// The connection that is being served has this lock.
     last: Mutex<LastTransfer>,
-    /// Counts the connections. A new one ends the transfer of the previous one, which may have broken unnoticed.
-    connections: watch::Sender<u64>,
+    /// The latest term of a sender. A new connection of this or a later term ends the transfer of the previous one, which
+    /// may have broken unnoticed.
+    latest_term: watch::Sender<u64>,
 }
 
 /// What is left of the last transfer.
@@ -58,6 +59,8 @@ pub enum ReceiveError {
     Prost(#[from] prost::DecodeError),
     #[error("a newer connection sends a snapshot")]
     Replaced,
+    #[error("a leader of a later term sends snapshots to this member")]
+    Deposed,
     #[error("the snapshot needs {needed} bytes of disk space, but only {free} are free")]
     NoSpace { needed: u64, free: u64 },
     #[error("the file {0:?} of the snapshot has a wrong checksum")]
@@ -81,7 +84,7 @@ impl Receiver {
             store,
             observer,
             last: Mutex::default(),
-            connections: watch::Sender::new(0),
+            latest_term: watch::Sender::new(0),
         })
     }
 
@@ -137,8 +140,7 @@ impl Receiver {
         let (transfer, began) = (begin.transfer, Instant::now());
         let (vote, meta) = decode(begin)?;
         let resumes = transfer != 0;
-        self.connections.send_modify(|count| *count += 1);
-        let mut newer_connection = self.connections.subscribe();
+        let mut newer_connection = self.take_over(vote.leader_id.term)?;
         let mut last =
             with_signs_of_life(resumes.then_some(&mut *writer), || true, self.last.lock()).await;
         if let Some((_, response)) = last.installed.filter(|(id, _)| resumes && *id == transfer) {
@@ -168,6 +170,17 @@ impl Receiver {
             with_signs_of_life(resumes.then_some(writer), || true, open_and_install).await?;
         last.installed = Some((transfer, response));
         Ok(response)
+    }
+
+    /// Ends the transfer of the previous connection. A former leader must not do that: with a hung disk it never learns
+    /// that it was replaced, and would interrupt its successor for ever.
+    fn take_over(&self, term: u64) -> Result<watch::Receiver<u64>, ReceiveError> {
+        let is_latest = self.latest_term.send_if_modified(|latest| {
+            *latest = term.max(*latest);
+            *latest == term
+        });
+        let newer_connection = is_latest.then(|| self.latest_term.subscribe());
+        newer_connection.ok_or(ReceiveError::Deposed)
     }
 
     /// Verifies and opens the files, which takes a while for a large store.

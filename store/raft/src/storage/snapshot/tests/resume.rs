@@ -22,6 +22,7 @@ struct Pair {
     linked: LinkedSnapshot,
     receiver: Arc<Receiver>,
     leader: Store,
+    vote: Vote,
     installations: AtomicUsize,
     dir: tempfile::TempDir,
 }
@@ -51,6 +52,7 @@ impl Pair {
             linked: link(dir.path(), &leader).await,
             receiver: Receiver::new(dir.path().join("in"), store, Arc::new(NoopObserver)),
             leader,
+            vote: vote(),
             installations: AtomicUsize::new(0),
             dir,
         }
@@ -61,7 +63,7 @@ impl Pair {
         let (near, far) = duplex(1024);
         let sending = async {
             let ((mut reader, mut writer), traffic) = (split(near), SharedTraffic::default());
-            let begin = describe(&self.linked, vote(), true).await.unwrap();
+            let begin = describe(&self.linked, self.vote, true).await.unwrap();
             exchange(
                 &mut reader,
                 &mut writer,
@@ -142,6 +144,24 @@ async fn a_new_connection_replaces_a_silent_one() {
     let (old, new) = tokio::join!(old, new);
     assert!(old.unwrap_err().to_string().contains("a newer connection"));
     assert_eq!(new.unwrap(), vote());
+}
+
+#[tokio::test]
+async fn a_former_leader_does_not_disturb_the_transfer_of_its_successor() {
+    let mut pair = Pair::new().await;
+    let limit = total_bytes(&pair.linked.info.files) * 75 / 100;
+    let later = Vote::new_committed(vote().leader_id.term + 1, 2);
+    pair.vote = later;
+    assert!(pair.send(limit).await.0.is_err());
+
+    let former = link(pair.dir.path(), &pair.leader).await;
+    let successor = std::mem::replace(&mut pair.linked, former);
+    pair.vote = vote();
+    let error = pair.send(u64::MAX).await.0.unwrap_err();
+    assert!(error.to_string().contains("a later term"), "{error}");
+
+    (pair.linked, pair.vote) = (successor, later);
+    assert_eq!(pair.send(limit).await.0.unwrap(), later);
 }
 
 #[tokio::test]
