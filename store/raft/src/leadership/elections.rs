@@ -111,8 +111,10 @@ impl Elections {
         }
         if previous_vote.is_some_and(|previous| previous != vote) {
             self.terms_without_leader += 1;
-            // Raft's task has responded only after it has saved the vote.
-            let sync_time = (now - at).min(self.timeout * SYNC_TIMEOUTS_MAX);
+            // Raft's task has responded only after it has saved the vote. The time since `at` does not tell how long that
+            // took, because a candidate may have asked again.
+            let log_delay = self.health.log.recent_delay(tokio::time::Instant::now());
+            let sync_time = log_delay.min(self.timeout * SYNC_TIMEOUTS_MAX);
             self.waits_from = now + sync_time * FURTHER_SYNCS;
         }
         if !self.leadership.quorum_has_answered_within(self.timeout * 2) {

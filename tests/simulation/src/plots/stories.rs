@@ -34,6 +34,7 @@ pub const ALL: &[Story] = &[
     ("slow-votes", |_| {}, |run| slow_votes(run, SECOND * 6 / 10, SECOND * 12)),
     ("very-slow-votes", |_| {}, |run| slow_votes(run, SECOND * 3, SECOND * 60)),
     ("start-with-slow-disks", |_| {}, start_with_slow_disks),
+    ("hand-overs-with-slow-disks", |_| {}, hand_overs_with_slow_disks),
     ("short-log-without-pre-vote", |it| (it.initial_members, it.pre_vote) = (2, false), short_log_without_pre_vote),
     ("distant-members", |it| (it.timeout, it.timeouts, it.link_delay) = (SECOND * 5, [SECOND * 5; HOSTS], SECOND), |_| Ok(())),
     ("large-put-on-leader", |_| {}, |run| large_put(run, 0)),
@@ -177,6 +178,22 @@ fn start_with_slow_disks(run: &mut Run) -> Result<()> {
         .context("m1 does not run")?;
     let has_ended = run.run_until(SECOND * 60, |_| task.is_finished())?;
     ensure!(has_ended, "m1 still waits for its own entry");
+    Ok(())
+}
+
+/// A successor asks twice for each vote. Nobody may start an election while it still saves its own.
+fn hand_overs_with_slow_disks(run: &mut Run) -> Result<()> {
+    run.set_faults(vec![Fault::Hosts(
+        HostFault::Sync(SECOND * 5 / 2),
+        vec![0, 1, 2],
+    )]);
+    for host in [1, 2, 0] {
+        let term = run.cluster.term();
+        run.admin.move_leader(&run.cluster, host);
+        run.wait(SECOND * 30)?;
+        let terms = run.cluster.term() - term;
+        ensure!(terms <= 1, "the hand-over to m{host} took {terms} terms");
+    }
     Ok(())
 }
 
