@@ -101,7 +101,7 @@ fn delete_of(entry: &DecodedEntry) -> Option<(&DecodedCommand, &DeleteRangeReque
     match &entry.payload {
         Payload::Command(command) => match &command.body {
             Body::DeleteRange(delete)
-                if !(delete.prev_kv && command.is_awaited) && !delete.range_end.is_empty() =>
+                if !(delete.range_end.is_empty() || delete.prev_kv && command.is_awaited) =>
             {
                 Some((command, delete))
             }
