@@ -9,6 +9,7 @@ pub mod changes;
 pub mod elections;
 pub mod monitor;
 pub mod pauses;
+mod rare_metrics;
 pub mod successor;
 mod suspensions;
 pub mod transfer;
@@ -71,6 +72,8 @@ pub struct Leadership {
     transferred_term: AtomicU64,
     suspensions: Suspensions,
     metrics: MetricsWatch,
+    /// For waiting. It follows `metrics` a moment later.
+    rare_metrics: MetricsWatch,
     peers: Arc<Peers>,
     health: Arc<Health>,
 }
@@ -88,6 +91,7 @@ impl Leadership {
             transferred_term: AtomicU64::new(0),
             suspensions: Suspensions::new(),
             metrics: raft.server_metrics(),
+            rare_metrics: rare_metrics::follow(raft.server_metrics()),
             peers,
             health,
         }
@@ -120,8 +124,8 @@ impl Leadership {
     /// Returns once raft has another leader, another term, or no leader. Callers use this to end a request
     /// to a leader that is gone. Otherwise the request would wait for its timeout although a new leader exists.
     pub async fn wait_until_changed(&self, leader: KnownLeader) {
-        let mut metrics = self.metrics.clone();
-        while known_leader_in(&metrics.borrow_watched()) == Some(leader) {
+        let mut metrics = self.watch();
+        while self.known_leader() == Some(leader) {
             if metrics.changed().await.is_err() {
                 return;
             }
@@ -201,7 +205,7 @@ impl Leadership {
 
     /// Notifies when the leader, the term or this member's role may have changed.
     pub fn watch(&self) -> MetricsWatch {
-        self.metrics.clone()
+        self.rare_metrics.clone()
     }
 
     fn silence(&self) -> Duration {

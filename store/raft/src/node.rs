@@ -275,8 +275,8 @@ impl Node {
     async fn wait_for_raft_failure(&self) -> String {
         // `raft.metrics()` contains the reason for the failure. But these metrics change with every entry
         // and would wake the calling thread each time. So first wait until the channel of
-        // `raft.server_metrics()` closes. That channel changes rarely, and closes when raft stops.
-        let mut server_metrics = self.0.raft.server_metrics();
+        // `Leadership::watch` closes. That channel changes rarely, and closes when raft stops.
+        let mut server_metrics = self.0.leadership.watch();
         while server_metrics.changed().await.is_ok() {}
         let mut metrics = self.0.raft.metrics();
         loop {
