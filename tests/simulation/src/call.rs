@@ -125,13 +125,24 @@ fn command(request: Request) -> Command {
 }
 
 fn value(label: &str) -> Bytes {
-    let length = |filling: char| label.split_once(filling)?.1.parse::<usize>().ok();
     let mut value = format!("{label} ").into_bytes();
-    if let Some(length) = length(RANDOM_FILLING) {
-        value.extend_from_slice(&NOISE[..length]);
-    }
-    value.extend_from_slice(&vec![0; length(ZERO_FILLING).unwrap_or(0)]);
+    value.extend_from_slice(&NOISE[..filling_bytes(label, RANDOM_FILLING)]);
+    value.extend_from_slice(&vec![0; filling_bytes(label, ZERO_FILLING)]);
     value.into()
+}
+
+fn filling_bytes(label: &str, filling: char) -> usize {
+    let length = label.split_once(filling).map(|(_, length)| length.parse());
+    length.and_then(Result::ok).unwrap_or(0)
+}
+
+/// The size of the value. 0 for other requests than a put.
+pub fn put_bytes(request: &Request) -> u64 {
+    let Request::Put(put) = request else {
+        return 0;
+    };
+    let fillings = [RANDOM_FILLING, ZERO_FILLING].map(|it| filling_bytes(&put.value, it));
+    (put.value.len() + fillings.iter().sum::<usize>()) as u64
 }
 
 pub fn key_value(kv: mvccpb::KeyValue) -> KeyValue {

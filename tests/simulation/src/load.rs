@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use tokio::task::JoinHandle;
 
 use self::roles::{Bulk, LeaseHolder, Once, Plan, Role, Steady};
-use crate::call::{call, unknown};
+use crate::call::{call, is_served, put_bytes, unknown};
 use crate::climate::HOSTS;
 use crate::cluster::Cluster;
 use crate::trace::{self, now};
@@ -121,6 +121,24 @@ impl Load {
             .rev()
             .take_while(move |it| it.ret >= since);
         recent.filter(move |it| it.client as usize == host && it.call >= since)
+    }
+
+    /// The bytes of the puts that may still be on their way to a leader, even if their clients have given up. A put has
+    /// arrived, or is lost, once its member has served a later write.
+    pub fn bytes_in_flight(&self) -> u64 {
+        let calls = self.clients.iter().filter_map(|it| it.call.as_ref());
+        let mut bytes: u64 = calls.map(|call| put_bytes(&call.plan.request)).sum();
+        let mut last_served = [0; HOSTS];
+        for operation in self.operations.iter().rev() {
+            let last_served = &mut last_served[operation.member as usize];
+            let size = put_bytes(&operation.request);
+            if size > 0 && is_served(&operation.outcome) {
+                *last_served = operation.call.max(*last_served);
+            } else if *last_served <= operation.call {
+                bytes += size;
+            }
+        }
+        bytes
     }
 
     /// How long the [`Steady`] client of a host has waited for its current call.

@@ -22,8 +22,6 @@ use crate::weather::{NewConnections, Power};
 
 /// Bounds and goals are checked after this many ticks.
 const CHECK_TICKS: u64 = 10;
-/// A bulk client gives up this many of the largest puts, at most, before a check begins.
-const BYTES_IN_FLIGHT_MAX: u64 = 4 * 1_500_000;
 
 pub struct Run {
     pub cluster: Cluster,
@@ -33,8 +31,6 @@ pub struct Run {
     events: Events,
     bounds: Bounds,
     ticks: u64,
-    /// The bytes of bulk puts that may still be on their way to a leader, although their client has given up.
-    bytes_in_flight: u64,
 }
 
 impl Run {
@@ -54,7 +50,6 @@ impl Run {
             events: Events::default(),
             bounds: Bounds::default(),
             ticks: 0,
-            bytes_in_flight: 0,
         };
         let result = run.form_and_recover(plot);
         // A wrong result is worse than an outage, so it is reported first.
@@ -97,8 +92,6 @@ impl Run {
     /// Waits for the writes, but not longer than `limit`.
     pub fn write(&mut self, bulk: Bulk, limit: Duration) -> Result<()> {
         trace::record(&format!("{bulk:?}"));
-        let bytes = u64::from(bulk.puts) * bulk.bytes as u64;
-        self.bytes_in_flight = BYTES_IN_FLIGHT_MAX.min(self.bytes_in_flight + bytes);
         self.load.add(bulk);
         self.run_until(limit, |run| !run.load.has_bulk_writes())?;
         self.load.stop(Kind::Bulk);
@@ -215,7 +208,7 @@ impl Run {
     fn time_to_serve(&mut self, majority: &Majority) -> Duration {
         let (cluster, earlier_patience) = (&self.cluster, self.load.patience);
         self.load.patience = cluster.climate.timeout * 4 + majority.step_time(cluster) * 8;
-        majority.time_to_serve(cluster, self.bytes_in_flight)
+        majority.time_to_serve(cluster, self.load.bytes_in_flight())
             + earlier_patience
             + self.load.patience
     }
