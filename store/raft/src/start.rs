@@ -73,6 +73,8 @@ pub struct Parts {
     pub observer: Arc<dyn Observer>,
     /// The current term, for response headers.
     pub term: Arc<AtomicU64>,
+    /// The member has certainly heard from no leader for this long, for example while it loaded its store.
+    pub offline_time: Duration,
 }
 
 #[derive(Debug, thiserror::Error)]

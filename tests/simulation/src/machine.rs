@@ -35,6 +35,8 @@ pub struct Machine {
     network: SharedNetwork,
     dir: PathBuf,
     starts: u32,
+    /// How long the machine has had no process.
+    offline_time: Duration,
     hardware: Arc<Hardware>,
     process: Option<Process>,
 }
@@ -87,6 +89,7 @@ impl Machine {
             network,
             dir: dir.join(host.to_string()),
             starts: 0,
+            offline_time: Duration::ZERO,
             hardware: Arc::new(hardware),
             process: None,
         }
@@ -127,6 +130,7 @@ impl Machine {
             return if state.power == Power::On {
                 self.start()
             } else {
+                self.offline_time += tick;
                 Ok(())
             };
         };
@@ -156,8 +160,17 @@ impl Machine {
             .build()?;
         let interface = Interface::listen(self.network.clone(), self.host);
         let name = format!("m{}-{}", self.host, self.starts);
+        // A real member knows only a part of this time.
+        let offline_time = mem::take(&mut self.offline_time) * (self.starts % 2);
         let member = runtime.block_on(async {
-            Member::start(&self.climate, self.host, self.files(), interface, name)
+            Member::start(
+                &self.climate,
+                self.host,
+                self.files(),
+                interface,
+                name,
+                offline_time,
+            )
         })?;
         self.process = Some(Process {
             runtime,

@@ -75,6 +75,7 @@ impl Member {
         files: Files,
         interface: Interface,
         name: String,
+        offline_time: Duration,
     ) -> Result<Member> {
         let settings = settings(climate, host, &files);
         let log_options = mainstay_wal::Options {
@@ -111,6 +112,7 @@ impl Member {
             removal: Default::default(),
             observer: Arc::new(NoObserver),
             term: Arc::default(),
+            offline_time,
         };
         let node = Arc::new(OnceLock::new());
         let task = tokio::spawn(run(settings, parts, node.clone(), name));
@@ -192,20 +194,18 @@ async fn publish(node: &Node, state: &AppliedState, name: String, timeout: Durat
         {
             std::future::pending::<()>().await;
         }
-        // A second attempt may be under way. It takes no longer than two later writes.
-        for _ in 0..2 {
-            let nothing = || {
-                Body::DeleteRange(DeleteRangeRequest {
-                    key: "nothing".into(),
-                    ..Default::default()
-                })
-            };
-            while node
-                .propose(nothing(), Instant::now() + timeout * 20)
-                .await
-                .is_err()
-            {
-                sleep(timeout).await;
+        // A further attempt may begin after a pause. It takes no longer than two later writes that both succeed.
+        let write = || {
+            let nothing = Body::DeleteRange(DeleteRangeRequest {
+                key: "nothing".into(),
+                ..Default::default()
+            });
+            node.propose(nothing, Instant::now() + timeout * 20)
+        };
+        loop {
+            sleep(Duration::from_secs(1)).await;
+            if write().await.is_ok() && write().await.is_ok() {
+                break;
             }
         }
         sleep(timeout + Duration::from_secs(1)).await;

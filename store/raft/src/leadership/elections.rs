@@ -1,13 +1,13 @@
 //! Decides when this member starts an election.
 //!
 //! A follower waits for one election timeout after it has heard from its leader, and then for a random time of a half to
-//! one timeout. In etcd the whole wait is one to two timeouts.
+//! one timeout. In etcd the whole wait is one to two timeouts. After a start, when often no member leads, the random time
+//! is half a timeout shorter.
 //!
 //! A new election ends the one that is under way. With slow disks none would ever finish, so a member that has voted
 //! waits longer: by the time that its own disk has needed, and more after each term without a leader.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::TypeConfigExt;
@@ -33,8 +33,8 @@ pub struct Elections {
     raft: Raft,
     leadership: Arc<Leadership>,
     health: Arc<Health>,
-    timeout: Duration,
     pre_vote: bool,
+    started: Instant,
     /// The next wait begins no earlier than this.
     waits_from: Instant,
     terms_without_leader: u32,
@@ -58,9 +58,9 @@ impl Elections {
         Elections {
             raft,
             leadership,
-            timeout: health.election_timeout,
             health,
             pre_vote,
+            started: TypeConfig::now(),
             waits_from: TypeConfig::now(),
             terms_without_leader: 0,
             last_vote: None,
@@ -83,8 +83,9 @@ impl Elections {
         }
         if self.last_contact().await? == contact {
             // A further attempt always has a pre-vote. Otherwise a member that lacks entries could raise its term for ever,
-            // and outrun the only member that can win.
-            let pre_vote = self.pre_vote || !contact.vote.committed;
+            // and outrun the only member that can win. So does the early attempt after a start, which must not depose a leader.
+            let pre_vote =
+                self.pre_vote || !contact.vote.committed || contact.at <= Some(self.started);
             // This has no effect on a leader or a learner.
             self.raft.trigger().elect(pre_vote).await.ok()?;
             self.waits_from = TypeConfig::now();
@@ -103,27 +104,32 @@ impl Elections {
     /// The time of the next election, unless there is a further contact.
     fn due(&mut self, LastContact { vote, at }: LastContact) -> Instant {
         let (now, previous_vote) = (TypeConfig::now(), self.last_vote.replace(vote));
-        let at = at.unwrap_or(self.waits_from);
+        let (at, timeout) = (at.unwrap_or(self.waits_from), self.health.election_timeout);
         if vote.committed {
             self.terms_without_leader = 0;
             self.waits_from = self.waits_from.min(now);
-            return self.waits_from.max(at + self.timeout) + random::up_to(self.timeout);
+            let silence = if at <= self.started {
+                timeout / 2
+            } else {
+                timeout
+            };
+            return self.waits_from.max(at + silence) + random::up_to(timeout);
         }
         if previous_vote.is_some_and(|previous| previous != vote) {
             self.terms_without_leader += 1;
             // Raft's task has responded only after it has saved the vote. The time since `at` does not tell how long that
             // took, because a candidate may have asked again.
             let log_delay = self.health.log.recent_delay(tokio::time::Instant::now());
-            let sync_time = log_delay.min(self.timeout * SYNC_TIMEOUTS_MAX);
+            let sync_time = log_delay.min(timeout * SYNC_TIMEOUTS_MAX);
             self.waits_from = now + sync_time * FURTHER_SYNCS;
         }
-        if !self.leadership.quorum_has_answered_within(self.timeout * 2) {
+        if !self.leadership.quorum_has_answered_within(timeout * 2) {
             // A longer wait would not help, and would delay the election when the others are back.
             self.terms_without_leader = 0;
             self.waits_from = self.waits_from.min(now);
         }
         let doublings = self.terms_without_leader.saturating_sub(SPLIT_TERMS);
-        let longest = self.timeout * (1 << doublings.min(DOUBLINGS_MAX));
+        let longest = timeout * (1 << doublings.min(DOUBLINGS_MAX));
         self.waits_from + random::up_to(longest)
     }
 

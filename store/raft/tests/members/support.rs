@@ -288,6 +288,7 @@ async fn start(peer: Peer, initial: InitialCluster, listener: TcpListener, dir: 
         removal: Removal::default(),
         observer: Arc::new(NoopObserver),
         term: Arc::new(AtomicU64::new(0)),
+        offline_time: Duration::ZERO,
     };
     let settings = settings(identity, initial.clone(), store_options, path);
     let node = mainstay_raft::start(settings, parts).await;

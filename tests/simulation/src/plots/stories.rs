@@ -1,13 +1,13 @@
 //! Plots that are written by hand: each has once stopped a cluster, or broken a promise. Their limits are tighter than those
 //! of random weather. m0 leads at the beginning.
 
+mod disks;
 mod leases;
 
 use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use mainstay_raft::Node;
 
 use crate::call::is_served;
 use crate::climate::{Climate, HOSTS};
@@ -31,17 +31,17 @@ pub const ALL: &[Story] = &[
     ("one-way-firewalls", |_| {}, one_way_firewalls),
     ("pinned-log", |_| {}, pinned_log),
     ("postponed-purge", |_| {}, postponed_purge),
-    ("slow-votes", |_| {}, |run| slow_votes(run, SECOND * 6 / 10, SECOND * 12)),
-    ("very-slow-votes", |_| {}, |run| slow_votes(run, SECOND * 3, SECOND * 60)),
-    ("start-with-slow-disks", |_| {}, start_with_slow_disks),
-    ("hand-overs-with-slow-disks", |_| {}, hand_overs_with_slow_disks),
+    ("slow-votes", |_| {}, |run| disks::slow_votes(run, SECOND * 6 / 10, SECOND * 12)),
+    ("very-slow-votes", |_| {}, |run| disks::slow_votes(run, SECOND * 3, SECOND * 60)),
+    ("start-with-slow-disks", |_| {}, disks::start_with_slow_disks),
+    ("hand-overs-with-slow-disks", |_| {}, disks::hand_overs_with_slow_disks),
     ("short-log-without-pre-vote", |it| (it.initial_members, it.pre_vote) = (2, false), short_log_without_pre_vote),
     ("distant-members", |it| (it.timeout, it.timeouts, it.link_delay) = (SECOND * 5, [SECOND * 5; HOSTS], SECOND), |_| Ok(())),
     ("large-put-on-leader", |_| {}, |run| large_put(run, 0)),
     ("large-put-on-follower", |_| {}, |run| large_put(run, 1)),
-    ("starved-removal", |it| it.initial_members = 1, |run| flood(run, HostFault::StarvedBackground, false)),
-    ("hung-flush", |it| it.initial_members = 1, |run| flood(run, HostFault::Flush(HUNG), true)),
-    ("hung-flush-hands-over", |_| {}, hung_flush_hands_over),
+    ("starved-removal", |it| it.initial_members = 1, |run| disks::flood(run, HostFault::StarvedBackground, false)),
+    ("hung-flush", |it| it.initial_members = 1, |run| disks::flood(run, HostFault::Flush(HUNG), true)),
+    ("hung-flush-hands-over", |_| {}, disks::hung_flush_hands_over),
     ("mixed-timeouts", |it| it.timeouts[0] = SECOND * 10, |run| leases::stale_leader(run, None)),
     ("suspended-leader", |_| {}, |run| leases::stale_leader(run, Some(Power::Suspended))),
     ("revoked-by-faster-members", |it| it.timeouts[1..].fill(SECOND / 5), leases::revoked_by_faster_members),
@@ -56,6 +56,8 @@ pub const ALL: &[Story] = &[
     ("missed-leader-behind-firewall", |it| it.initial_members = 4, missed_leader_behind_firewall),
     ("return-by-snapshot", |it| (it.log_limits.catchup_entries, it.log_limits.unflushed_entries_max) = (5, 5), return_by_snapshot),
     ("snapshots-of-two-leaders", |it| (it.log_limits.catchup_entries, it.log_limits.unflushed_entries_max) = (5, 5), snapshots_of_two_leaders),
+    ("quick-restart-of-all", |_| {}, |run| restart_of_all(run, SECOND / 10, SECOND * 3 / 2)),
+    ("slow-restart-of-all", |_| {}, |run| restart_of_all(run, SECOND * 2, SECOND)),
     ("delay-follows-leader", |_| {}, delay_follows_leader),
 ];
 
@@ -156,47 +158,6 @@ fn postponed_purge(run: &mut Run) -> Result<()> {
     Ok(())
 }
 
-fn slow_votes(run: &mut Run, sync_delay: Duration, gap_max: Duration) -> Result<()> {
-    let slow = Fault::Hosts(HostFault::Sync(sync_delay), vec![0, 1, 2]);
-    run.set_faults(vec![
-        slow,
-        Fault::Hosts(HostFault::Power(Power::Killed), vec![0]),
-    ]);
-    run.load.patience = sync_delay * 10;
-    expect_writes(run, gap_max * 2, gap_max)
-}
-
-/// A member that starts must publish its name, although every write needs more than five timeouts.
-fn start_with_slow_disks(run: &mut Run) -> Result<()> {
-    run.set_faults(vec![Fault::Hosts(
-        HostFault::Sync(SECOND * 6),
-        vec![0, 1, 2],
-    )]);
-    let publish = |node: Node| async move { node.publish("m1".to_owned(), Vec::new()).await };
-    let task = run.cluster.machines[1]
-        .spawn(publish)
-        .context("m1 does not run")?;
-    let has_ended = run.run_until(SECOND * 60, |_| task.is_finished())?;
-    ensure!(has_ended, "m1 still waits for its own entry");
-    Ok(())
-}
-
-/// A successor asks twice for each vote. Nobody may start an election while it still saves its own.
-fn hand_overs_with_slow_disks(run: &mut Run) -> Result<()> {
-    run.set_faults(vec![Fault::Hosts(
-        HostFault::Sync(SECOND * 5 / 2),
-        vec![0, 1, 2],
-    )]);
-    for host in [1, 2, 0] {
-        let term = run.cluster.term();
-        run.admin.move_leader(&run.cluster, host);
-        run.wait(SECOND * 30)?;
-        let terms = run.cluster.term() - term;
-        ensure!(terms <= 1, "the hand-over to m{host} took {terms} terms");
-    }
-    Ok(())
-}
-
 /// m1 lacks an entry and starts elections alone. Afterwards only m0 can win, and its messages are slow.
 fn short_log_without_pre_vote(run: &mut Run) -> Result<()> {
     for _ in 0..5 {
@@ -230,18 +191,6 @@ fn large_put(run: &mut Run, host: usize) -> Result<()> {
     );
     ensure!(run.cluster.term() == term, "there was an election");
     Ok(())
-}
-
-/// Every run checks the bounds of log and store.
-fn flood(run: &mut Run, fault: HostFault, compresses: bool) -> Result<()> {
-    run.set_faults(vec![Fault::Hosts(fault, vec![0])]);
-    run.write(bulk(0, 100, 1 << 20, compresses), SECOND * 20)
-}
-
-fn hung_flush_hands_over(run: &mut Run) -> Result<()> {
-    run.set_faults(vec![Fault::Hosts(HostFault::Flush(HUNG), vec![0])]);
-    run.load.add(bulk(1, 40, 1 << 20, true));
-    expect_writes(run, SECOND * 15, SECOND * 4)
 }
 
 fn joining_voter(run: &mut Run) -> Result<()> {
@@ -310,6 +259,24 @@ fn snapshots_of_two_leaders(run: &mut Run) -> Result<()> {
         Fault::Hosts(HostFault::Sync(HUNG), vec![0]),
     ]);
     expect_writes(run, SECOND * 40, SECOND * 25)
+}
+
+/// A member that starts votes for nobody until one timeout has passed since it may have heard from its leader.
+fn restart_of_all(run: &mut Run, downtime: Duration, limit: Duration) -> Result<()> {
+    run.set_faults(vec![Fault::Hosts(
+        HostFault::Power(Power::Killed),
+        vec![0, 1, 2],
+    )]);
+    run.wait(downtime)?;
+    let (timeout, started) = (run.cluster.climate.timeout, now());
+    run.set_faults(Vec::new());
+    ensure!(
+        run.run_until(limit, |run| run.cluster.leader().is_some())?,
+        "no leader after {limit:?}"
+    );
+    let silence = downtime + (now() - started);
+    ensure!(silence >= timeout, "a new leader after only {silence:?}");
+    Ok(())
 }
 
 fn delay_follows_leader(run: &mut Run) -> Result<()> {
