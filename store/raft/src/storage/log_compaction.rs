@@ -89,6 +89,7 @@ impl LogCompaction {
                     Ok(upto) => requested = upto,
                     Err(Stopped) => return,
                 }
+                self.pins.give_up(requested);
                 size = self.size().await;
             }
             // openraft does not purge a part of what was requested.

@@ -24,6 +24,8 @@ pub struct LogPins {
 #[derive(Default)]
 struct Inner {
     next_number: u64,
+    /// See [`LogPins::give_up`].
+    given_up: u64,
     pinned: BTreeMap<u64, PinnedIndex>,
 }
 
@@ -50,7 +52,9 @@ impl LogPins {
             snapshot_bytes: 0,
             keep_until: None,
         };
-        inner.pinned.insert(number, pinned);
+        if index >= inner.given_up {
+            inner.pinned.insert(number, pinned);
+        }
         LogPin {
             pins: self.clone(),
             number,
@@ -83,6 +87,13 @@ impl LogPins {
             .unwrap_or(0)
     }
 
+    /// The entries up to this index are purged, or will be. So no pin that needs one of them is held, even if it comes later.
+    pub fn give_up(&self, upto: u64) {
+        let mut inner = self.inner.lock();
+        inner.given_up = upto;
+        inner.pinned.retain(|_, pin| pin.index >= upto);
+    }
+
     pub fn clear(&self) {
         self.inner.lock().pinned.clear();
     }
@@ -100,7 +111,7 @@ impl LogPins {
 }
 
 impl LogPin {
-    /// False after the log has outgrown the snapshot.
+    /// False if the log lacks the entries, or has outgrown the snapshot.
     pub fn is_held(&self) -> bool {
         self.pins.inner.lock().pinned.contains_key(&self.number)
     }
@@ -141,6 +152,18 @@ mod tests {
         assert_eq!(pins.lowest_at(much_later, |_| 0), Some(9));
         drop(second);
         assert_eq!(pins.lowest_at(much_later, |_| 0), None);
+    }
+
+    #[test]
+    fn no_pin_holds_entries_that_are_purged() {
+        let pins = Arc::new(LogPins::default());
+        let earlier = [67, 68].map(|index| pins.pin(index));
+        pins.give_up(68);
+        let later = [67, 68].map(|index| pins.pin(index));
+        for pair in [earlier, later] {
+            assert_eq!(pair.each_ref().map(LogPin::is_held), [false, true]);
+        }
+        assert_eq!(pins.lowest(|_| 0), Some(68));
     }
 
     #[test]

@@ -48,6 +48,8 @@ pub enum SendError {
         known: u32,
         format: u32,
     },
+    #[error("the log has moved past its position; a newer one follows")]
+    Outdated,
     #[error("a received snapshot cannot be sent")]
     NotLocal,
 }
@@ -127,6 +129,9 @@ async fn begin_transfer(
     // After the snapshot, openraft sends the entries that follow `last_log_id`, even if the files already
     // contain some of them. So these entries must stay in the log.
     let pin = pins.pin(meta.last_log_id.map_or(0, |id| id.index));
+    if !pin.is_held() {
+        return Err(SendError::Outdated);
+    }
     let transfers = source.transfers.clone();
     let linked = LinkedSnapshot::create(source).await?;
     pin.set_snapshot_bytes(total_bytes(&linked.info.files));
