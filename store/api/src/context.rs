@@ -1,8 +1,12 @@
 //! What a request works with: the store of its client, and through `Deref` what all stores share.
 
+mod reads;
+mod response_memory;
 mod select;
 mod shared;
+mod strangers;
 mod turns;
+mod writes;
 
 use std::io;
 use std::ops::Deref;
@@ -13,16 +17,20 @@ use mainstay_auth::{Caller, Error as AuthError, Registry};
 use mainstay_mvcc::Store;
 use mainstay_proto::{entry::command::Body, etcdserverpb::ResponseHeader};
 use mainstay_raft::ProposeError;
-use mainstay_threads::run_in_own_task;
+use mainstay_threads::Owner;
 use tonic::Status;
 
+pub use self::reads::Payer;
+pub use self::response_memory::{Attempt, Reserved, ResponseLimits};
 pub use self::select::STORE_HEADER;
 pub use self::shared::{ContextParts, Feature, Shared};
+pub use self::turns::OpenCall;
 use crate::error::Error;
 use crate::fairness::Share;
 use crate::header;
 use crate::logins::Logins;
 use crate::metadata::RequestMetadata;
+use crate::wire::budget::Budget;
 
 /// The etcd version that this server reports. Kubernetes uses it to decide which features to
 /// enable.
@@ -32,10 +40,14 @@ pub const CLUSTER_VERSION: &str = "3.7.0";
 /// The storage version before a cluster version is decided.
 pub const STORAGE_VERSION: &str = "3.7.0";
 
+#[derive(Clone)]
 pub struct Context {
     shared: Arc<Shared>,
     pub tenant: Arc<Tenant>,
     pub logins: Arc<Logins>,
+    /// Limits the memory of requests and of unread responses.
+    pub(crate) budget: Arc<Budget>,
+    pub(crate) response_limits: ResponseLimits,
     /// `None` for the clients of the default store.
     pub(crate) share: Option<Arc<Share>>,
     /// Whether root of the default store has chosen the store with a header.
@@ -69,13 +81,25 @@ impl Context {
     /// If the threads for large reads cannot be created.
     pub fn new(parts: ContextParts) -> io::Result<Arc<Context>> {
         let (applied_state, settings) = (parts.applied_state.clone(), parts.logins.clone());
+        let shared = Shared::new(parts)?;
         Ok(Arc::new(Context {
+            budget: Budget::new(shared.refusals.clone()),
+            response_limits: ResponseLimits::new(shared.pools.responses.clone(), Owner::Host),
             tenant: applied_state.default_tenant().clone(),
             logins: Arc::new(Logins::new(applied_state, settings)),
-            shared: Shared::new(parts)?,
+            shared,
             share: None,
             is_visit: false,
         }))
+    }
+
+    /// The context of a call whose response becomes JSON.
+    pub(crate) fn for_json(&self) -> Arc<Context> {
+        let response_limits = self.response_limits.clone().for_json();
+        Arc::new(Context {
+            response_limits,
+            ..self.clone()
+        })
     }
 
     /// The bytes that count for the quota, and the quota. For the default store, both are those of the whole cluster.
@@ -150,7 +174,7 @@ impl Context {
         body: Body,
         encoded_bytes: usize,
     ) -> Result<Outcome, Status> {
-        let mut caller = self.identify(metadata).await?;
+        let mut caller = self.identify_writer(metadata).await?;
         if self.is_visit {
             // The store does not know the users of the default store.
             let _ = Box::pin(self.permit(metadata, |check| check.root())).await?;
@@ -161,7 +185,7 @@ impl Context {
         }
         metadata.add_event("Send raft proposal");
         if let Some(share) = &self.share {
-            return Ok(Box::pin(self.propose_in_turn(share, caller, body)).await?);
+            return Box::pin(self.propose_in_turn(share, caller, body)).await;
         }
         let outcome = self
             .node
@@ -188,39 +212,6 @@ impl Context {
         match self.tenant.is_deleted() {
             true => Err(Error::StoreDeleted.into()),
             false => Ok(()),
-        }
-    }
-
-    /// Runs a large read on a scan thread. Waits if all scan threads are busy.
-    pub async fn scan<T, F>(&self, read: F) -> Result<T, Status>
-    where
-        T: Send + 'static,
-        F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
-    {
-        let (scans, budget) = (self.scans.clone(), self.budget.clone());
-        let (pool, tenant) = (self.scan_pool.clone(), self.tenant.clone());
-        let own_permit = match &self.share {
-            Some(share) => share.scans.clone().acquire_owned().await.ok(),
-            None => None,
-        };
-        let scan = run_in_own_task(async move {
-            let Ok(permit) = scans.acquire_owned().await else {
-                return Ok(Err(Error::Stopped.into()));
-            };
-            budget.wait_for_unread_responses().await;
-            let store = tenant.store();
-            let read = move || {
-                let _permits = (permit, own_permit);
-                read(&store)
-            };
-            pool.run(read).await
-        });
-        match scan.await.flatten() {
-            Ok(result) => result,
-            Err(error) => {
-                tracing::error!(%error, "a read of the store panicked");
-                Err(Error::Internal.into())
-            }
         }
     }
 }

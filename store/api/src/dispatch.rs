@@ -162,7 +162,7 @@ fn needs_leader(headers: &HeaderMap) -> bool {
 
 async fn route<B: IncomingBody>(request: GrpcRequest<B>) -> Response<Body> {
     match request.rpc.method {
-        Method::Put => request.unary_with_metadata(kv::put).await,
+        Method::Put => request.unary_large(kv::put).await,
         Method::Range => request.unary_encoded(kv::range).await,
         Method::Txn => request.unary_large(kv::txn).await,
         Method::Watch => Box::pin(request.stream(watch::watch)).await,
@@ -186,7 +186,7 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::MemberPromote => request.unary(cluster::member_promote).await,
         Method::MemberList => request.unary(cluster::member_list).await,
         Method::Alarm => request.unary_with_metadata(maintenance::alarm).await,
-        Method::Status => request.unary(maintenance::status).await,
+        Method::Status => request.unary_with_metadata(maintenance::status).await,
         Method::Downgrade => request.unary_with_metadata(downgrade::downgrade).await,
         Method::Defragment => request.unary(maintenance::defragment).await,
         Method::Hash => request.unary(maintenance::hash).await,
@@ -198,8 +198,8 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::AuthStatus => request.unary_with_metadata(auth::status).await,
         Method::Authenticate => request.unary_with_metadata(auth::authenticate).await,
         Method::UserAdd => request.unary_with_metadata(auth::user_add).await,
-        Method::UserGet => request.unary_with_metadata(auth::user_get).await,
-        Method::UserList => request.unary_with_metadata(auth::user_list).await,
+        Method::UserGet => request.unary_of_users(auth::user_get).await,
+        Method::UserList => request.unary_of_users(auth::user_list).await,
         Method::UserDelete => request.unary_with_metadata(auth::user_delete).await,
         Method::UserChangePassword => {
             request
@@ -209,8 +209,8 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::UserGrantRole => request.unary_with_metadata(auth::user_grant_role).await,
         Method::UserRevokeRole => request.unary_with_metadata(auth::user_revoke_role).await,
         Method::RoleAdd => request.unary_with_metadata(auth::role_add).await,
-        Method::RoleGet => request.unary_with_metadata(auth::role_get).await,
-        Method::RoleList => request.unary_with_metadata(auth::role_list).await,
+        Method::RoleGet => request.unary_of_users(auth::role_get).await,
+        Method::RoleList => request.unary_of_users(auth::role_list).await,
         Method::RoleDelete => request.unary_with_metadata(auth::role_delete).await,
         Method::RoleGrantPermission => {
             request

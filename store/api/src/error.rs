@@ -127,6 +127,10 @@ errors! {
     TooManyAlarms => ResourceExhausted, "mainstay: too many alarms";
     // Not in etcd, which waits for the client for ever.
     BackupStalled => Aborted, "mainstay: the client has stopped reading the backup";
+    // Not in etcd, which runs out of memory.
+    ResponseTooLarge => ResourceExhausted, "mainstay: the response is too large; ask for fewer keys at a time";
+    // The code must not invite a client to send the write again.
+    ResponseLost => Unknown, "mainstay: the write has succeeded, but its response is too large";
     // Not in etcd, which has no such call.
     InvalidUsageRequest => InvalidArgument,
         "mainstay: usage needs a separator of one byte, a depth of at most 16, a share from 0.1 to 100 percent and a sample of at most a minute";
@@ -146,6 +150,11 @@ errors! {
     StoreDeleted => Unavailable, "mainstay: the store was deleted or restored";
     StoreMemoryExceeded => ResourceExhausted,
         "mainstay: the keys, leases and users of the store exceed its memory; delete keys and compact";
+    TooMuchWork => ResourceExhausted,
+        "mainstay: the request visits more keys or values than its store allows; split it, or ask for more memory";
+    TooManyCalls => ResourceExhausted, "mainstay: the store has too many open calls or watches on this member";
+    PasswordTooCostly => InvalidArgument, "mainstay: the hash of the password costs more than a store may use";
+    AlarmOfCluster => PermissionDenied, "mainstay: this alarm is of the cluster, and only its administrator can disarm it";
     NotInOtherStore => InvalidArgument, "mainstay: this call does not accept the header mainstay-store";
     RevisionMustRise => InvalidArgument, "mainstay: a backup that replaces a store cannot keep its revision";
     DamagedBackup => InvalidArgument, "mainstay: the leases, users or alarms of the backup are damaged";

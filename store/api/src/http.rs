@@ -135,13 +135,9 @@ fn certificate_names_a_user<B>(context: &Context, request: &Request<B>) -> bool 
         && name.is_some_and(|name| !name.0.is_empty())
 }
 
-/// The client of a deleted store reaches the default store, which has no user with its name.
 fn may_be_former_tenant<B>(context: &Context, request: &Request<B>) -> bool {
-    let is_unknown = |name: &CertificateName| {
-        !name.0.is_empty() && context.logins.registry().user(&name.0).is_none()
-    };
-    context.applied_state.tenants().others().next().is_some()
-        && request.extensions().get().is_some_and(is_unknown)
+    let is_stranger = |name: &CertificateName| !name.0.is_empty() && context.is_stranger(&name.0);
+    request.extensions().get().is_some_and(is_stranger)
 }
 
 async fn page<B>(
@@ -159,7 +155,7 @@ async fn page<B>(
             StatusCode::FORBIDDEN,
             "This certificate is for one store, and this page is about all stores.\n".to_owned(),
         ),
-        "/metrics" | "/debug/vars" if is_client_url && may_be_former_tenant(context, request) => text(
+        "/metrics" | "/member" | "/debug/vars" if is_client_url && may_be_former_tenant(context, request) => text(
             StatusCode::FORBIDDEN,
             "The cluster has stores, so this page needs the certificate of a user of the default store.\n".to_owned(),
         ),

@@ -30,6 +30,7 @@ mod serve;
 mod services;
 mod shorten;
 mod spans;
+mod store_limits;
 mod wire;
 
 pub use context::{
@@ -45,7 +46,8 @@ pub use metrics::{RefusalCounters, StorageMetrics};
 pub use not_ready::{NotReady, serve_not_ready};
 pub use serve::{Api, ConnectionEnd, ConnectionInfo};
 pub use services::maintenance::alarm_name;
-pub use services::stores::cancel_interrupted_restores;
+pub use services::stores::{cancel_abandoned_restores, cancel_interrupted_restores};
 pub use services::watch::reasons as watch_reasons;
 pub use spans::Spans;
+pub use store_limits::log_store_limits;
 pub use wire::grpc::Body;

@@ -36,6 +36,32 @@ pub const STORE_REQUESTS_PER_SECOND: i64 = 1000;
 pub const STORE_BYTES_PER_SECOND: i64 = 64 << 20;
 pub const STORE_WATCHERS: i64 = 10_000;
 
+/// A store may have this many writes in the log on each member, and all stores together three quarters of `WRITE_PERMITS`.
+/// A write needs one more permit for each `STORE_WRITE_PERMIT_BYTES`, and all of them if it uses the whole allowance.
+pub const STORE_WRITE_PERMITS: usize = 64;
+pub const STORE_WRITE_PERMIT_BYTES: u64 = 16 << 10;
+pub const WRITE_PERMITS: usize = 8192;
+
+/// The work of one request may be a quarter of the memory of its store, and at least this.
+pub const STORE_ALLOWANCE_MIN: u64 = 16 << 20;
+pub const WORK_PER_SECOND_OF_CPU: f64 = (256 << 20) as f64;
+/// The work that is charged for the renewal of a lease.
+pub const STORE_RENEWAL_WORK: usize = 4 << 10;
+
+/// Lease calls to the leader: of one store, and the size of their pool.
+pub const STORE_LEASE_CALLS: usize = 32;
+pub const LEASE_CALLS: usize = 256;
+
+/// A store with very low limits may still have open calls with this memory, and this many watch streams.
+pub const STORE_CALL_BYTES_MIN: usize = 4 * MIB;
+pub const STORE_WATCH_STREAMS_MIN: usize = 128;
+
+/// The time that a store's request has for the reads that apply has left to it.
+pub const STORE_LATE_READ_TIME: Duration = Duration::from_secs(10);
+
+/// A chunk of a RangeStream ends with the record that takes it above this many times `--max-request-bytes`.
+pub const STREAM_CHUNK_FACTOR: usize = 8;
+
 /// The upload of a backup fails if the disk has less free space than this, and less than a tenth.
 pub const RESTORE_FREE_BYTES: u64 = 1 << 30;
 
@@ -256,6 +282,10 @@ pub const LEADERLESS_ELECTION_TIMEOUTS: u32 = 3;
 pub struct Limits {
     /// `--max-request-bytes`: the maximum size of an encoded proposal.
     pub request_bytes: usize,
+    /// The memory for all responses that are being built or sent.
+    pub response_bytes: usize,
+    /// `--max-client-connections`.
+    pub connections: usize,
     /// `--max-txn-ops`: the maximum number of compares or operations in one list of a txn.
     pub txn_ops: usize,
     /// `--election-timeout`.
@@ -303,6 +333,8 @@ impl Default for Limits {
     fn default() -> Self {
         Limits {
             request_bytes: 1_572_864,
+            response_bytes: 1024 * MIB,
+            connections: 65_536,
             txn_ops: 128,
             election_timeout: Duration::from_secs(1),
             concurrent_streams: CONCURRENT_STREAMS,

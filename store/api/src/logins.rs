@@ -12,6 +12,7 @@ pub mod credentials;
 mod hashing_queues;
 mod jwt;
 mod leaky_buckets;
+mod password_cost;
 mod passwords;
 mod refusals;
 mod throttle;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mainstay_apply::{AppliedState, Tenant, describe::Text};
 use mainstay_auth::{Auth, Caller, Registry, TokenHash};
+use mainstay_threads::Owner;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use sha2::{Digest, Sha256};
@@ -33,6 +35,7 @@ pub use passwords::PasswordAlgorithm;
 use crate::error::Error;
 use crate::limits::USER_NAME_BYTES;
 use credentials::Credentials;
+use jwt::Audience;
 use passwords::Passwords;
 pub use refusals::{Reason, Refusals};
 use throttle::Throttle;
@@ -56,6 +59,8 @@ pub enum TokenKind {
 pub struct LoginSettings {
     pub tokens: TokenKind,
     pub password_hash: PasswordAlgorithm,
+    /// The highest cost of bcrypt in the stores. The cost of new passwords is always allowed.
+    pub store_password_cost_max: u32,
     /// Failed logins per minute for one user and address. 0 means no limit.
     pub attempts_per_minute: u32,
     /// `--client-cert-auth`: the common name of the client certificate is the user.
@@ -70,12 +75,13 @@ impl std::fmt::Debug for LoginSettings {
 
 /// Authenticates the clients of one store on this member.
 pub struct Logins {
-    /// The id of the store whose users log in here.
-    store: u64,
+    /// The store whose users log in here.
+    store: Audience,
     auth: Auth,
     applied_state: AppliedState,
     tokens: TokenKind,
-    passwords: Arc<Passwords>,
+    passwords: Passwords,
+    store_password_cost_max: u32,
     attempts_per_minute: u32,
     throttle: Throttle,
     pub refusals: Arc<Refusals>,
@@ -91,11 +97,15 @@ impl Logins {
     pub fn new(applied_state: AppliedState, settings: LoginSettings) -> Logins {
         let default = applied_state.default_tenant();
         Logins {
-            store: default.id,
+            store: Audience::default(),
             auth: default.auth.clone(),
             applied_state,
             tokens: settings.tokens,
-            passwords: Arc::new(Passwords::new(settings.password_hash)),
+            passwords: Passwords::new(settings.password_hash),
+            store_password_cost_max: match settings.password_hash {
+                PasswordAlgorithm::Bcrypt { cost } => settings.store_password_cost_max.max(cost),
+                PasswordAlgorithm::Argon2id => settings.store_password_cost_max,
+            },
             attempts_per_minute: settings.attempts_per_minute,
             throttle: Throttle::new(settings.attempts_per_minute),
             refusals: Arc::default(),
@@ -106,11 +116,15 @@ impl Logins {
     /// The logins of another store. Its failed logins do not lock out the users of other stores.
     pub fn of_store(&self, tenant: &Tenant) -> Logins {
         Logins {
-            store: tenant.id,
+            store: Audience {
+                id: tenant.id,
+                name: Some(tenant.settings().name.clone()),
+            },
             auth: tenant.auth.clone(),
             applied_state: self.applied_state.clone(),
             tokens: self.tokens.clone(),
-            passwords: self.passwords.clone(),
+            passwords: self.passwords.of_store(Owner::Store(tenant.id)),
+            store_password_cost_max: self.store_password_cost_max,
             attempts_per_minute: self.attempts_per_minute,
             throttle: Throttle::new(self.attempts_per_minute),
             refusals: self.refusals.clone(),
@@ -186,7 +200,7 @@ impl Logins {
         match &self.tokens {
             TokenKind::None => None,
             TokenKind::Jwt(jwt) => {
-                let (name, revision) = jwt.verify_for(self.store, token)?;
+                let (name, revision) = jwt.verify_for(&self.store, token)?;
                 Some(Caller::User { name, revision })
             }
             TokenKind::Simple => {
@@ -214,7 +228,7 @@ impl Logins {
     pub fn name_of(&self, credentials: &Credentials) -> Option<String> {
         match (credentials.token(), &self.tokens) {
             (None, _) => credentials.certificate_name().map(str::to_owned),
-            (Some(token), TokenKind::Jwt(jwt)) => Some(jwt.verify_for(self.store, token?)?.0),
+            (Some(token), TokenKind::Jwt(jwt)) => Some(jwt.verify_for(&self.store, token?)?.0),
             (Some(token), TokenKind::Simple) => {
                 let (secret, _) = token?.split_once(SEPARATOR)?;
                 Some(self.auth.tokens().user(&hash(secret))?.to_string())
@@ -258,6 +272,9 @@ impl Logins {
             log_refusal("the user has no password");
             return Err(Error::NoPasswordUser);
         }
+        // A backup or an earlier release can bring such a hash.
+        let cost = user.map_or(Ok(()), |user| self.check_cost(user.password_hash()));
+        cost.inspect_err(|_| log_refusal("the hash costs more than --max-store-password-cost"))?;
         let attempt = self.throttle.attempt(name, credentials.address());
         let attempt = attempt.ok_or_else(|| {
             refuse(Reason::ManyFailures);
@@ -286,6 +303,18 @@ impl Logins {
         })
     }
 
+    pub fn is_too_costly_for_stores(&self, hash: &[u8]) -> bool {
+        password_cost::exceeds(hash, self.store_password_cost_max)
+    }
+
+    /// The default store may have any hash.
+    pub fn check_cost(&self, hash: &[u8]) -> Result<(), Error> {
+        match self.store.name.is_some() && self.is_too_costly_for_stores(hash) {
+            true => Err(Error::PasswordTooCostly),
+            false => Ok(()),
+        }
+    }
+
     /// Hashes a password for storage.
     pub async fn hash(&self, password: Zeroizing<String>) -> Result<Bytes, Error> {
         self.passwords.hash(password).await
@@ -302,10 +331,10 @@ impl Logins {
             TokenKind::None => Some(Err(Error::AuthFailed)),
             TokenKind::Jwt(jwt) => {
                 let (jwt, name) = (jwt.clone(), name.to_owned());
-                let (store, revision) = (self.store, verified.auth_revision);
+                let (store, revision) = (self.store.clone(), verified.auth_revision);
                 let signed = self
                     .passwords
-                    .run(move || jwt.sign_for(store, &name, revision));
+                    .run(move || jwt.sign_for(&store, &name, revision));
                 Some(signed.await.and_then(|signed| signed))
             }
         }

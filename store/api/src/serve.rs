@@ -12,6 +12,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use mainstay_transport::{RemoteAddress, Slot, host_network};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tracing::Instrument;
 
 use crate::context::Context;
 use crate::dispatch::{self, header_bytes};
@@ -119,7 +120,7 @@ impl Api {
         tokio::select! {
             biased;
             () = moved => ConnectionEnd::Closed,
-            end = self.serve_store(context.clone(), io, listener, info, stop) => end,
+            end = self.serve_store(context.clone(), io, listener, info, stop).instrument(context.budget.span.clone()) => end,
         }
     }
 
@@ -135,8 +136,16 @@ impl Api {
         I: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let connection = ConnectionState::of_client(context.budget.clone(), info.remote);
-        if info.certificate_name.is_some() {
+        if info
+            .certificate_name
+            .as_ref()
+            .is_some_and(|name| !context.is_stranger(name))
+        {
             connection.mark_authenticated();
+        }
+        // Even the idle connections of a store count for that store, so that they displace no others.
+        if let Some(slot) = info.slot.as_ref().filter(|_| !context.tenant.is_default()) {
+            slot.activate_for(Some(context.tenant.id));
         }
         let executor = ConnectionExecutor {
             connection: connection.clone(),

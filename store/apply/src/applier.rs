@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
-use mainstay_mvcc::{Change, DEFAULT_STORE, Store, Writer};
+use mainstay_mvcc::{Change, DEFAULT_STORE, Store, Writer, work};
 use mainstay_proto::entry::command::Body;
 use mainstay_threads::{assert_not_consensus_thread, wake_together};
 
@@ -22,6 +22,9 @@ use crate::{
 /// The applier checks only one in this many keys to find out whether the old values of a batch are in
 /// memory. A check costs as much as reading a value from memory.
 const CACHE_CHECK_STEP: usize = 8;
+
+/// A commit ends with the entry that takes it above this work, so that its writes need little memory.
+const COMMIT_WORK_MAX: u64 = 16 << 20;
 
 /// Options of an [`Applier`].
 #[derive(Debug, Clone)]
@@ -218,14 +221,25 @@ impl Applier {
         entries: Vec<DecodedEntry>,
         requests: &mut RequestCounts,
     ) -> Result<(), Error> {
-        let Some(store) = entries.first().map(DecodedEntry::store) else {
-            return Ok(());
-        };
+        let mut entries = entries.into_iter();
+        while let Some(store) = entries.as_slice().first().map(DecodedEntry::store) {
+            self.commit_some(store, &mut entries, requests)?;
+        }
+        Ok(())
+    }
+
+    fn commit_some(
+        &mut self,
+        store: u64,
+        entries: &mut impl Iterator<Item = DecodedEntry>,
+        requests: &mut RequestCounts,
+    ) -> Result<(), Error> {
         let mut space = Space::of(&self.writers, store);
         let target = self
             .writers
             .serving(store)
             .ok_or(mainstay_mvcc::Error::Failed)?;
+        let _in_store = target.tenant.span().entered();
         target.writer.set_want_prev(target.tenant.hub.wants_prev());
         let mut applied = self.applied.clone();
         let mut replies = Vec::new();
@@ -237,6 +251,7 @@ impl Applier {
             quota: self.quota,
             space,
             tenants: &self.tenants,
+            tenant: &target.tenant,
             alarms: &mut target.alarms,
             members: &mut self.members,
             requests,
@@ -263,7 +278,11 @@ impl Applier {
                 }
             }
             applied.log = Some(position);
+            if batch.work() > COMMIT_WORK_MAX {
+                break;
+            }
         }
+        target.tenant.count_work(batch.work());
         let (revision, bytes) = (batch.revision(), batch.logical_bytes());
         let changes = batch.commit(applied.encode())?;
         drop(leases);
@@ -332,7 +351,8 @@ impl Applier {
         wake_together(|| {
             if let Some(target) = self.writers.serving(store) {
                 if !changes.is_empty() {
-                    target.tenant.hub.publish(revision, changes);
+                    let matches = target.tenant.hub.publish(revision, changes);
+                    target.tenant.count_work(work::of_visits(matches, 0));
                 }
                 target.publish_alarms();
             }

@@ -6,7 +6,7 @@
 //! uses the same functions for reads. A read has no log entry, so the API's check is the final one.
 
 use mainstay_auth::{Access, Caller, Error, Registry};
-use mainstay_lease::{LeaseUpdate, Leases};
+use mainstay_lease::Leases;
 use mainstay_proto::{
     entry::command::Body,
     etcdserverpb::{
@@ -27,16 +27,6 @@ pub trait LeaseKeys {
 }
 
 impl LeaseKeys for Leases {
-    fn check_each_key(
-        &self,
-        id: i64,
-        check: &mut dyn FnMut(&[u8]) -> Result<(), Error>,
-    ) -> Result<(), Error> {
-        self.try_for_each_key(id, check)
-    }
-}
-
-impl LeaseKeys for LeaseUpdate<'_> {
     fn check_each_key(
         &self,
         id: i64,

@@ -2,14 +2,14 @@
 
 use mainstay_auth::{AuthUpdate, Caller};
 use mainstay_lease::LeaseUpdate;
-use mainstay_mvcc::Batch;
+use mainstay_mvcc::{Batch, work};
 use mainstay_proto::entry::command::Body;
 
 use crate::{
-    Error, LogPosition, Outcome, Reply, StoreRefusal, Tenants,
+    Error, LogPosition, Outcome, Reply, StoreRefusal, Tenant, Tenants,
     alarm::{self, Alarms},
     auth,
-    authorize::PermissionCheck,
+    authorize::{LeaseKeys, PermissionCheck},
     changes, compact,
     context::Context,
     delete,
@@ -20,6 +20,7 @@ use crate::{
     put,
     quota::{Quota, Space},
     request_counts::RequestCounts,
+    response_reads::ResponseReads,
     txn,
 };
 
@@ -28,6 +29,7 @@ pub(crate) struct BatchContext<'a> {
     pub quota: Quota,
     pub space: Space,
     pub tenants: &'a Tenants,
+    pub tenant: &'a Tenant,
     pub alarms: &'a mut Alarms,
     pub members: &'a mut Members,
     pub requests: &'a mut RequestCounts,
@@ -58,7 +60,7 @@ impl BatchContext<'_> {
             leases,
             alarms,
             auth,
-            is_awaited,
+            reads: ResponseReads::new(is_awaited),
             proposer,
             term,
             index,
@@ -76,8 +78,14 @@ impl BatchContext<'_> {
             .split_refusal()?;
         if context.auth_state() != auth_before {
             changes::log_auth(index, &caller, &body);
+            // A change copies the registry, and may build the key sets of all users again.
+            let key_sets = context.auth.registry().key_set_bytes();
+            context
+                .batch
+                .count_work(self.tenant.auth.bytes() + key_sets);
         }
         self.requests.add(&body, &reply);
+        let reply = reply.map(|outcome| context.reads.attach_to(outcome, self.tenant));
         Ok(is_awaited.then_some((request_number, reply)))
     }
 }
@@ -119,9 +127,22 @@ impl Context<'_, '_, '_> {
         let check = PermissionCheck {
             registry: self.auth.registry(),
             caller,
-            leases: &*self.leases,
+            leases: self,
         };
         Ok(check.command(body)?)
+    }
+}
+
+impl LeaseKeys for Context<'_, '_, '_> {
+    fn check_each_key(
+        &self,
+        id: i64,
+        check: &mut dyn FnMut(&[u8]) -> Result<(), mainstay_auth::Error>,
+    ) -> Result<(), mainstay_auth::Error> {
+        self.leases.try_for_each_key(id, |key| {
+            self.batch.count_work(work::of_visits(1, key.len() as u64));
+            check(key)
+        })
     }
 }
 

@@ -2,11 +2,10 @@
 
 use std::cmp::Ordering;
 
-use bytes::{BufMut, Bytes, BytesMut};
-use mainstay_mvcc::{Batch, RangeResult};
+use mainstay_mvcc::{Batch, PinnedRead};
 use mainstay_proto::{
     etcdserverpb::{
-        Compare, RangeRequest,
+        Compare,
         compare::{CompareResult, CompareTarget, TargetUnion},
     },
     mvccpb::KeyValue,
@@ -14,33 +13,40 @@ use mainstay_proto::{
 
 use crate::error::Failure;
 
-/// A compare over a key range reads this many records at a time.
-const CHUNK: i64 = 1000;
-
 /// The source of records for compares: the batch during apply, otherwise the store at one revision.
 pub(crate) trait Reader {
-    /// The record of a key. Its `value` field may be left empty if `want_value` is false.
-    fn record(&self, key: &[u8], want_value: bool) -> Result<Option<KeyValue>, Failure>;
-    fn range(&self, request: &RangeRequest) -> Result<RangeResult, Failure>;
+    /// Whether all records that the compare names match it, or `None` if there is none.
+    fn all_match(&self, compare: &Compare) -> Result<Option<bool>, Failure>;
 }
 
 impl Reader for Batch<'_> {
-    fn record(&self, key: &[u8], want_value: bool) -> Result<Option<KeyValue>, Failure> {
-        if want_value {
-            return Ok(self.get(key)?);
+    fn all_match(&self, compare: &Compare) -> Result<Option<bool>, Failure> {
+        let matches = |kv: &KeyValue| matches_record(compare, Some(kv));
+        if !compare.range_end.is_empty() {
+            let keys = (&compare.key[..], &compare.range_end[..]);
+            return Ok(self.all_pass(keys, wants_value(compare), &matches)?);
+        }
+        if wants_value(compare) {
+            return Ok(self.get(&compare.key)?.as_ref().map(matches));
         }
         // The index has everything except the value, so this does not read the disk.
-        Ok(self.key_meta(key).map(|meta| KeyValue {
-            create_revision: meta.create_revision,
-            mod_revision: meta.mod_revision,
-            version: meta.version,
-            lease: meta.lease,
-            ..KeyValue::default()
+        Ok(self.key_meta(&compare.key).map(|meta| {
+            matches(&KeyValue {
+                create_revision: meta.create_revision,
+                mod_revision: meta.mod_revision,
+                version: meta.version,
+                lease: meta.lease,
+                ..KeyValue::default()
+            })
         }))
     }
+}
 
-    fn range(&self, request: &RangeRequest) -> Result<RangeResult, Failure> {
-        Ok(Batch::range(self, request)?)
+impl Reader for PinnedRead {
+    fn all_match(&self, compare: &Compare) -> Result<Option<bool>, Failure> {
+        let matches = |kv: &KeyValue| matches_record(compare, Some(kv));
+        let keys = (&compare.key[..], &compare.range_end[..]);
+        Ok(self.all_pass(keys, wants_value(compare), &matches)?)
     }
 }
 
@@ -48,44 +54,9 @@ impl Reader for Batch<'_> {
 /// treated as one missing key. A compare of the value is never true for a missing key; the other
 /// targets of a missing key count as zero (etcd's rules).
 pub(crate) fn is_true(reader: &impl Reader, compare: &Compare) -> Result<bool, Failure> {
-    if compare.range_end.is_empty() {
-        let record = reader.record(&compare.key, wants_value(compare))?;
-        return Ok(matches_record(compare, record.as_ref()));
-    }
-    let mut from = compare.key.clone();
-    let mut has_keys = false;
-    loop {
-        let kvs = reader.range(&chunk_request(compare, from))?.kvs;
-        if !kvs.iter().all(|kv| matches_record(compare, Some(kv))) {
-            return Ok(false);
-        }
-        has_keys = has_keys || !kvs.is_empty();
-        match kvs.last() {
-            Some(last) if kvs.len() as i64 >= CHUNK => from = next_key(&last.key),
-            _ => return Ok(has_keys || matches_record(compare, None)),
-        }
-    }
-}
-
-fn chunk_request(compare: &Compare, from: Bytes) -> RangeRequest {
-    // `keys_only` leaves out the lease ids as well as the values, so a compare of leases cannot use it.
-    let keys_only = !wants_value(compare) && compare.target != CompareTarget::Lease as i32;
-    let range_end = compare.range_end.clone();
-    RangeRequest {
-        key: from,
-        range_end,
-        limit: CHUNK,
-        keys_only,
-        ..RangeRequest::default()
-    }
-}
-
-/// The smallest key greater than `key`.
-fn next_key(key: &[u8]) -> Bytes {
-    let mut next = BytesMut::with_capacity(key.len() + 1);
-    next.put_slice(key);
-    next.put_u8(0);
-    next.freeze()
+    Ok(reader
+        .all_match(compare)?
+        .unwrap_or_else(|| matches_record(compare, None)))
 }
 
 fn wants_value(compare: &Compare) -> bool {
@@ -139,6 +110,8 @@ fn order(compare: &Compare, kv: &KeyValue) -> Ordering {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     fn compare(target: CompareTarget, result: i32, union: Option<TargetUnion>) -> Compare {

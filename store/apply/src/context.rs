@@ -5,7 +5,7 @@ use mainstay_lease::LeaseUpdate;
 use mainstay_mvcc::Batch;
 use mainstay_proto::etcdserverpb::ResponseHeader;
 
-use crate::alarm::Alarms;
+use crate::{alarm::Alarms, response_reads::ResponseReads};
 
 /// Everything that a command needs while it is applied.
 pub(crate) struct Context<'c, 'w, 'l> {
@@ -13,8 +13,7 @@ pub(crate) struct Context<'c, 'w, 'l> {
     pub leases: &'c mut LeaseUpdate<'l>,
     pub alarms: &'c mut Alarms,
     pub auth: &'c mut AuthUpdate<'l>,
-    /// See [`crate::entry::DecodedCommand::is_awaited`].
-    pub is_awaited: bool,
+    pub reads: ResponseReads,
     /// The member that received the request.
     pub proposer: u64,
     /// Term and index of the entry.

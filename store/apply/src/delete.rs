@@ -8,6 +8,7 @@ use crate::{
     Outcome,
     context::{Attachment, Context, attach_all, header},
     error::Failure,
+    response_reads::ResponseReads,
 };
 
 pub(crate) fn apply(
@@ -16,7 +17,7 @@ pub(crate) fn apply(
 ) -> Result<Outcome, Failure> {
     let mut attachments = Vec::new();
     let mut mutation = context.batch.mutate();
-    let response = execute(&mut mutation, &mut attachments, request, context.is_awaited)?;
+    let response = execute(&mut mutation, &mut attachments, request, &mut context.reads)?;
     mutation.finish();
     attach_all(context.leases, attachments);
     Ok(Outcome::DeleteRange(response))
@@ -27,9 +28,13 @@ pub(crate) fn execute(
     mutation: &mut Mutation<'_>,
     attachments: &mut Vec<Attachment>,
     request: &DeleteRangeRequest,
-    is_awaited: bool,
+    reads: &mut ResponseReads,
 ) -> Result<DeleteRangeResponse, Failure> {
-    let wants_prev = request.prev_kv && is_awaited;
+    let wants_prev = reads.needs_previous(
+        mutation,
+        (&request.key, &request.range_end),
+        request.prev_kv,
+    );
     let deleted_kvs = mutation.delete_range(&request.key, &request.range_end, wants_prev)?;
     let leased = deleted_kvs.iter().filter(|kv| kv.lease != 0);
     attachments.extend(leased.map(|kv| Attachment {

@@ -32,6 +32,11 @@ pub enum ApplyError {
     /// A txn is nested deeper than [`crate::TXN_DEPTH_MAX`]. Only [`crate::encode`] returns this error.
     #[error("txn is nested too deeply")]
     TooDeep,
+    /// The next two end only the reads for a response, on one member.
+    #[error("the response is much larger than its store")]
+    ResponseTooLarge,
+    #[error("the read has got no memory")]
+    NoMemory,
     /// The caller has no permission, or the change of users or roles is invalid.
     #[error(transparent)]
     Auth(#[from] mainstay_auth::Error),
@@ -82,6 +87,16 @@ pub(crate) enum Failure {
     Fatal(Error),
 }
 
+impl Failure {
+    /// Outside apply, a failure of the store stops only the request.
+    pub fn of_read(self) -> ApplyError {
+        match self {
+            Failure::Refused(error) => error,
+            Failure::Fatal(error) => ApplyError::Store(error.to_string()),
+        }
+    }
+}
+
 impl From<ApplyError> for Failure {
     fn from(error: ApplyError) -> Failure {
         Failure::Refused(error)
@@ -94,6 +109,7 @@ impl From<mainstay_mvcc::Error> for Failure {
             mainstay_mvcc::Error::Compacted => Failure::Refused(ApplyError::Compacted),
             mainstay_mvcc::Error::FutureRevision => Failure::Refused(ApplyError::FutureRevision),
             mainstay_mvcc::Error::KeyNotFound => Failure::Refused(ApplyError::KeyNotFound),
+            mainstay_mvcc::Error::NoMemory => Failure::Refused(ApplyError::NoMemory),
             fatal => Failure::Fatal(Error::Store(fatal)),
         }
     }

@@ -25,6 +25,7 @@ mod delete;
 pub mod describe;
 mod entry;
 mod error;
+mod estimate;
 #[cfg(test)]
 mod interleavings;
 mod lease;
@@ -36,6 +37,7 @@ mod put;
 mod quota;
 mod read;
 mod request_counts;
+mod response_reads;
 pub mod rows;
 mod settings;
 mod store_change;
@@ -55,12 +57,14 @@ pub use entry::{
     encode_for,
 };
 pub use error::{ApplyError, Error};
+pub use estimate::Shape;
 pub use long_delete::LONG_DELETE_KEYS;
 pub use outcome::{Outcome, Reply};
 pub use position::{AppliedPosition, LogPosition};
 pub use quota::{Quota, cost};
-pub use read::{is_read_only, range_response, read_txn};
+pub use read::{is_read_only, read_txn};
 pub use request_counts::{Operation, RequestCount, RequestCounts};
+pub use response_reads::Incomplete;
 pub use settings::{DEFAULT_STORE_NAME, STORES_MAX, StoreRefusal, check_settings, limit};
 pub use tenant::{Tenant, TenantOptions};
 pub use tenants::Tenants;

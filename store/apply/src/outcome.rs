@@ -5,7 +5,7 @@ use mainstay_proto::etcdserverpb::{
     AlarmMember, DeleteRangeResponse, LeaseGrantResponse, PutResponse, TxnResponse,
 };
 
-use crate::ApplyError;
+use crate::{ApplyError, Incomplete};
 
 /// The result of an applied command. Headers contain only the revision; the API adds the cluster id,
 /// the member id and the term.
@@ -14,6 +14,8 @@ pub enum Outcome {
     Put(PutResponse),
     DeleteRange(DeleteRangeResponse),
     Txn(TxnResponse),
+    /// One of the three above, without its longer reads.
+    Incomplete(Incomplete),
     /// The compaction is committed. `revision` is the latest one of the store, not the compact
     /// revision.
     Compact {

@@ -12,6 +12,7 @@ use crate::{
     ApplyError, Outcome,
     context::{Attachment, Context, attach_all, header},
     error::Failure,
+    response_reads::ResponseReads,
 };
 
 pub(crate) fn apply(
@@ -21,7 +22,7 @@ pub(crate) fn apply(
     check_lease(context.leases, request)?;
     let mut attachments = Vec::new();
     let mut mutation = context.batch.mutate();
-    let response = execute(&mut mutation, &mut attachments, request, context.is_awaited)?;
+    let response = execute(&mut mutation, &mut attachments, request, &mut context.reads)?;
     mutation.finish();
     attach_all(context.leases, attachments);
     Ok(Outcome::Put(response))
@@ -44,9 +45,9 @@ pub(crate) fn execute(
     mutation: &mut Mutation<'_>,
     attachments: &mut Vec<Attachment>,
     request: &PutRequest,
-    is_awaited: bool,
+    reads: &mut ResponseReads,
 ) -> Result<PutResponse, Failure> {
-    let wants_prev = request.prev_kv && is_awaited;
+    let wants_prev = reads.needs_previous(mutation, (&request.key, &Bytes::new()), request.prev_kv);
     let old_meta = mutation.key_meta(&request.key);
     let (mut value, mut lease) = (request.value.clone(), request.lease);
     if request.ignore_value {

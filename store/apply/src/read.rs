@@ -1,15 +1,15 @@
 //! Read-only txns. They read one revision of the store and need no log entry.
 
-use mainstay_mvcc::{RangeResult, Store};
-use mainstay_proto::{
-    etcdserverpb::{
-        RangeRequest, RangeResponse, RequestOp, ResponseOp, TxnRequest, TxnResponse,
-        request_op::Request, response_op::Response,
-    },
-    mvccpb::KeyValue,
+use mainstay_mvcc::{PinnedRead, RangeResult, Store, work::ReadMemory};
+use mainstay_proto::etcdserverpb::{
+    RangeRequest, RangeResponse, RequestOp, ResponseOp, TxnRequest, TxnResponse,
+    request_op::Request, response_op::Response,
 };
 
-use crate::{ApplyError, compare::Reader, context::header, error::Failure, txn::Branch};
+use crate::{ApplyError, context::header, error::Failure, txn::Branch};
+
+/// The ranges of a txn may always have this size together.
+const RANGES_BYTES_MIN: usize = 64 << 20;
 
 /// Whether both branches contain only ranges. A nested txn counts as a write, as in etcd.
 pub fn is_read_only(txn: &TxnRequest) -> bool {
@@ -19,26 +19,38 @@ pub fn is_read_only(txn: &TxnRequest) -> bool {
 
 /// Executes a read-only txn (see [`is_read_only`]) at one revision of the store. An operation
 /// other than a range is refused with `KeyNotFound`, like an empty operation.
-pub fn read_txn(store: &Store, txn: &TxnRequest) -> Result<TxnResponse, ApplyError> {
+pub fn read_txn(
+    store: &Store,
+    txn: &TxnRequest,
+    memory: &dyn ReadMemory,
+) -> Result<TxnResponse, ApplyError> {
     loop {
-        let reader = StoreAtRevision {
-            store,
-            revision: store.revision(),
-        };
-        match reader.txn(txn) {
-            Ok(response) => return Ok(response),
+        let pinned = store
+            .pin(0)
+            .map_err(|error| Failure::from(error).of_read())?;
+        match read_at(store, &pinned, txn, memory) {
             // The revision was compacted during the read. This can happen only after newer writes, so
             // the next attempt reads a newer revision.
             Err(Failure::Refused(ApplyError::Compacted))
-                if store.compact_revision() > reader.revision => {}
-            Err(Failure::Refused(error)) => return Err(error),
-            Err(Failure::Fatal(error)) => return Err(ApplyError::Store(error.to_string())),
+                if store.compact_revision() > pinned.revision() =>
+            {
+                memory.keep(0)
+            }
+            result => return result.map_err(Failure::of_read),
         }
     }
 }
 
+/// Refuses a further range of a txn whose response already has twice the size of the store.
+pub(crate) fn check_size(store: &Store, memory: &dyn ReadMemory) -> Result<(), ApplyError> {
+    match memory.taken() > RANGES_BYTES_MIN && memory.taken() > 2 * store.list_bytes() {
+        true => Err(ApplyError::ResponseTooLarge),
+        false => Ok(()),
+    }
+}
+
 /// The response to a range, without a header.
-pub fn range_response(result: RangeResult) -> RangeResponse {
+pub(crate) fn range_response(result: RangeResult) -> RangeResponse {
     let RangeResult {
         kvs,
         count,
@@ -70,62 +82,44 @@ pub(crate) fn check_revision(
     Ok(())
 }
 
-/// Reads the store at a fixed revision while writes continue.
-struct StoreAtRevision<'a> {
-    store: &'a Store,
-    revision: i64,
+fn read_at(
+    store: &Store,
+    pinned: &PinnedRead,
+    txn: &TxnRequest,
+    memory: &dyn ReadMemory,
+) -> Result<TxnResponse, Failure> {
+    let (branch, revision) = (Branch::choose(pinned, txn)?, pinned.revision());
+    let ops = branch.ops(txn);
+    for op in ops {
+        check_revision(
+            range_request(op)?.revision,
+            revision,
+            store.compact_revision(),
+        )?;
+    }
+    let mut responses = Vec::with_capacity(ops.len());
+    for op in ops {
+        let mut request = range_request(op)?.clone();
+        if request.revision <= 0 {
+            request.revision = revision;
+        }
+        check_size(store, memory)?;
+        let mut response = range_response(store.range_within(&request, memory)?);
+        response.header = header(revision);
+        responses.push(ResponseOp {
+            response: Some(Response::ResponseRange(response)),
+        });
+    }
+    Ok(TxnResponse {
+        header: header(revision),
+        succeeded: branch.succeeded,
+        responses,
+    })
 }
 
-impl StoreAtRevision<'_> {
-    fn txn(&self, txn: &TxnRequest) -> Result<TxnResponse, Failure> {
-        let branch = Branch::choose(self, txn)?;
-        let ops = branch.ops(txn);
-        for op in ops {
-            let requested = self.range_request(op)?.revision;
-            check_revision(requested, self.revision, self.store.compact_revision())?;
-        }
-        let mut responses = Vec::with_capacity(ops.len());
-        for op in ops {
-            let mut response = range_response(self.range(self.range_request(op)?)?);
-            response.header = header(self.revision);
-            responses.push(ResponseOp {
-                response: Some(Response::ResponseRange(response)),
-            });
-        }
-        let succeeded = branch.succeeded;
-        Ok(TxnResponse {
-            header: header(self.revision),
-            succeeded,
-            responses,
-        })
-    }
-
-    fn range_request<'a>(&self, op: &'a RequestOp) -> Result<&'a RangeRequest, ApplyError> {
-        match &op.request {
-            Some(Request::RequestRange(range)) => Ok(range),
-            _ => Err(ApplyError::KeyNotFound),
-        }
-    }
-}
-
-impl Reader for StoreAtRevision<'_> {
-    fn record(&self, key: &[u8], _want_value: bool) -> Result<Option<KeyValue>, Failure> {
-        let key = bytes::Bytes::copy_from_slice(key);
-        let result = self.range(&RangeRequest {
-            key,
-            ..RangeRequest::default()
-        })?;
-        Ok(result.kvs.into_iter().next())
-    }
-
-    fn range(&self, request: &RangeRequest) -> Result<RangeResult, Failure> {
-        if request.revision > 0 {
-            return Ok(self.store.range(request)?);
-        }
-        let request = RangeRequest {
-            revision: self.revision,
-            ..request.clone()
-        };
-        Ok(self.store.range(&request)?)
+fn range_request(op: &RequestOp) -> Result<&RangeRequest, ApplyError> {
+    match &op.request {
+        Some(Request::RequestRange(range)) => Ok(range),
+        _ => Err(ApplyError::KeyNotFound),
     }
 }

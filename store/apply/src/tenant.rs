@@ -4,7 +4,7 @@ use std::{
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -15,12 +15,15 @@ use mainstay_mvcc::{DEFAULT_STORE, Store, Writer};
 use mainstay_proto::{admin::StoreSettings, entry::StoreRow, etcdserverpb::AlarmMember};
 use mainstay_watch::{CancelReasons, HeaderIds, Hub};
 use parking_lot::RwLock;
+use tracing::Span;
 
 use crate::{Error, alarm::Alarms, settings::limit};
 
 /// The hub of each store but the default store keeps this much of the recent events, and of the history.
 const RING_BYTES: usize = 512 << 10;
 const HISTORY_CACHE_BYTES: usize = 2 << 20;
+/// Each of its watch streams has a buffer of this size.
+const FRAME_BUFFER_BYTES: usize = 2 << 10;
 /// The estimated memory of a lease without keys.
 const LEASE_BYTES: u64 = 200;
 
@@ -65,6 +68,7 @@ pub struct Tenant {
     pub auth: Auth,
     state: RwLock<State>,
     is_deleted: AtomicBool,
+    work: AtomicU64,
 }
 
 struct State {
@@ -74,6 +78,7 @@ struct State {
     restored_by: u64,
     version: u64,
     settings: Arc<StoreSettings>,
+    span: Span,
 }
 
 impl Tenant {
@@ -81,6 +86,8 @@ impl Tenant {
         let mut hub = options.hub.clone();
         if store.id() != DEFAULT_STORE {
             (hub.ring_bytes_max, hub.history_bytes_max) = (RING_BYTES, HISTORY_CACHE_BYTES);
+            (hub.buffer_bytes, hub.response_bytes_max) =
+                (FRAME_BUFFER_BYTES, hub.response_bytes_max / 4);
         }
         Arc::new(Tenant {
             id: store.id(),
@@ -93,8 +100,10 @@ impl Tenant {
                 restored_by: 0,
                 version: 0,
                 settings: Arc::default(),
+                span: Span::none(),
             }),
             is_deleted: AtomicBool::new(false),
+            work: AtomicU64::new(0),
         })
     }
 
@@ -143,12 +152,32 @@ impl Tenant {
         self.store().needed_index_bytes() + leases + self.auth.bytes()
     }
 
+    /// Whether the index, the leases and the users exceed the memory of the store.
+    pub fn is_over_memory(&self) -> bool {
+        self.memory_bytes() > limit(self.settings().memory_bytes) as u64
+    }
+
+    /// The [work](mainstay_mvcc::work) of all entries that this process has applied to the store.
+    pub fn work(&self) -> u64 {
+        self.work.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_work(&self, work: u64) {
+        self.work.fetch_add(work, Ordering::Relaxed);
+    }
+
+    /// Within this span, each line of the log names the store. The default store has none.
+    pub fn span(&self) -> Span {
+        self.state.read().span.clone()
+    }
+
     pub(crate) fn set_row(&self, row: StoreRow) {
         let settings = row.settings.unwrap_or_default();
         self.hub
             .set_limits(limit(settings.watchers), limit(settings.memory_bytes));
         let mut state = self.state.write();
         (state.restored_by, state.version) = (row.restored_by, row.version);
+        state.span = tracing::error_span!(parent: None, "store", store = settings.name);
         state.settings = Arc::new(settings);
     }
 

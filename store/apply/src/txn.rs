@@ -3,8 +3,8 @@
 
 use mainstay_mvcc::Mutation;
 use mainstay_proto::etcdserverpb::{
-    PutRequest, RangeRequest, RequestOp, ResponseHeader, ResponseOp, TxnRequest, TxnResponse,
-    request_op::Request, response_op::Response,
+    PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
+    TxnResponse, request_op::Request, response_op::Response,
 };
 
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
     error::Failure,
     put::{self, check_lease},
     read::{check_revision, range_response},
+    response_reads::ResponseReads,
 };
 
 pub(crate) fn apply(
@@ -30,7 +31,7 @@ pub(crate) fn apply(
         &mut attachments,
         branch.ops(request),
         &branch,
-        context.is_awaited,
+        &mut context.reads,
     )?;
     let revision = mutation.finish();
     attach_all(context.leases, attachments);
@@ -120,30 +121,31 @@ fn execute(
     attachments: &mut Vec<Attachment>,
     list: &[RequestOp],
     branch: &Branch,
-    is_awaited: bool,
+    reads: &mut ResponseReads,
 ) -> Result<Vec<ResponseOp>, Failure> {
     let mut nested = branch.nested.iter();
     let mut responses = Vec::with_capacity(list.len());
     for op in list {
         let response = match op.request.as_ref().ok_or(ApplyError::KeyNotFound)? {
-            // `check` has found all errors that a range can have.
-            Request::RequestRange(_) if !is_awaited => continue,
             Request::RequestRange(request) => {
-                let mut response = range_response(mutation.range(request)?);
+                // `check` has found all errors that a range can have.
+                let mut response = match reads.needs_range(mutation, request) {
+                    true => range_response(mutation.range(request)?),
+                    false => RangeResponse::default(),
+                };
                 response.header = header(mutation.current_revision());
                 Response::ResponseRange(response)
             }
             Request::RequestPut(request) => {
-                Response::ResponsePut(put::execute(mutation, attachments, request, is_awaited)?)
+                Response::ResponsePut(put::execute(mutation, attachments, request, reads)?)
             }
             Request::RequestDeleteRange(request) => {
-                let response = crate::delete::execute(mutation, attachments, request, is_awaited)?;
+                let response = crate::delete::execute(mutation, attachments, request, reads)?;
                 Response::ResponseDeleteRange(response)
             }
             Request::RequestTxn(inner) => {
                 let branch = nested.next().ok_or(ApplyError::KeyNotFound)?;
-                let responses =
-                    execute(mutation, attachments, branch.ops(inner), branch, is_awaited)?;
+                let responses = execute(mutation, attachments, branch.ops(inner), branch, reads)?;
                 Response::ResponseTxn(nested_response(branch, responses))
             }
         };

@@ -15,6 +15,9 @@ use crate::{Caller, Error, Interval, KeySet, ROOT};
 /// The estimated memory of a user or role, in addition to its encoding.
 const RECORD_OVERHEAD: u64 = 256;
 
+/// The estimated memory of a permission in the key sets of one user, in addition to its keys.
+const PERMISSION_OVERHEAD: u64 = 128;
+
 /// The kind of access to keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
@@ -38,6 +41,8 @@ pub struct User {
     is_root: bool,
     read: KeySet,
     write: KeySet,
+    /// An upper bound for the memory of the key sets, and for the work to build them.
+    key_set_bytes: u64,
 }
 
 impl Registry {
@@ -73,6 +78,31 @@ impl Registry {
             .chain(roles)
             .map(|bytes| bytes as u64 + RECORD_OVERHEAD)
             .sum()
+    }
+
+    /// Each user has its own copy of the permissions of its roles. This is the estimated memory of all copies.
+    pub fn key_set_bytes(&self) -> u64 {
+        self.users.values().map(|user| user.key_set_bytes).sum()
+    }
+
+    /// What [`Registry::key_set_bytes`] gains if a user gets this role.
+    pub fn bytes_of_holder(&self, role: &str) -> u64 {
+        let permissions = self
+            .roles
+            .get(role)
+            .into_iter()
+            .flat_map(|role| &role.key_permission);
+        permissions.map(key_set_bytes).sum()
+    }
+
+    /// What [`Registry::key_set_bytes`] gains if this role gets the permission.
+    pub fn bytes_of_permission(&self, role: &str, permission: &authpb::Permission) -> u64 {
+        let holds = |user: &&Arc<User>| user.record.roles.iter().any(|held| held == role);
+        self.users.values().filter(holds).count() as u64 * key_set_bytes(permission)
+    }
+
+    pub fn password_hashes(&self) -> impl Iterator<Item = &[u8]> {
+        self.users.values().map(|user| user.password_hash())
     }
 
     /// Whether authentication is enabled.
@@ -217,10 +247,16 @@ impl Registry {
             is_root: record.roles.iter().any(|role| role == ROOT),
             read: intervals_with(Access::Read),
             write: intervals_with(Access::Write),
+            key_set_bytes: permissions.iter().copied().map(key_set_bytes).sum(),
             password_revision,
             record,
         }
     }
+}
+
+fn key_set_bytes(permission: &authpb::Permission) -> u64 {
+    let end_bytes = permission.range_end.len().max(permission.key.len() + 1);
+    PERMISSION_OVERHEAD + 2 * (permission.key.len() + end_bytes) as u64
 }
 
 /// Whether the permission includes this access. An unknown type grants nothing.

@@ -4,7 +4,7 @@
 //! with any member. Each member computes the expiry for itself, outside apply. Using a token renews
 //! it only on the member that receives the request.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +32,8 @@ pub struct Tokens {
 #[derive(Default)]
 struct Table {
     tokens: HashMap<TokenHash, Token>,
+    /// The tokens of a user share its name, which can be long.
+    names: HashSet<Arc<str>>,
     /// Expired tokens are removed when there are this many tokens.
     sweep_at: usize,
 }
@@ -44,8 +46,8 @@ struct Token {
 impl Tokens {
     pub(crate) fn new(now: Now, ttl: Duration) -> Tokens {
         let table = Table {
-            tokens: HashMap::new(),
             sweep_at: SWEEP_AT_MIN,
+            ..Table::default()
         };
         Tokens {
             now,
@@ -80,8 +82,14 @@ impl Tokens {
         let now = (self.now)();
         let mut table = self.table.lock();
         table.make_room(now);
+        let user = table
+            .names
+            .get(user)
+            .cloned()
+            .unwrap_or_else(|| user.into());
+        table.names.insert(user.clone());
         let token = Token {
-            user: user.into(),
+            user,
             expires_at: now.saturating_add(self.ttl),
         };
         table.tokens.insert(hash, token);
@@ -90,10 +98,13 @@ impl Tokens {
     pub(crate) fn remove_of_user(&self, user: &str) {
         let mut table = self.table.lock();
         table.tokens.retain(|_, token| token.user.as_ref() != user);
+        table.names.remove(user);
     }
 
     pub(crate) fn clear(&self) {
-        self.table.lock().tokens.clear();
+        let mut table = self.table.lock();
+        table.tokens.clear();
+        table.names.clear();
     }
 }
 

@@ -43,6 +43,8 @@ pub const CONSISTENT_INDEX: &[u8] = b"consistent_index";
 pub const FINISHED_COMPACTION: &[u8] = b"finishedCompactRev";
 pub const SCHEDULED_COMPACTION: &[u8] = b"scheduledCompactRev";
 pub const STORAGE_VERSION: &[u8] = b"storageVersion";
+/// Only in the backup of a cluster with stores: the id of a store, or in the default store the highest id so far.
+pub const STORE_ID: &[u8] = b"storeId";
 pub const TERM: &[u8] = b"term";
 
 /// The latest storage version that can be imported. An export uses it if the store has no cluster

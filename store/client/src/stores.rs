@@ -53,6 +53,8 @@ pub struct Store {
     pub memory_bytes: i64,
     pub watchers: i64,
     pub alarms: Vec<String>,
+    /// Such as `CLUSTER-FULL` or `OVER-MEMORY`.
+    pub reached_limits: Vec<String>,
 }
 
 /// How [`Stores::restore`] treats the backup. Start with `RestoreOptions::default()`.
@@ -92,21 +94,26 @@ impl From<StoreSettings> for admin::StoreSettings {
     }
 }
 
+impl From<admin::StoreSettings> for StoreSettings {
+    fn from(settings: admin::StoreSettings) -> StoreSettings {
+        StoreSettings {
+            name: settings.name,
+            clients: settings.clients,
+            quota_bytes: settings.quota_bytes,
+            memory_bytes: settings.memory_bytes,
+            requests_per_second: settings.requests_per_second,
+            bytes_per_second: settings.bytes_per_second,
+            watchers: settings.watchers,
+            retention_seconds: settings.retention_seconds,
+        }
+    }
+}
+
 impl Store {
     pub(crate) fn of(store: admin::Store) -> Store {
-        let settings = store.settings.unwrap_or_default();
         Store {
             id: store.id,
-            settings: StoreSettings {
-                name: settings.name,
-                clients: settings.clients,
-                quota_bytes: settings.quota_bytes,
-                memory_bytes: settings.memory_bytes,
-                requests_per_second: settings.requests_per_second,
-                bytes_per_second: settings.bytes_per_second,
-                watchers: settings.watchers,
-                retention_seconds: settings.retention_seconds,
-            },
+            settings: store.settings.unwrap_or_default().into(),
             version: store.version,
             loading: store.loading,
             revision: store.revision,
@@ -115,6 +122,7 @@ impl Store {
             memory_bytes: store.memory_bytes,
             watchers: store.watchers,
             alarms: store.alarms,
+            reached_limits: store.reached_limits,
         }
     }
 

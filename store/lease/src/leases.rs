@@ -102,6 +102,11 @@ impl Leases {
         self.0.lessor.read().try_for_each_key(id, check)
     }
 
+    /// The first and the last key of a lease that has at least `keys_min` keys.
+    pub fn span_of_keys(&self, id: i64, keys_min: u64) -> Option<(Bytes, Bytes)> {
+        self.0.lessor.read().span_of_keys(id, keys_min)
+    }
+
     /// Number of leases. It does not wait for the batch that is being applied.
     pub fn count(&self) -> usize {
         self.0.timers.count()
@@ -136,6 +141,12 @@ impl LeaseUpdate<'_> {
         let revision = self.lessor.revoke(batch, id)?;
         self.timers.remove(id);
         Ok(revision)
+    }
+
+    /// Like [`LeaseUpdate::revoke`], but the caller deletes the keys and the row of the lease.
+    pub fn forget(&mut self, id: i64) {
+        self.lessor.forget(id);
+        self.timers.remove(id);
     }
 
     /// See [`Lessor::attach`].

@@ -85,6 +85,17 @@ impl Lessor {
         Ok(revision)
     }
 
+    /// The first and the last key of a lease that has at least `keys_min` keys.
+    pub(crate) fn span_of_keys(&self, id: i64, keys_min: u64) -> Option<(Bytes, Bytes)> {
+        let keys = &self.leases.get(&id)?.keys;
+        let (first, last) = keys.first().zip(keys.last())?;
+        (keys.len() as u64 >= keys_min).then(|| (first.clone(), last.clone()))
+    }
+
+    pub(crate) fn forget(&mut self, id: i64) {
+        self.leases.remove(&id);
+    }
+
     /// Moves the key from one lease to another; 0 means no lease. The caller must check that the new
     /// lease exists.
     pub fn attach(&mut self, key: &[u8], from: i64, to: i64) {

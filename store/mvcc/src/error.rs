@@ -1,6 +1,6 @@
 //! Errors of the store.
 
-/// Failures of a read or a write. The first three are caused by the request. After any other
+/// Failures of a read or a write. The first four are caused by the request. After any other
 /// error the data cannot be trusted, and the member must stop.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -13,6 +13,9 @@ pub enum Error {
     /// The key does not exist; only for operations that need an existing key.
     #[error("key not found")]
     KeyNotFound,
+    /// See [`crate::work::ReadMemory`].
+    #[error("the read has got no memory")]
+    NoMemory,
     /// A record is missing or cannot be decoded, or files are damaged.
     #[error("store is corrupt: {what}")]
     Corrupt { what: String },
@@ -43,7 +46,7 @@ impl Error {
     pub fn is_client_error(&self) -> bool {
         matches!(
             self,
-            Error::Compacted | Error::FutureRevision | Error::KeyNotFound
+            Error::Compacted | Error::FutureRevision | Error::KeyNotFound | Error::NoMemory
         )
     }
 }

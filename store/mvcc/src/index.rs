@@ -162,10 +162,14 @@ impl Index {
         }
     }
 
-    /// The record at which a read of `key` at the revision `main` starts. The newest record of the key must
-    /// be after `main`.
-    pub fn start(&self, key: &[u8], latest: &Latest, main: i64) -> ReadStart {
-        self.versions.start(key, latest.revision(), main)
+    /// The record at which a read of `key` at `upto` starts. The newest record of the key must be after `upto`.
+    pub fn start(&self, key: &[u8], latest: &Latest, upto: Revision) -> ReadStart {
+        match self.versions.start(key, latest.revision(), upto.main) {
+            ReadStart::Exact(version) if version.revision > upto => {
+                ReadStart::Follow(version.revision)
+            }
+            start => start,
+        }
     }
 
     pub fn count(&self, bounds: &Bounds<'_>) -> u64 {

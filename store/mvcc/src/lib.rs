@@ -21,6 +21,7 @@ mod read;
 mod shared;
 mod store;
 mod upkeep;
+pub mod work;
 mod write;
 
 pub use copy::frozen_store::FrozenStore;
@@ -32,8 +33,9 @@ pub use format::schema::DEFAULT_STORE;
 pub use open::check::{CheckedStore, check};
 pub use open::inspect::{Inspector, RecordInfo};
 pub use options::{BlockCache, CACHE_BYTES, CompactionObserver, Options, WRITE_BUFFER_BYTES};
+pub use read::held::{Hold, Position};
 pub use read::history::Change;
-pub use read::keys::KeyMeta;
+pub use read::keys::{KeyMeta, RangeSize};
 pub use read::pinned_read::PinnedRead;
 pub use read::previous::{KeyFilter, PrevReader};
 pub use read::range::RangeResult;

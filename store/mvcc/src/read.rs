@@ -1,6 +1,7 @@
 //! Reads of keys, changes and hashes, from any thread. Read `reader.rs` first.
 
 pub(crate) mod hash;
+pub(crate) mod held;
 pub(crate) mod history;
 pub(crate) mod keys;
 pub(crate) mod pinned_read;

@@ -75,6 +75,11 @@ impl Store {
         self.inner().shared.read().index.bytes()
     }
 
+    /// An upper bound for the memory of a list of all keys. A key needs up to three times as much there as in the index.
+    pub fn list_bytes(&self) -> usize {
+        (self.inner().logical_bytes() + 3 * self.index_bytes()) as usize
+    }
+
     /// The part of [`Store::index_bytes`] that counts against a limit. Deleted keys that only a further write and
     /// compaction can remove must not prevent that write. After it, they count again beyond a fifth of the index.
     pub fn needed_index_bytes(&self) -> u64 {

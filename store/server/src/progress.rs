@@ -38,16 +38,16 @@ pub fn verify(file: &File) -> Result<()> {
     Ok(trailer::verify_with_progress(file, &|read| bar.inc(read))?)
 }
 
-/// See [`mainstay_snapshot::import`]. The bar does not reach its end, because the file also has free space.
+/// See [`mainstay_snapshot::import_with_stores`]. The bar does not reach its end, because the file also has free space.
 pub fn import(
     file: File,
     options: &Options,
     applied: &AppliedPosition,
-    raise_by: Option<u64>,
+    raise_by: (Option<u64>, i64),
 ) -> Result<ImportSummary> {
     let bar = bytes("importing", file.metadata()?.len());
     let progress = |imported| bar.inc(imported);
-    Ok(mainstay_snapshot::import(
+    Ok(mainstay_snapshot::import_with_stores(
         file, options, applied, raise_by, &progress,
     )?)
 }

@@ -55,6 +55,7 @@ pub struct Settings {
     pub max_request_bytes: usize,
     pub max_txn_ops: usize,
     pub max_concurrent_streams: u32,
+    pub max_client_connections: usize,
     pub client_threads: NonZeroUsize,
     pub memory: Memory,
     pub keepalive: Keepalive,
@@ -90,6 +91,8 @@ pub struct Memory {
     pub recent_event_bytes: usize,
     /// Events that clients have not received yet.
     pub unsent_event_bytes: usize,
+    /// Responses that are being built or sent.
+    pub response_bytes: usize,
     pub index_bytes_max: Option<u64>,
 }
 

@@ -90,7 +90,14 @@ impl EtcdMigration {
     /// Creates a new store from the database. The directory in `options` must not exist.
     pub fn import(&self, database: File, options: &Options) -> Result<ImportSummary, Error> {
         let members = Some(self.members.clone());
-        load(database, options, &self.applied, None, members, &|_| {})
+        load(
+            database,
+            options,
+            &self.applied,
+            (None, 0),
+            members,
+            &|_| {},
+        )
     }
 }
 

@@ -76,13 +76,25 @@ fn write_stores(
     content: Content,
     cancel: &Cancel,
 ) -> Result<(), Error> {
-    write_buckets(writer, &[], store, cancel)?;
     if content == Content::OneStore {
-        return Ok(());
+        return write_buckets(writer, &[], store, None, cancel);
     }
+    write_buckets(
+        writer,
+        &[],
+        store,
+        store.meta(rows::LAST_STORE)?.as_deref(),
+        cancel,
+    )?;
     for (id, settings) in stores::list(store)? {
         let prefix = schema::store_prefix(&settings.name);
-        write_buckets(writer, &prefix, &store.other(id)?, cancel)?;
+        write_buckets(
+            writer,
+            &prefix,
+            &store.other(id)?,
+            Some(&id.to_be_bytes()),
+            cancel,
+        )?;
         let row = (schema::SETTINGS.to_vec(), settings.encode_to_vec());
         write_bucket(writer, &[&prefix[..], schema::SETTINGS].concat(), vec![row])?;
     }
@@ -93,6 +105,7 @@ fn write_buckets(
     writer: &mut Writer<impl Write>,
     prefix: &[u8],
     store: &FrozenStore<'_>,
+    id: Option<&[u8]>,
     cancel: &Cancel,
 ) -> Result<(), Error> {
     let raft = RaftState::read(store)?;
@@ -108,7 +121,9 @@ fn write_buckets(
     write_bucket(writer, &name(schema::LEASE), leases(store)?)?;
     write_bucket(writer, &name(schema::MEMBERS), members(&raft)?)?;
     write_bucket(writer, &name(schema::MEMBERS_REMOVED), Vec::new())?;
-    write_bucket(writer, &name(schema::META), meta(store, &raft)?)
+    let mut meta = meta(store, &raft)?;
+    meta.extend(id.map(|id| (schema::STORE_ID.to_vec(), id.to_vec())));
+    write_bucket(writer, &name(schema::META), meta)
 }
 
 /// A row's key and value.

@@ -1,5 +1,6 @@
 //! Creates a new store from a file in etcd's format.
 
+mod ids;
 mod meta;
 
 use std::collections::HashSet;
@@ -8,6 +9,7 @@ use std::fs::File;
 use mainstay_apply::{AppliedPosition, rows};
 use mainstay_lease::{TTL_MAX_SECONDS, row as lease_row};
 use mainstay_mvcc::{LoadedRows, Loader, Options, Write};
+use mainstay_proto::admin::StoreSettings;
 use mainstay_proto::entry::StoreRow;
 use mainstay_proto::etcdserverpb::AlarmMember;
 use mainstay_proto::mvccpb::KeyValue;
@@ -88,7 +90,36 @@ pub fn import(
     raise_by: Option<u64>,
     progress: &dyn Fn(u64),
 ) -> Result<ImportSummary, Error> {
-    load(file, options, applied, raise_by, None, progress)
+    load(file, options, applied, (raise_by, 0), None, progress)
+}
+
+/// Like [`import`]. With `raise_by`, the other stores also rise to at least `stores_min`.
+pub fn import_with_stores(
+    file: File,
+    options: &Options,
+    applied: &AppliedPosition,
+    (raise_by, stores_min): (Option<u64>, i64),
+    progress: &dyn Fn(u64),
+) -> Result<ImportSummary, Error> {
+    load(
+        file,
+        options,
+        applied,
+        (raise_by, stores_min),
+        None,
+        progress,
+    )
+}
+
+/// The settings of the other stores in a file, by name.
+pub fn stores(file: File) -> Result<Vec<StoreSettings>, Error> {
+    let db = open(file)?;
+    let mut scan = db.scan();
+    let others = Buckets::read(&mut scan)?.others;
+    others
+        .iter()
+        .map(|(name, buckets)| stores::read_settings(&mut scan, buckets, name))
+        .collect()
 }
 
 /// Which store of a file [`import_rows`] reads.
@@ -122,7 +153,7 @@ pub(crate) fn load(
     file: File,
     options: &Options,
     applied: &AppliedPosition,
-    raise_by: Option<u64>,
+    (raise_by, stores_min): (Option<u64>, i64),
     members: Option<Members>,
     progress: &dyn Fn(u64),
 ) -> Result<ImportSummary, Error> {
@@ -139,14 +170,18 @@ pub(crate) fn load(
             "it has stores, but no authentication in the default store",
         ));
     }
-    for (id, (name, buckets)) in (1..).zip(&buckets.others) {
+    let (ids, last_id) = ids::choose(&mut scan, &buckets)?;
+    for (id, (name, buckets)) in ids.into_iter().zip(&buckets.others) {
         let settings = Some(stores::read_settings(&mut scan, buckets, name)?);
         // A large increase brings the default store to the clock (`store/intent/src/revision.rs`). A store that was
         // restored before is there already, and must not get ahead of it.
         let raise = |own: i64| {
             raise_by.map(|by| {
-                by.min(RAISE_OF_STORES_MAX)
-                    .max((default.loader.revision() - own).max(0).unsigned_abs())
+                by.min(RAISE_OF_STORES_MAX).max(
+                    (default.loader.revision().max(stores_min) - own)
+                        .max(0)
+                        .unsigned_abs(),
+                )
             })
         };
         let create = |compact| default.loader.other(id, compact);
@@ -157,7 +192,7 @@ pub(crate) fn load(
             version: 1,
             restored_by: 0,
         };
-        for (key, value) in rows::store(&row, id) {
+        for (key, value) in rows::store(&row, last_id) {
             default.loader.put_meta(&key, &value)?;
         }
     }

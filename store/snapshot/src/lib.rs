@@ -31,6 +31,8 @@ pub use etcd_log::{LogEntry, LogTail, read_log_tail};
 pub use etcd_migration::EtcdMigration;
 pub use etcd_v2::v2_warning;
 pub use export::{Cancel, Content, export, export_stream};
-pub use import::{ImportSummary, Origin, RowsOf, auth, import, import_rows, origin};
+pub use import::{
+    ImportSummary, Origin, RowsOf, auth, import, import_rows, import_with_stores, origin, stores,
+};
 pub use mainstay_bbolt::{self as bbolt, trailer};
-pub use status::{Status, status};
+pub use status::{Status, StoreStatus, status};

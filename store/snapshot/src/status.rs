@@ -25,6 +25,17 @@ pub struct Status {
     pub total_size: u64,
     /// Storage version; empty if etcd before version 3.6 wrote the file.
     pub version: String,
+    /// The other stores. `revision` and `total_key` describe the default store.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stores: Vec<StoreStatus>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct StoreStatus {
+    pub name: String,
+    pub revision: i64,
+    #[serde(rename = "totalKey")]
+    pub total_key: usize,
 }
 
 /// Reads the whole file and keeps all existing keys in memory. The checksum at the end is not
@@ -39,15 +50,21 @@ pub fn status(file: File) -> Result<Status, Error> {
         total_key: 0,
         total_size: db.bytes(),
         version: String::new(),
+        stores: Vec::new(),
     };
-    let mut existing = HashSet::new();
     for bucket in scan.buckets()? {
+        let split = schema::split_store(&bucket.name);
+        let (store, has_keys) = (
+            split.map(|(store, _)| store),
+            split.map_or(&bucket.name[..], |(_, name)| name) == schema::KEY,
+        );
+        let (mut existing, mut revision) = (HashSet::new(), 0);
         status.hash = crc32c::crc32c_append(status.hash, &bucket.name);
         scan.rows::<Error>(&bucket, |key, value| {
             status.hash = crc32c::crc32c_append(status.hash, key);
             status.hash = crc32c::crc32c_append(status.hash, value);
             match bucket.name.as_slice() {
-                schema::KEY => status.revision = update_existing_keys(&mut existing, key, value)?,
+                _ if has_keys => revision = update_existing_keys(&mut existing, key, value)?,
                 schema::META if key == schema::STORAGE_VERSION => {
                     status.version = String::from_utf8_lossy(value).into_owned();
                 }
@@ -55,8 +72,16 @@ pub fn status(file: File) -> Result<Status, Error> {
             }
             Ok(())
         })?;
+        match store {
+            _ if !has_keys => {}
+            None => (status.revision, status.total_key) = (revision, existing.len()),
+            Some(name) => status.stores.push(StoreStatus {
+                name: name.to_owned(),
+                revision,
+                total_key: existing.len(),
+            }),
+        }
     }
-    status.total_key = existing.len();
     Ok(status)
 }
 

@@ -9,9 +9,11 @@
 //! - [`wake_together`] wakes the requests that have their results, with one wake-up for each client
 //!   thread.
 //!
-//! [`ClientThreads`] and [`TaskThread`] run async tasks. A [`Pool`] runs work that blocks.
+//! [`ClientThreads`] and [`TaskThread`] run async tasks. A [`Pool`] runs work that blocks. A [`FairPool`]
+//! divides threads or memory between the stores.
 
 mod clients;
+mod fair_pool;
 #[cfg(test)]
 mod interleavings;
 mod own_task;
@@ -26,6 +28,7 @@ mod wake;
 mod work;
 
 pub use clients::{ClientThreads, ConnectionSpawner};
+pub use fair_pool::{FairPool, Owner, Permit};
 pub use own_task::run_in_own_task;
 pub use pool::Pool;
 pub use priority::use_normal_priority;

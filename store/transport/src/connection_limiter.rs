@@ -6,16 +6,17 @@
 //! connections and closes the oldest of them. So the idle connections of one attacker replace each
 //! other, and a short health check always gets its response.
 //!
-//! Active connections have their own limit. If it is exceeded, the limiter finds the client network
-//! with the most active connections and closes the newest of them.
+//! Active connections have their own limit. If it is exceeded, the limiter finds the store with the most
+//! connections, and of these the client network with the most, and closes the newest one. The connections
+//! of no store count only beyond a quarter of the limit.
 //!
 //! A *client network* is one IPv4 address or one IPv6 /64 (see [`host_network`]).
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -49,8 +50,12 @@ struct Inner {
 struct LimiterState {
     next_number: u64,
     pending: Connections,
-    active: Connections,
+    active: HashMap<Store, Connections>,
+    active_count: usize,
 }
+
+/// The id of the store of a connection; `None` for the default store, and for other listeners.
+type Store = Option<u64>;
 
 /// The network that a connection comes from; `None` for unix sockets.
 type Network = Option<IpAddr>;
@@ -67,7 +72,8 @@ pub struct Slot {
     limiter: ConnectionLimiter,
     network: Network,
     number: u64,
-    active: AtomicBool,
+    /// Set when the connection becomes active.
+    store: OnceLock<Store>,
 }
 
 /// Resolves when the connection must be closed to make room for others.
@@ -106,7 +112,7 @@ impl ConnectionLimiter {
             limiter: self.clone(),
             network,
             number,
-            active: AtomicBool::new(false),
+            store: OnceLock::new(),
         };
         (slot, evicted)
     }
@@ -125,55 +131,85 @@ impl ConnectionLimiter {
         );
     }
 
-    fn activate(&self, network: Network, number: u64) {
+    fn activate(&self, store: Store, network: Network, number: u64) {
         let mut state = self.0.state.lock();
         let Some(evict) = state.pending.remove(network, number) else {
             // The connection was closed in the meantime.
             return;
         };
-        if state.active.count < self.0.active.max {
-            return state.active.insert(network, number, evict);
+        state
+            .active
+            .entry(store)
+            .or_default()
+            .insert(network, number, evict);
+        state.active_count += 1;
+        if state.active_count > self.0.active.max
+            && let Some((store, network)) =
+                state.choose_victim((store, network), self.0.active.max / 4)
+            && let Some(newest) = state.take_active(store, |of_store| of_store.take_newest(network))
+        {
+            let _ = newest.send(());
+            self.report_eviction(&self.0.active, "connections", network);
         }
-        let own_count = state.active.count_of(network);
-        let largest = state.active.largest();
-        // Close a connection of another network only if that network has at least two connections more
-        // than `network`. With a difference of one, the two networks would only swap their counts.
-        let larger = largest.filter(|(_, count)| *count > own_count + 1);
-        let chosen = larger.map_or(network, |(larger, _)| larger);
-        let newest = match chosen == network {
-            true => evict,
-            false => {
-                let newest = state.active.take_newest(chosen);
-                state.active.insert(network, number, evict);
-                match newest {
-                    Some(newest) => newest,
-                    None => return,
-                }
-            }
-        };
-        let _ = newest.send(());
-        self.report_eviction(&self.0.active, "connections", chosen);
     }
 
-    fn release(&self, network: Network, number: u64) {
+    fn release(&self, store: Store, network: Network, number: u64) {
         let mut state = self.0.state.lock();
         if state.pending.remove(network, number).is_none() {
-            state.active.remove(network, number);
+            state.take_active(store, |of_store| of_store.remove(network, number));
         }
+    }
+}
+
+impl LimiterState {
+    /// The store and the network of the new connection lose, unless others have more. Otherwise two would only swap their counts.
+    fn choose_victim(
+        &self,
+        (own_store, own_network): (Store, Network),
+        reserve: usize,
+    ) -> Option<(Store, Network)> {
+        let rank = |(store, connections): &(&Store, &Connections)| {
+            let count = connections
+                .count
+                .saturating_sub(if store.is_none() { reserve } else { 0 });
+            (count, **store == own_store)
+        };
+        let (store, connections) = self.active.iter().max_by_key(rank)?;
+        let (largest, count) = connections.largest()?;
+        let is_own = *store == own_store && connections.count_of(own_network) == count;
+        Some((*store, if is_own { own_network } else { largest }))
+    }
+
+    fn take_active(
+        &mut self,
+        store: Store,
+        take: impl FnOnce(&mut Connections) -> Option<oneshot::Sender<()>>,
+    ) -> Option<oneshot::Sender<()>> {
+        let connections = self.active.get_mut(&store)?;
+        let taken = take(connections)?;
+        if connections.count == 0 {
+            self.active.remove(&store);
+        }
+        self.active_count -= 1;
+        Some(taken)
     }
 }
 
 impl Slot {
     /// Marks the connection as active.
     pub fn activate(&self) {
-        // This runs for each response, so in the usual case it must only read the atomic flag.
-        if !self.is_active() && !self.active.swap(true, Relaxed) {
-            self.limiter.activate(self.network, self.number);
+        self.activate_for(None);
+    }
+
+    /// Like [`Slot::activate`], for a connection of the store with this id.
+    pub fn activate_for(&self, store: Option<u64>) {
+        if self.store.set(store).is_ok() {
+            self.limiter.activate(store, self.network, self.number);
         }
     }
 
     pub fn is_active(&self) -> bool {
-        self.active.load(Relaxed)
+        self.store.get().is_some()
     }
 }
 
@@ -185,7 +221,11 @@ impl fmt::Debug for Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.limiter.release(self.network, self.number);
+        self.limiter.release(
+            self.store.get().copied().flatten(),
+            self.network,
+            self.number,
+        );
     }
 }
 
@@ -292,8 +332,8 @@ mod tests {
         assert!(!self::is_evicted(&mut idle[3]));
         drop((client, idle, third_pending));
         let state = limiter.0.state.lock();
-        assert_eq!((state.pending.count, state.active.count), (0, 0));
-        assert!(state.pending.by_network.is_empty() && state.active.by_network.is_empty());
+        assert_eq!((state.pending.count, state.active_count), (0, 0));
+        assert!(state.pending.by_network.is_empty() && state.active.is_empty());
     }
 
     #[test]
@@ -317,5 +357,38 @@ mod tests {
         let evicted: Vec<bool> = same_network.iter_mut().map(is_evicted).collect();
         assert_eq!(evicted, [false, false, false, true]);
         assert_eq!(limiter.0.active.refused.load(Relaxed), 2);
+    }
+
+    #[test]
+    fn a_full_pool_closes_the_connections_of_the_largest_store() {
+        const MAX: usize = 65_536;
+        let limit = |max| ConnectionLimit {
+            max,
+            refused: Arc::default(),
+        };
+        let limiter = ConnectionLimiter::new("client", limit(1), limit(MAX));
+        let connect = |store: Option<u64>, count: usize| {
+            let open = |number: usize| {
+                let address = std::net::SocketAddr::from(([10, 0, 0, (number % 40) as u8], 1));
+                let (slot, eviction) = limiter.admit(RemoteAddress::Tcp(address));
+                slot.activate_for(store);
+                (slot, eviction)
+            };
+            Vec::from_iter((0..count).map(open))
+        };
+        let open = |connections: &[(Slot, Eviction)]| {
+            connections
+                .iter()
+                .filter(|(_, eviction)| eviction.is_empty())
+                .count()
+        };
+        let small = Vec::from_iter((1..=200).map(|id| connect(Some(id), 124)));
+        let large = connect(Some(201), MAX - 200 * 124 + 50);
+        let (late, of_host) = (connect(Some(202), 70), connect(None, 500));
+        assert!(small.iter().all(|connections| open(connections) == 124));
+        assert_eq!((open(&late), open(&of_host)), (70, 500));
+        assert_eq!(open(&large), MAX - 200 * 124 - 570);
+        drop((small, large, late, of_host));
+        assert_eq!(limiter.0.state.lock().active_count, 0);
     }
 }

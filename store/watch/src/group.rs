@@ -7,7 +7,7 @@ use std::{
 
 use crate::{
     event::Revision,
-    matcher::Matcher,
+    matcher::{Matcher, Scope},
     response::{Outgoing, WatchEvents},
     unread_prev::UnreadEvents,
     watcher::Watcher,
@@ -17,6 +17,9 @@ use crate::{
 /// stream. A batch may exceed this limit, because its last revision is always collected completely.
 const BATCH_EVENTS_MAX: usize = 16 << 10;
 
+/// If one revision could need more references than this, only some of the watches get it at a time.
+const REVISION_EVENTS_MAX: usize = 256 << 10;
+
 /// Watches that get their events together, from one walk over the revisions.
 #[derive(Debug, Default)]
 pub(crate) struct Group {
@@ -24,6 +27,8 @@ pub(crate) struct Group {
     pub watches: HashSet<i64>,
     /// The ids of the watches, by key or range.
     by_scope: Matcher<Vec<i64>>,
+    /// The number of watches of a range.
+    ranges: usize,
 }
 
 /// Result of [`Group::collect`].
@@ -39,6 +44,15 @@ pub(crate) struct CollectSummary {
     pub bytes: usize,
 }
 
+fn is_range(watcher: &Watcher) -> bool {
+    matches!(watcher.scope, Scope::Range(..))
+}
+
+/// A watch of a range can match every event. A watch of a key matches few.
+fn ranges_max(revision: &Revision) -> usize {
+    (REVISION_EVENTS_MAX / revision.events.len().max(1)).max(1)
+}
+
 impl Group {
     pub(crate) fn new(id: u64) -> Group {
         Group {
@@ -51,6 +65,7 @@ impl Group {
         watcher.group = self.id;
         self.by_scope.entry(&watcher.scope).push(watch_id);
         self.watches.insert(watch_id);
+        self.ranges += usize::from(is_range(watcher));
     }
 
     pub(crate) fn leave(&mut self, watch_id: i64, watcher: &Watcher) {
@@ -65,6 +80,31 @@ impl Group {
             self.by_scope.remove(&watcher.scope);
         }
         self.watches.remove(&watch_id);
+        self.ranges -= usize::from(is_range(watcher));
+    }
+
+    /// Whether all watches can get this revision together.
+    pub(crate) fn can_collect(&self, revision: &Revision) -> bool {
+        self.ranges <= ranges_max(revision)
+    }
+
+    /// Moves as many watches to a new group as can get this revision together.
+    pub(crate) fn split_off(
+        &mut self,
+        id: u64,
+        watchers: &mut HashMap<i64, Watcher>,
+        revision: &Revision,
+    ) -> Group {
+        let mut part = Group::new(id);
+        for watch_id in Vec::from_iter(self.watches.iter().copied()) {
+            let has_room =
+                |watcher: &&mut Watcher| !is_range(watcher) || part.ranges < ranges_max(revision);
+            if let Some(watcher) = watchers.get_mut(&watch_id).filter(has_room) {
+                self.leave(watch_id, watcher);
+                part.join(watch_id, watcher);
+            }
+        }
+        part
     }
 
     /// Collects the events of the revisions for each watch. `header_revision` is the revision in the
@@ -90,7 +130,7 @@ impl Group {
             bytes: 0,
         };
         for revision in revisions {
-            if collected.events >= BATCH_EVENTS_MAX {
+            if collected.events >= BATCH_EVENTS_MAX || !self.can_collect(revision) {
                 collected.processed_all = false;
                 break;
             }

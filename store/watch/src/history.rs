@@ -17,6 +17,7 @@ use crate::{
     event::{self, Revision},
     matcher::{Matcher, Scope},
     positions::Positions,
+    room::Room,
     sync::{parking_lot::Mutex, run_in_own_task, spawn_blocking},
 };
 
@@ -76,6 +77,7 @@ pub(crate) struct History {
     cache_bytes_max: usize,
     read_lock: tokio::sync::Mutex<()>,
     pub positions: Arc<Positions>,
+    pub room: Room,
     /// The bytes of all windows that were read.
     pub bytes_total: AtomicU64,
 }
@@ -133,6 +135,7 @@ impl History {
         let history = self.clone();
         let read = run_in_own_task(async move {
             let _guard = history.read_lock.lock().await;
+            history.room.wait().await;
             spawn_blocking(read).await?
         });
         read.await?

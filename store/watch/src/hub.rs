@@ -28,6 +28,9 @@ const SHARES: usize = 64;
 /// clients do not affect clients that keep up.
 const COLLECT_BYTES_MIN: usize = 16 << 10;
 
+/// See [`Registry::add_matches`].
+const VISITS_PER_ITEM_MAX: usize = 4;
+
 /// Receives committed changes from the applier and informs the streams. Cheap to clone.
 #[derive(Clone)]
 pub struct Hub(Arc<Inner>);
@@ -93,13 +96,14 @@ impl Hub {
             .limits
             .pending_bytes
             .store(pending_bytes, Ordering::Relaxed);
+        self.0.history.room.set_limit(pending_bytes);
     }
 
     /// Publishes the changes of a commit, in order, with the new revision of the store. Call it
-    /// after the commit and before any client gets a reply. It never waits for a stream.
-    pub fn publish(&self, revision: i64, changes: Vec<Change>) {
+    /// after the commit and before any client gets a reply. It never waits for a stream. Returns how often it has looked at one.
+    pub fn publish(&self, revision: i64, changes: Vec<Change>) -> u64 {
         if self.skip_if_no_stream(revision) {
-            return;
+            return 0;
         }
         let revisions: Vec<_> = event::encode(changes).into_iter().map(Arc::new).collect();
         {
@@ -108,18 +112,17 @@ impl Hub {
                 ring.push(revision.clone());
             }
         }
-        let mut to_wake = Vec::new();
+        let (mut to_wake, mut visits) = (Vec::new(), 0);
         {
             let registry = self.0.registry.lock();
             let published = self.0.published.load(Ordering::Relaxed);
             for revision in &revisions {
-                for event in &revision.events {
-                    registry.add_match(&event.key, revision.main, published, &mut to_wake);
-                }
+                visits += registry.add_matches(revision, published, &mut to_wake);
             }
             self.0.published.store(revision, Ordering::Release);
         }
         wake_all(&to_wake);
+        visits as u64
     }
 
     /// If there is no stream, marks the revision as published and returns true. Its events are then neither
@@ -321,16 +324,31 @@ fn add_match(
 }
 
 impl Registry {
-    fn add_match(
+    /// Returns how often it has looked at a stream. That must not grow with events times streams, because apply waits. So
+    /// if very many match, all streams get the revision, and each finds its own events.
+    fn add_matches(
         &self,
-        key: &[u8],
-        revision: i64,
+        revision: &event::Revision,
         published: i64,
         to_wake: &mut Vec<Arc<Mailbox>>,
-    ) {
-        self.interests.visit(key, |streams| {
-            add_match(streams, revision, published, to_wake);
-        });
+    ) -> usize {
+        let (main, mut visits) = (revision.main, 0);
+        for event in &revision.events {
+            if visits > VISITS_PER_ITEM_MAX * (self.streams.len() + revision.events.len()) {
+                let mailboxes = self.streams.values();
+                to_wake.extend(
+                    mailboxes
+                        .filter(|mailbox| mailbox.add_match(main, published))
+                        .cloned(),
+                );
+                return visits + self.streams.len();
+            }
+            self.interests.visit(&event.key, |streams| {
+                visits += streams.len();
+                add_match(streams, main, published, to_wake);
+            });
+        }
+        visits
     }
 
     fn unregister(&mut self, stream: u64, scope: &Scope) {

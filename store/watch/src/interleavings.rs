@@ -85,6 +85,7 @@ fn hub(stores: &Stores) -> Hub {
         empty_range: String::new(),
         compacted: String::new(),
         too_many: String::new(),
+        ..CancelReasons::default()
     };
     let options = Options::new(Arc::new(HeaderIds::default), reasons);
     Hub::new(stores.empty.clone(), options)

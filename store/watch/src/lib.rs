@@ -25,6 +25,7 @@ mod positions;
 mod prev_keys;
 mod response;
 mod ring;
+mod room;
 mod stats;
 mod stream;
 mod sync;

@@ -46,8 +46,11 @@ pub struct CancelReasons {
     pub empty_range: String,
     /// The start revision is negative. etcd reports this as compacted.
     pub compacted: String,
-    /// The stream or the store has the maximum number of watches.
+    /// The stream has the maximum number of watches.
     pub too_many: String,
+    pub too_many_of_store: String,
+    /// See [`Options::response_bytes_max`].
+    pub too_large: String,
 }
 
 /// Options of a hub.
@@ -69,6 +72,10 @@ pub struct Options {
     pub progress_interval: Duration,
     /// Maximum response size for watches that accept fragments, in bytes.
     pub fragment_bytes_max: usize,
+    /// A watch ends if previous values would make one response larger than this.
+    pub response_bytes_max: usize,
+    /// Small frames are slices of buffers of this size, which saves allocations.
+    pub buffer_bytes: usize,
     pub reasons: CancelReasons,
     pub header: HeaderSource,
     /// A planted fault for the watch checker: progress responses overtake earlier events.
@@ -86,6 +93,8 @@ impl Options {
             pending_bytes_max: PENDING_BYTES_MAX,
             progress_interval: PROGRESS_INTERVAL,
             fragment_bytes_max: FRAGMENT_BYTES_MAX,
+            response_bytes_max: usize::MAX,
+            buffer_bytes: 32 << 10,
             reasons,
             header,
             #[cfg(feature = "planted-faults")]
@@ -127,6 +136,7 @@ mod tests {
             empty_range: String::new(),
             compacted: String::new(),
             too_many: String::new(),
+            ..CancelReasons::default()
         };
         let mut options = Options::new(Arc::new(HeaderIds::default), reasons);
         let mut seen = std::collections::HashSet::new();

@@ -5,7 +5,7 @@ use mainstay_proto::etcdserverpb::{ResponseHeader, WatchResponse};
 use prost::Message;
 
 use crate::{
-    HeaderIds,
+    HeaderIds, Options,
     event::Collected,
     stats::{PendingBytes, PendingBytesGuard},
     unread_prev::{ResponseBody, UnreadEvents},
@@ -13,9 +13,6 @@ use crate::{
 
 /// One complete encoded `WatchResponse`.
 pub type Frame = Bytes;
-
-/// Small frames are slices of buffers of this size, which saves allocations.
-const BUFFER_BYTES: usize = 32 << 10;
 
 /// Maximum size of the fields of a response that come before its events: header, watch id and
 /// `fragment`.
@@ -30,6 +27,19 @@ pub(crate) enum Outgoing {
     Response(WatchResponse),
     Events(WatchEvents),
     Unread(UnreadEvents),
+}
+
+impl Outgoing {
+    /// The watch and the number of its events that are not sent yet.
+    pub(crate) fn unsent_events(&self) -> Option<(i64, usize)> {
+        match self {
+            Outgoing::Events(batch) => Some((batch.watch_id, batch.events.len() - batch.sent)),
+            Outgoing::Unread(UnreadEvents { batch, sent }) => {
+                Some((batch.watch_id, batch.events.len() - sent))
+            }
+            Outgoing::Response(_) => None,
+        }
+    }
 }
 
 /// Events of one watch. Their bytes are shared with other watches; the response is built when it is
@@ -61,16 +71,24 @@ pub(crate) fn empty_response(watch_id: i64, revision: i64) -> WatchResponse {
 #[derive(Debug)]
 pub(crate) struct Encoder {
     pending_bytes: PendingBytes,
+    room: PendingBytes,
     buffer: BytesMut,
+    buffer_bytes: usize,
     fragment_bytes_max: usize,
 }
 
 impl Encoder {
-    pub(crate) fn new(fragment_bytes_max: usize, pending_bytes: PendingBytes) -> Encoder {
+    pub(crate) fn new(
+        options: &Options,
+        pending_bytes: PendingBytes,
+        room: PendingBytes,
+    ) -> Encoder {
         Encoder {
             pending_bytes,
+            room,
             buffer: BytesMut::new(),
-            fragment_bytes_max,
+            buffer_bytes: options.buffer_bytes,
+            fragment_bytes_max: options.fragment_bytes_max,
         }
     }
 
@@ -124,22 +142,26 @@ impl Encoder {
         let sizes = events.iter().map(|event| event.encoded.len());
         let len = response.encoded_len() + sizes.sum::<usize>();
         if self.buffer.capacity() < len {
-            self.buffer = BytesMut::with_capacity(len.max(BUFFER_BYTES));
+            self.buffer = BytesMut::with_capacity(len.max(self.buffer_bytes));
         }
         response.encode_raw(&mut self.buffer);
         for event in events {
             self.buffer.extend_from_slice(&event.encoded);
         }
-        let frame = self.buffer.split().freeze();
+        // An empty rest of the buffer would keep a large frame in memory.
+        let frame = match len > self.buffer_bytes {
+            true => std::mem::take(&mut self.buffer).freeze(),
+            false => self.buffer.split().freeze(),
+        };
         self.counted(frame)
     }
 
     fn counted(&self, frame: Bytes) -> Frame {
         let len = frame.len();
-        match len > BUFFER_BYTES {
+        match len > self.buffer_bytes {
             true => Bytes::from_owner(CountedFrame {
                 frame,
-                _pending_bytes: self.pending_bytes.reserve(len),
+                _counted: [self.pending_bytes.reserve(len), self.room.reserve(len)],
             }),
             false => frame,
         }
@@ -149,7 +171,7 @@ impl Encoder {
 /// A large frame. Its bytes count as pending until the connection has sent it.
 struct CountedFrame {
     frame: Bytes,
-    _pending_bytes: PendingBytesGuard,
+    _counted: [PendingBytesGuard; 2],
 }
 
 impl AsRef<[u8]> for CountedFrame {

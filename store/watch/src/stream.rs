@@ -59,6 +59,8 @@ pub struct Stream {
     out: VecDeque<Outgoing>,
     /// The bytes of `out`, counted as pending.
     pending_bytes: PendingBytesGuard,
+    /// The lists of events in `out`.
+    list_bytes: PendingBytesGuard,
     encoder: Encoder,
     /// Set while a progress request waits. The request gets its response when all events up to this
     /// revision are sent.
@@ -80,7 +82,8 @@ impl Stream {
         let next_tick = Instant::now() + hub.options.interval(mailbox.stream);
         let byte_counter = hub.counters.pending_bytes.clone();
         let pending_bytes = byte_counter.reserve(0);
-        let encoder = Encoder::new(hub.options.fragment_bytes_max, byte_counter);
+        let encoder = Encoder::new(&hub.options, byte_counter, hub.history.room.used.clone());
+        let list_bytes = hub.history.room.used.reserve(0);
         Stream {
             hub,
             mailbox,
@@ -96,6 +99,7 @@ impl Stream {
             position: None,
             out: VecDeque::new(),
             pending_bytes,
+            list_bytes,
             encoder,
             progress_revision: None,
             progress_watches: 0,
@@ -127,6 +131,8 @@ impl Stream {
                 }
                 continue;
             }
+            // Only here: a stream that waited with its lists could never free them.
+            self.hub.history.room.wait().await;
             let has_more_live_work = self.drain_live();
             self.catch_up().await;
             if self.answer_progress()
@@ -158,10 +164,15 @@ impl Stream {
             }
             Some(Outgoing::Unread(unread)) => {
                 let (events, store) = (unread.clone(), hub.store());
-                let (bytes_max, fragment_max) =
-                    (hub.collect_bytes_max(), hub.options.fragment_bytes_max);
-                let read = move || events.read(&store, bytes_max, fragment_max);
-                let body = hub.history.in_turn(read).await?;
+                let (bytes_max, options) = (hub.collect_bytes_max(), &hub.options);
+                let limits = (options.fragment_bytes_max, options.response_bytes_max);
+                // The lists of waiting streams must not use the room that these reads wait for.
+                self.list_bytes.release();
+                let read = move || events.read(&store, bytes_max, limits);
+                let Some(body) = hub.history.in_turn(read).await? else {
+                    let watch_id = unread.batch.watch_id;
+                    return Ok(Some(self.cancel_too_large(watch_id)));
+                };
                 let count = body.events;
                 unread.sent += count;
                 let frame = self.encoder.encode_body(hub.ids(), &unread.batch, body);
@@ -182,8 +193,29 @@ impl Stream {
         }
         if self.out.is_empty() {
             self.pending_bytes.release();
+            self.list_bytes.release();
         }
         Ok(Some(frame))
+    }
+
+    fn cancel_too_large(&mut self, watch_id: i64) -> Frame {
+        tracing::warn!(limit = "response_bytes", "a client exceeded a limit");
+        self.end_watch(watch_id);
+        self.out.retain(|out| {
+            let unsent = out.unsent_events().filter(|(id, _)| *id == watch_id);
+            add(
+                &self.hub.counters.pending_events,
+                -(unsent.map_or(0, |(_, count)| count) as i64),
+            );
+            unsent.is_none()
+        });
+        if self.out.is_empty() {
+            self.pending_bytes.release();
+        }
+        let mut response = empty_response(watch_id, self.hub.published());
+        response.canceled = true;
+        response.cancel_reason = self.hub.options.reasons.too_large.clone();
+        self.encoder.encode_response(self.hub.ids(), response)
     }
 
     /// Responds to a progress request when all events up to its revision are sent. There is no
@@ -249,11 +281,10 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        let pending = self.out.iter().map(|out| match out {
-            Outgoing::Events(events) => events.events.len() - events.sent,
-            Outgoing::Unread(unread) => unread.batch.events.len() - unread.sent,
-            Outgoing::Response(_) => 0,
-        });
+        let pending = self
+            .out
+            .iter()
+            .filter_map(|out| Some(out.unsent_events()?.1));
         let counters = &self.hub.counters;
         add(&counters.pending_events, -(pending.sum::<usize>() as i64));
         add(&counters.watchers, -(self.watchers.len() as i64));

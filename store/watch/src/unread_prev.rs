@@ -33,13 +33,14 @@ pub(crate) struct ResponseBody {
 
 impl UnreadEvents {
     /// Encodes the events of the next response. It ends with the revision that takes it above
-    /// `bytes_max`. Only a watch that accepts fragments can get a part of a revision.
+    /// `bytes_max`. Only a watch that accepts fragments can get a part of a revision. Returns `None` if the response would
+    /// exceed its limit.
     pub(crate) fn read(
         &self,
         store: &Store,
         bytes_max: usize,
-        fragment_bytes_max: usize,
-    ) -> Result<ResponseBody, Error> {
+        (fragment_bytes_max, response_bytes_max): (usize, usize),
+    ) -> Result<Option<ResponseBody>, Error> {
         let mut body = ResponseBody {
             bytes: vec![0; HEAD_BYTES_MAX],
             events: 0,
@@ -51,6 +52,9 @@ impl UnreadEvents {
             let size = body.bytes.len();
             if size > bytes_max && last_revision.is_some_and(|last| last != event.revision) {
                 break;
+            }
+            if size > response_bytes_max {
+                return Ok(None);
             }
             let prev = match event.unread_sub {
                 Some(sub) => reader.before(event.revision, sub.into())?,
@@ -68,6 +72,6 @@ impl UnreadEvents {
             body.events += 1;
             last_revision = Some(event.revision);
         }
-        Ok(body)
+        Ok(Some(body))
     }
 }

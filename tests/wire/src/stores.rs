@@ -4,10 +4,13 @@ mod backups;
 mod commands;
 mod comparison;
 mod control_planes;
+mod disasters;
 mod hosting;
 mod isolation;
 mod limits;
+mod neighbours;
 mod rows;
+mod search;
 
 use crate::case::{Case, case};
 use crate::options::{Flags, Options};
@@ -20,6 +23,17 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("bad input", commands::bad_input),
         case("quota", limits::quota),
         case("watchers, memory and retention", limits::others),
+        case("limits that the host sees and ends", limits::visible),
+        case("costly requests", neighbours::costly_requests),
+        case("long responses of writes", neighbours::late_reads),
+        case("many watches of one revision", neighbours::many_watches),
+        case("costly passwords", neighbours::passwords),
+        case("a tenant that is cut off", neighbours::cut_off),
+        case(
+            "a restored cluster keeps ids and settings",
+            disasters::restored_cluster,
+        ),
+        case("the hashes of all stores", disasters::hashes),
         case("backup of one store", backups::one_store),
         case("backup of the cluster", backups::cluster),
         case("continuous backup", backups::archive),
@@ -29,5 +43,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         let run = async move |options: &Options| comparison::run(options, seed).await;
         case(format!("comparison with etcd, seed {seed}"), run)
     }));
+    let seed = flags.seeds().start;
+    cases.push(case(
+        format!("search for costly requests, seed {seed}"),
+        async move |options: &Options| search::run(options, seed).await,
+    ));
     cases
 }

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use http::{Extensions, HeaderMap, HeaderName};
 use mainstay_apply::{DEFAULT_STORE_NAME, Tenant, Tenants};
+use mainstay_threads::Owner;
 use tonic::Status;
 
-use super::Context;
+use super::shared::StoreParts;
+use super::{Context, ResponseLimits};
 use crate::error::Error;
 use crate::fairness::Share;
-use crate::logins::{Logins, credentials::Credentials};
+use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::rights::{Rpc, Scope};
 
@@ -28,18 +30,26 @@ impl Context {
         if !stores.contains_key(&tenant.id) {
             stores.retain(|id, _| tenants.get(*id).is_some());
         }
-        let create = || {
-            (
-                Arc::new(Share::new(self.scan_threads)),
-                Arc::new(self.logins.of_store(&tenant)),
-            )
+        let owner = Owner::Store(tenant.id);
+        let create = || StoreParts {
+            share: Arc::new(Share {
+                charged_apply_work: tenant.work().into(),
+                ..Share::default()
+            }),
+            logins: Arc::new(self.logins.of_store(&tenant)),
+            budget: self.budget.of_store(owner, tenant.span()),
         };
-        let (share, logins): (_, Arc<Logins>) =
-            stores.entry(tenant.id).or_insert_with(create).clone();
+        let StoreParts {
+            share,
+            logins,
+            budget,
+        } = stores.entry(tenant.id).or_insert_with(create).clone();
         Arc::new(Context {
             shared: self.shared.clone(),
             tenant,
             logins,
+            budget,
+            response_limits: ResponseLimits::new(self.pools.responses.clone(), owner),
             share: Some(share),
             is_visit: false,
         })
@@ -72,11 +82,9 @@ impl Context {
         let tenant = self.find_store(name.unwrap_or_default()).await?;
         self.ensure_auth_unchanged(permit)?;
         Ok(Arc::new(Context {
-            shared: self.shared.clone(),
             tenant,
-            logins: self.logins.clone(),
-            share: None,
             is_visit: true,
+            ..Context::clone(self)
         }))
     }
 

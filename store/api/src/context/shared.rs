@@ -4,15 +4,14 @@ use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
 
 use mainstay_apply::AppliedState;
 use mainstay_raft::Node;
-use mainstay_threads::{ConnectionSpawner, Pool, cores, names};
+use mainstay_threads::{ConnectionSpawner, FairPool, Pool, cores, names};
 use mainstay_transport::Tls;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use super::STORAGE_VERSION;
@@ -20,7 +19,10 @@ use crate::fairness::Share;
 use crate::http::member::feed::MemberFeed;
 use crate::http::page_cache::PageCache;
 use crate::http_access::HttpAccess;
-use crate::limits::{CONCURRENT_BACKUPS, Limits, SCAN_THREADS_MAX, SCAN_THREADS_MIN};
+use crate::limits::{
+    CONCURRENT_BACKUPS, LEASE_CALLS, Limits, SCAN_THREADS_MAX, SCAN_THREADS_MIN, STORE_LEASE_CALLS,
+    STORE_WRITE_PERMITS, WRITE_PERMITS,
+};
 use crate::logins::{LoginSettings, Logins};
 use crate::metrics::{RefusalCounters, ServiceMetrics, StorageMetrics};
 use crate::rights;
@@ -76,7 +78,25 @@ pub struct ContextParts {
 }
 
 /// What the connections of one store share.
-type StoreParts = (Arc<Share>, Arc<Logins>);
+#[derive(Clone)]
+pub(super) struct StoreParts {
+    pub share: Arc<Share>,
+    pub logins: Arc<Logins>,
+    pub budget: Arc<Budget>,
+}
+
+/// What the stores take in their own name.
+pub struct Pools {
+    /// Bytes.
+    pub responses: FairPool,
+    /// One permit for each scan thread.
+    pub scans: FairPool,
+    pub backups: FairPool,
+    /// The default store needs none of the next three.
+    pub writes: FairPool,
+    pub compactions: FairPool,
+    pub lease_calls: FairPool,
+}
 
 pub struct Shared {
     pub node: Node,
@@ -91,8 +111,7 @@ pub struct Shared {
     pub refusals: RefusalCounters,
     /// The data of `/member?watch=true`.
     pub member_feed: MemberFeed,
-    /// Limits how many backups run at the same time.
-    pub backup_permits: Arc<Semaphore>,
+    pub pools: Pools,
     pub tls: Vec<Tls>,
     pub features: Vec<Feature>,
     pub calls: Arc<CallMetrics>,
@@ -103,19 +122,22 @@ pub struct Shared {
     /// Caches the metrics page.
     pub metrics_page: PageCache,
     pub variables_page: PageCache,
-    /// Limits the memory of requests and responses.
-    pub budget: Arc<Budget>,
     pub(super) stores: Mutex<HashMap<u64, StoreParts>>,
-    pub(super) scan_pool: Arc<Pool>,
-    pub(super) scan_threads: usize,
-    /// Has one permit for each thread of `scan_pool`.
-    pub(super) scans: Arc<Semaphore>,
+    pub(super) scan_threads: Arc<Pool>,
+    pub(super) is_stopping: AtomicBool,
 }
 
 impl Shared {
     pub(super) fn new(parts: ContextParts) -> io::Result<Arc<Shared>> {
         let scan_threads = cores().clamp(SCAN_THREADS_MIN, SCAN_THREADS_MAX);
-        let budget = Budget::new(parts.refusals.clone());
+        let pools = Pools {
+            responses: FairPool::new(parts.limits.response_bytes),
+            scans: FairPool::new(scan_threads),
+            backups: FairPool::with_store_max(CONCURRENT_BACKUPS, 1),
+            writes: FairPool::with_store_max(WRITE_PERMITS, STORE_WRITE_PERMITS),
+            compactions: FairPool::with_store_max(WRITE_PERMITS, 1),
+            lease_calls: FairPool::with_store_max(LEASE_CALLS, STORE_LEASE_CALLS),
+        };
         Ok(Arc::new(Shared {
             stores: Mutex::default(),
             node: parts.node,
@@ -137,16 +159,14 @@ impl Shared {
             features: parts.features,
             calls: CallMetrics::new(rights::RPCS.len(), parts.extensive_metrics),
             metrics: ServiceMetrics::default(),
-            backup_permits: Arc::new(Semaphore::new(CONCURRENT_BACKUPS)),
+            pools,
             access: parts.access,
             spans: parts.spans,
             incarnation: parts.incarnation,
             metrics_page: PageCache::default(),
             variables_page: PageCache::default(),
-            budget,
-            scan_pool: Arc::new(Pool::new(names::SCAN, scan_threads)?),
-            scan_threads,
-            scans: Arc::new(Semaphore::new(scan_threads)),
+            scan_threads: Arc::new(Pool::new(names::SCAN, scan_threads)?),
+            is_stopping: AtomicBool::new(false),
         }))
     }
 
@@ -163,14 +183,13 @@ impl Shared {
 
     /// The number of large reads that are running now.
     pub fn active_scans(&self) -> usize {
-        let idle = self.scans.available_permits();
-        self.scan_threads.saturating_sub(idle)
+        self.pools.scans.used()
     }
 
     /// Refuses further large reads, and waits for those that are running. The process must not exit
     /// while a thread is inside RocksDB.
     pub async fn stop_scans(&self) {
-        self.scans.close();
+        self.is_stopping.store(true, SeqCst);
         while self.active_scans() > 0 {
             sleep(SCAN_CHECK_INTERVAL).await;
         }
@@ -178,6 +197,6 @@ impl Shared {
 
     /// `None` if the store has had no client on this member.
     pub fn share_of(&self, store: u64) -> Option<Arc<Share>> {
-        Some(self.stores.lock().get(&store)?.0.clone())
+        Some(self.stores.lock().get(&store)?.share.clone())
     }
 }

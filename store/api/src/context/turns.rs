@@ -1,103 +1,228 @@
-//! Applies the limits of `fairness.rs` to the requests of a context.
+//! Applies the rates and the limits on open calls to the requests of a store.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use futures::StreamExt;
-use mainstay_apply::{Outcome, cost, limit};
-use mainstay_auth::Caller;
-use mainstay_proto::entry::command::Body;
-use mainstay_proto::etcdserverpb::{TxnResponse, response_op::Response};
+use mainstay_apply::limit;
+use mainstay_threads::Permit;
+use tokio::time::Instant;
 
 use super::Context;
 use crate::error::Error;
-use crate::fairness::Share;
+use crate::fairness::{Bucket, Held, Share};
+use crate::limits::{
+    INLINE_RESPONSE_BYTES, STORE_BYTES_PER_SECOND, STORE_CALL_BYTES_MIN, STORE_LEASE_CALLS,
+    STORE_RENEWAL_WORK, STORE_WATCH_STREAMS_MIN, WAITING_CALL_BYTES,
+};
+use crate::rights::Method;
 use crate::wire::grpc::MessageStream;
 
-/// A deleted key counts as this many bytes in the rate of its store.
-const DELETED_KEY_BYTES: usize = 256;
+/// A longer request or response waits for all earlier ones of its store.
+const SHORT_BYTES: usize = INLINE_RESPONSE_BYTES;
+
+/// Counts a call or a watch of a store until it is dropped.
+#[derive(Default)]
+pub struct OpenCall {
+    _held: [Option<Held>; 2],
+}
 
 impl Context {
-    /// Waits until the rates of the store allow a request of this size.
+    fn bytes_per_second(&self) -> usize {
+        limit(self.tenant.settings().bytes_per_second)
+    }
+
+    /// By default a quarter of a thread. A store with a lower rate of bytes does not get less.
+    fn work_per_second(&self) -> usize {
+        self.bytes_per_second().max(limit(STORE_BYTES_PER_SECOND))
+    }
+
+    /// Waits until the rates of the store allow a request of this size. Fails at once if that would be after the time limit,
+    /// or if the waiting requests use the store's memory.
     pub async fn wait_for_rate(&self, bytes: usize) -> Result<(), Error> {
-        let Some(share) = &self.share else {
-            return Ok(());
+        match &self.share {
+            // Boxed. Otherwise the future of every request would be larger, even in a cluster without stores.
+            Some(share) => Box::pin(self.wait_in_queue(share, bytes)).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn wait_in_queue(&self, share: &Share, bytes: usize) -> Result<(), Error> {
+        share.requests.fetch_add(1, Relaxed);
+        let requests_per_second = || limit(self.tenant.settings().requests_per_second);
+        let (requests_rate, bytes_rate) = (requests_per_second(), self.bytes_per_second());
+        let is_short = bytes <= SHORT_BYTES;
+        let bucket = if is_short {
+            &share.short_bytes
+        } else {
+            &share.all_bytes
         };
-        // Boxed. Otherwise the future of every request would be larger, even in a cluster without stores.
-        Box::pin(share.wait_for_rate(&self.tenant.settings(), bytes, self.deadline())).await
+        let (of_request, of_bytes) = (
+            share.request_rate.ticket(1, requests_rate),
+            bucket.ticket(bytes, bytes_rate),
+        );
+        let delay = of_request
+            .delay(requests_rate)
+            .max(of_bytes.delay(bytes_rate));
+        if delay > self.limits.request_timeout() {
+            return Err(refuse(share));
+        }
+        let _waiting = (!delay.is_zero())
+            .then(|| self.count_waiting(share, bytes))
+            .transpose()?;
+        share
+            .delayed
+            .fetch_add(u64::from(!delay.is_zero()), Relaxed);
+        of_request.wait(requests_per_second).await;
+        of_bytes.wait(|| self.bytes_per_second()).await;
+        share.all_bytes.charge(if is_short { bytes } else { 0 });
+        Ok(())
     }
 
-    pub fn charge(&self, bytes: usize) {
-        if let Some(share) = &self.share {
-            share.charge(&self.tenant.settings(), bytes);
+    pub(super) fn count_waiting(&self, share: &Share, bytes: usize) -> Result<Held, Error> {
+        let memory = limit(self.tenant.settings().memory_bytes);
+        let held = share.waiting_bytes.hold(WAITING_CALL_BYTES + bytes, memory);
+        held.ok_or_else(|| refuse(share))
+    }
+
+    /// Counts a response. A long one waits for the rate, for as long as its client wants.
+    pub async fn wait_to_send(&self, bytes: usize) {
+        match &self.share {
+            Some(share) if bytes > SHORT_BYTES => Box::pin(self.pay(&share.all_bytes, bytes)).await,
+            Some(share) => {
+                share.short_bytes.charge(bytes);
+                share.all_bytes.charge(bytes);
+            }
+            None => {}
         }
     }
 
-    /// Counts each message of a list as a request.
-    pub fn at_rate(self: Arc<Self>, mut messages: MessageStream) -> MessageStream {
-        if self.share.is_none() {
+    async fn pay(&self, bucket: &Bucket, bytes: usize) {
+        let rate = || self.bytes_per_second();
+        bucket.ticket(bytes, rate()).wait(rate).await;
+    }
+
+    /// Sends the messages of a stream at the rate of its store, and counts the call until the stream ends.
+    pub fn at_rate(
+        self: Arc<Self>,
+        method: Method,
+        call: OpenCall,
+        mut messages: MessageStream,
+    ) -> MessageStream {
+        let Some(share) = self.share.clone() else {
             return messages;
-        }
+        };
         Box::pin(async_stream::try_stream! {
+            let _call = call;
             while let Some(message) = messages.next().await {
                 let message = message?;
-                self.wait_for_rate(message.len()).await?;
+                match method {
+                    Method::LeaseKeepAlive => {}
+                    Method::RangeStream | Method::Snapshot => self.pay(&share.all_bytes, message.len()).await,
+                    _ => self.pay(&share.event_bytes, message.len()).await,
+                }
                 yield message;
             }
         })
     }
 
-    pub(super) async fn propose_in_turn(
+    /// `bytes` is the memory of the call. A stream of watches counts as a watcher instead, because some clients open one for
+    /// each watch.
+    pub fn open_call(
+        &self,
+        method: Method,
+        bytes: impl FnOnce() -> usize,
+    ) -> Result<OpenCall, Error> {
+        let Some(share) = &self.share else {
+            return Ok(OpenCall::default());
+        };
+        if method != Method::Watch {
+            return self.hold_call_bytes(bytes());
+        }
+        let streams_max = limit(self.tenant.settings().watchers).max(STORE_WATCH_STREAMS_MIN);
+        let stream = share
+            .watch_streams
+            .hold(1, streams_max)
+            .ok_or(Error::TooManyCalls)?;
+        let [of_headers, _] = self
+            .hold_call_bytes(bytes().saturating_sub(WAITING_CALL_BYTES))?
+            ._held;
+        Ok(OpenCall {
+            _held: [of_headers, Some(stream)],
+        })
+    }
+
+    pub fn hold_call_bytes(&self, bytes: usize) -> Result<OpenCall, Error> {
+        let hold = |share: &Arc<Share>| {
+            let bytes_max = limit(self.tenant.settings().memory_bytes).max(STORE_CALL_BYTES_MIN);
+            share
+                .call_bytes
+                .hold(bytes, bytes_max)
+                .ok_or(Error::TooManyCalls)
+        };
+        Ok(OpenCall {
+            _held: [self.share.as_ref().map(hold).transpose()?, None],
+        })
+    }
+
+    /// Each member charges all entries that it applies. So expiries count too, and writes through other members.
+    fn charge_apply_work(&self, share: &Share) {
+        let total = self.tenant.work();
+        let charged = share.charged_apply_work.fetch_max(total, Relaxed);
+        share.work.charge(total.saturating_sub(charged) as usize);
+    }
+
+    pub(super) fn is_in_debt(&self, share: &Share) -> bool {
+        self.charge_apply_work(share);
+        let rate = self.work_per_second();
+        !share.work.ticket(0, rate).delay(rate).is_zero()
+    }
+
+    /// Waits until the store has paid for its work so far, and then charges `work`.
+    pub async fn wait_for_work(&self, work: usize) {
+        if let Some(share) = &self.share {
+            self.charge_apply_work(share);
+            let rate = || self.work_per_second();
+            share.work.ticket(work, rate()).wait(rate).await;
+        }
+    }
+
+    /// Waits until the store may send a renewal to the leader.
+    pub async fn wait_to_renew(&self) -> Option<Permit> {
+        let (share, rate) = (self.share.as_ref()?, || self.work_per_second());
+        share
+            .renewal_work
+            .ticket(STORE_RENEWAL_WORK, rate())
+            .wait(rate)
+            .await;
+        self.wait_for_lease_call(false).await
+    }
+
+    /// All stores share the calls to the leader. It sorts one list of leases at a time, so a store may ask for only one.
+    pub async fn wait_for_lease_call(&self, is_list: bool) -> Option<Permit> {
+        self.share.as_ref()?;
+        let amount = if is_list {
+            STORE_LEASE_CALLS / 2 + 1
+        } else {
+            1
+        };
+        Some(self.pools.lease_calls.take(self.budget.owner, amount).await)
+    }
+
+    /// Fails with "too many requests" at the deadline.
+    pub(super) async fn until<T>(
         &self,
         share: &Share,
-        caller: Caller,
-        body: Body,
-    ) -> Result<Outcome, Error> {
-        let (settings, deadline) = (self.tenant.settings(), self.deadline());
-        if needs_memory(&body) && self.tenant.memory_bytes() > limit(settings.memory_bytes) as u64 {
-            return Err(Error::StoreMemoryExceeded);
-        }
-        let _turn = match body {
-            // A compaction frees space, so it never waits.
-            Body::Compact(_) => None,
-            _ => Some(
-                share
-                    .wait_to_write(&settings, body.encoded_len(), deadline)
-                    .await?,
-            ),
-        };
-        let outcome = self
-            .node
-            .propose_for(self.tenant.id, caller, body, deadline)
-            .await?;
-        let deleted = match &outcome {
-            Outcome::DeleteRange(response) => response.deleted,
-            Outcome::Txn(response) => deleted_keys(response),
-            _ => 0,
-        };
-        share.charge(
-            &settings,
-            usize::try_from(deleted).unwrap_or(0) * DELETED_KEY_BYTES,
-        );
-        Ok(outcome)
+        deadline: Instant,
+        wait: impl Future<Output = T>,
+    ) -> Result<T, Error> {
+        tokio::time::timeout_at(deadline, wait)
+            .await
+            .map_err(|_| refuse(share))
     }
 }
 
-fn needs_memory(body: &Body) -> bool {
-    cost(body) > 0
-        || matches!(
-            body,
-            Body::UserAdd(_)
-                | Body::RoleAdd(_)
-                | Body::UserGrantRole(_)
-                | Body::RoleGrantPermission(_)
-        )
-}
-
-fn deleted_keys(txn: &TxnResponse) -> i64 {
-    let counts = txn.responses.iter().map(|op| match &op.response {
-        Some(Response::ResponseDeleteRange(delete)) => delete.deleted,
-        Some(Response::ResponseTxn(inner)) => deleted_keys(inner),
-        _ => 0,
-    });
-    counts.sum()
+fn refuse(share: &Share) -> Error {
+    share.refused.fetch_add(1, Relaxed);
+    Error::TooManyRequests
 }

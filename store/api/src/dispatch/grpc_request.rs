@@ -17,9 +17,9 @@ use tonic::{Code, Status};
 use super::admit;
 use super::request_log::{LoggedRequest, UnaryCall, log_refusal};
 use crate::check::CountMode;
-use crate::context::Context;
+use crate::context::{Context, OpenCall, Reserved};
 use crate::error::Error;
-use crate::limits::{HEADER_BYTES, WAITING_CALL_BYTES};
+use crate::limits::{HEADER_BYTES, UNAUTHENTICATED_MESSAGE_BYTES, WAITING_CALL_BYTES};
 use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::rights::{Method, Right, Rpc};
@@ -47,8 +47,11 @@ async fn admit_and_authorize(
     rpc: &'static Rpc,
     parts: &http::request::Parts,
     request_bytes: usize,
-) -> Result<RequestMetadata, Status> {
+) -> Result<(RequestMetadata, OpenCall), Status> {
     let metadata = admit(context, rpc, &parts.headers, &parts.extensions)?;
+    let open_call = context.open_call(rpc.method, || {
+        waiting_call_bytes(&parts.headers) + request_bytes.min(UNAUTHENTICATED_MESSAGE_BYTES)
+    })?;
     // A store at its limit must keep its leases, and be able to free space.
     if !matches!(rpc.method, Method::LeaseKeepAlive | Method::Compact) {
         context.wait_for_rate(request_bytes).await?;
@@ -57,7 +60,7 @@ async fn admit_and_authorize(
         // Boxed. Otherwise the future of every request would be larger, even while authentication is off.
         Box::pin(authorize_by_method(context, rpc, &metadata)).await?;
     }
-    Ok(metadata)
+    Ok((metadata, open_call))
 }
 
 /// While authentication is off, a connection counts as authenticated from its first RPC that would need
@@ -65,15 +68,28 @@ async fn admit_and_authorize(
 /// unauthenticated while the cluster has no quorum, because all its writes fail. The server reads unauthenticated
 /// connections slowly, so the client would get its errors too late.
 fn mark_if_auth_is_off(context: &Context, rpc: &Rpc, connection: &ConnectionState) {
-    if !connection.is_authenticated() && !context.logins.registry().is_enabled() {
-        mark_unless_public(rpc, connection);
+    if !connection.is_authenticated()
+        && !context.logins.registry().is_enabled()
+        && rpc.right != Right::Public
+    {
+        connection.mark_authenticated();
     }
 }
 
-/// Marks the connection as authenticated, unless the RPC is public. Anybody may call a public RPC, so such a
-/// call proves nothing.
-fn mark_unless_public(rpc: &Rpc, connection: &ConnectionState) {
-    if rpc.right != Right::Public {
+/// Marks the connection as authenticated after a success, unless anybody could have made that call.
+fn mark_if_proven(
+    context: &Context,
+    rpc: &Rpc,
+    parts: &http::request::Parts,
+    connection: &ConnectionState,
+) {
+    let is_stranger = || {
+        context.has_only_strange_certificate(&Credentials::from_request(
+            &parts.headers,
+            &parts.extensions,
+        ))
+    };
+    if !connection.is_authenticated() && rpc.right != Right::Public && !is_stranger() {
         connection.mark_authenticated();
     }
 }
@@ -110,6 +126,9 @@ pub async fn authenticate(
     let credentials = Credentials::from_request(headers, extensions);
     let deadline = context.deadline();
     match context.logins.identify(&credentials, deadline).await? {
+        Caller::User { name, .. } if !name.is_empty() && context.is_stranger(&name) => {
+            Err(Error::PermissionDenied)
+        }
         Caller::User { name, .. } if !name.is_empty() => Ok(()),
         _ => Err(Error::UserEmpty),
     }
@@ -204,12 +223,31 @@ impl<B: IncomingBody> GrpcRequest<B> {
     where
         Q: Message + Default,
         A: large_response::LargeResponse,
-        F: Future<Output = Result<A, Status>>,
+        F: Future<Output = Result<Reserved<A>, Status>>,
         H: FnOnce(Arc<Context>, RequestMetadata, Q) -> F,
     {
         self.unary_encoded(|context, metadata, request, encoding| async move {
             let response = handler(context.clone(), metadata, request).await?;
             large_response::encode(&context, response, encoding).await
+        })
+        .await
+    }
+
+    /// Handles a unary call whose response can have all users or roles.
+    pub async fn unary_of_users<Q, A, F, H>(self, handler: H) -> Response<Body>
+    where
+        Q: Message + Default,
+        A: Message,
+        F: Future<Output = Result<A, Status>>,
+        H: FnOnce(Arc<Context>, RequestMetadata, Q) -> F,
+    {
+        self.unary_encoded(|context, metadata, request, encoding| async move {
+            let memory = context
+                .response_limits
+                .reserve(context.tenant.auth.bytes() as usize)
+                .await;
+            let response = handler(context, metadata, request).await?;
+            Ok(memory.with(grpc::encode(&response, encoding)?).into_bytes())
         })
         .await
     }
@@ -261,18 +299,21 @@ impl<B: IncomingBody> GrpcRequest<B> {
             Err(status) => Err(status),
             Ok(message) => match admit_and_authorize(&context, rpc, &parts, request_bytes).await {
                 Err(status) => Err(status),
-                Ok(metadata) => {
+                Ok((metadata, _open_call)) => {
                     mark_if_auth_is_off(&context, rpc, &connection);
                     let metadata = metadata.with_span(call.span());
-                    handler(context.clone(), metadata, message, encoding).await
+                    let response = handler(context.clone(), metadata, message, encoding).await;
+                    context
+                        .wait_to_send(response.as_ref().map_or(0, Bytes::len))
+                        .await;
+                    response
                 }
             },
         };
         logged_call.end(&response);
         match response {
             Ok(encoded) => {
-                mark_unless_public(rpc, &connection);
-                context.charge(encoded.len());
+                mark_if_proven(&context, rpc, &parts, &connection);
                 call.count_sent(encoded.len().saturating_sub(grpc::PREFIX_BYTES));
                 call.end(Code::Ok);
                 grpc::unary(encoded, encoding)
@@ -312,13 +353,13 @@ impl<B: IncomingBody> GrpcRequest<B> {
         };
         let stream = match admit_and_authorize(&context, rpc, &parts, 0).await {
             Err(status) => Err(status),
-            Ok(metadata) => {
+            Ok((metadata, open_call)) => {
                 // As in etcd, an unauthenticated client can open a stream. It gets the error when
                 // it asks for something.
                 let authenticated = authenticate(&context, &parts.headers, &parts.extensions).await;
                 let class = match authenticated {
                     Ok(()) => {
-                        mark_unless_public(rpc, &connection);
+                        mark_if_proven(&context, rpc, &parts, &connection);
                         ClientClass::Authenticated
                     }
                     Err(_) => ClientClass::Unauthenticated,
@@ -330,7 +371,12 @@ impl<B: IncomingBody> GrpcRequest<B> {
                         let stream = handler(context, messages, metadata).await;
                         stream.map(|stream| monitor.guard(|check| check.root(), stream))
                     }
-                    Ok(()) => handler(context, messages, metadata.with_span(call.span())).await,
+                    Ok(()) => {
+                        let stream =
+                            handler(context.clone(), messages, metadata.with_span(call.span()))
+                                .await;
+                        stream.map(|stream| context.at_rate(rpc.method, open_call, stream))
+                    }
                     Err(status) => Err(status),
                 }
             }

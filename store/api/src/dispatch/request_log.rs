@@ -31,11 +31,17 @@ const DENIALS: [(Error, &str); 4] = [
 ];
 
 /// The errors with which a handler reports a limit, and the names of these limits.
-const LIMITS: [(Error, &str); 6] = [
+const LIMITS: [(Error, &str); 12] = [
     (Error::RequestTooLarge, names::MAX_REQUEST_BYTES),
     (Error::TooManyOps, "max-txn-ops"),
     (Error::NoSpace, "quota-backend-bytes"),
     (Error::TooManyRequests, "waiting_requests"),
+    (Error::TooManyCalls, "open_calls_of_store"),
+    (Error::TooMuchWork, "work_of_request"),
+    (Error::StoreMemoryExceeded, "memory_of_store"),
+    (Error::PasswordTooCostly, "max-store-password-cost"),
+    (Error::ResponseTooLarge, "response_bytes"),
+    (Error::ResponseLost, "response_bytes"),
     (Error::TooManyAlarms, "alarms"),
     (Error::PasswordTooLong, "password_bytes"),
 ];
@@ -178,7 +184,8 @@ pub fn log_refusal(
     let request = Content(rpc.method, message);
     if let Some((error, _)) = DENIALS.iter().find(is_status) {
         log_denial(context, rpc.name, credentials, &request, *error);
-    } else if let Some((_, limit)) = LIMITS.iter().find(is_status) {
+    } else if let Some((error, limit)) = LIMITS.iter().find(is_status) {
+        context.record_refusal(*error);
         let user = User(context, credentials);
         log_limit(
             limit,

@@ -13,6 +13,7 @@ impl From<mainstay_mvcc::Error> for Error {
             mainstay_mvcc::Error::Compacted => Error::Compacted,
             mainstay_mvcc::Error::FutureRevision => Error::FutureRevision,
             mainstay_mvcc::Error::KeyNotFound => Error::KeyNotFound,
+            mainstay_mvcc::Error::NoMemory => Error::ResponseTooLarge,
             other => {
                 tracing::error!(error = %other, "a read from the store failed");
                 Error::Internal
@@ -35,6 +36,7 @@ impl From<ApplyError> for Error {
             ApplyError::UnknownAlarmAction => Error::UnknownAlarmAction,
             ApplyError::TooManyAlarms => Error::TooManyAlarms,
             ApplyError::TooDeep => Error::TooManyOps,
+            ApplyError::ResponseTooLarge | ApplyError::NoMemory => Error::ResponseTooLarge,
             ApplyError::Auth(error) => error.into(),
             ApplyError::Stores(refusal) => refusal.into(),
             ApplyError::Store(what) => {

@@ -57,7 +57,7 @@ impl GatewayCall {
     ) -> Option<GatewayCall> {
         let rpc = routes::find(path)?;
         Some(GatewayCall {
-            context: context.clone(),
+            context: context.for_json(),
             connection: connection.clone(),
             rpc,
             types: MessageTypes::for_rpc(rpc)?,
@@ -273,7 +273,24 @@ async fn to_json(
     if message.len() <= INLINE_JSON_BYTES {
         return json::from_message(message, message_type);
     }
-    context
-        .scan(move |_| json::from_message(message, message_type))
-        .await
+    let convert = move |_: &_| {
+        let text = json::from_message(message.clone(), message_type)?;
+        Ok(Bytes::from_owner(Converted {
+            text,
+            _message: message,
+        }))
+    };
+    context.scan(convert).await
+}
+
+/// JSON with its message, which has the permit for the memory of both.
+struct Converted {
+    text: Bytes,
+    _message: Bytes,
+}
+
+impl AsRef<[u8]> for Converted {
+    fn as_ref(&self) -> &[u8] {
+        &self.text
+    }
 }

@@ -40,6 +40,14 @@ pub struct Jwt {
     ttl: Duration,
 }
 
+/// The store in which a token is valid. After a restore, an id alone could be that of another store.
+#[derive(Clone, Default)]
+pub struct Audience {
+    pub id: u64,
+    /// `None` for the default store.
+    pub name: Option<String>,
+}
+
 /// The header of a token, with its algorithm.
 #[derive(Deserialize)]
 struct Header {
@@ -54,6 +62,8 @@ struct NewClaims<'a> {
     /// Missing for the default store.
     #[serde(skip_serializing_if = "Option::is_none")]
     store: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    store_name: Option<&'a str>,
 }
 
 /// The claims of a received token. The numbers are `f64`, because a token can come from another library
@@ -65,6 +75,8 @@ struct Claims {
     exp: Option<f64>,
     nbf: Option<f64>,
     store: Option<u64>,
+    /// Missing in the tokens of 0.1.
+    store_name: Option<String>,
 }
 
 impl Jwt {
@@ -87,13 +99,13 @@ impl Jwt {
 
     /// Slow with RSA: do not call it on the client thread.
     pub fn sign(&self, name: &str, revision: u64) -> Result<Zeroizing<String>, Error> {
-        self.sign_for(DEFAULT_STORE, name, revision)
+        self.sign_for(&Audience::default(), name, revision)
     }
 
     /// Like [`Jwt::sign`]. The token is valid only in the store with this id.
     pub fn sign_for(
         &self,
-        store: u64,
+        store: &Audience,
         name: &str,
         revision: u64,
     ) -> Result<Zeroizing<String>, Error> {
@@ -104,7 +116,8 @@ impl Jwt {
             username: name,
             revision,
             exp: expires_at.map_or(0, |at| at.as_secs()),
-            store: (store != DEFAULT_STORE).then_some(store),
+            store: (store.id != DEFAULT_STORE).then_some(store.id),
+            store_name: store.name.as_deref(),
         };
         let log_failure = |reason: &dyn std::fmt::Display| {
             tracing::error!(%reason, "a token could not be signed");
@@ -130,10 +143,10 @@ impl Jwt {
     /// Returns the user and the revision of a valid token. Returns no reason for an invalid token,
     /// because the error text of a library can contain parts of the token.
     pub fn verify(&self, token: &str) -> Option<(String, u64)> {
-        self.verify_for(DEFAULT_STORE, token)
+        self.verify_for(&Audience::default(), token)
     }
 
-    pub fn verify_for(&self, store: u64, token: &str) -> Option<(String, u64)> {
+    pub fn verify_for(&self, store: &Audience, token: &str) -> Option<(String, u64)> {
         let (message, signature) = token.rsplit_once('.')?;
         let (header, claims) = message.split_once('.')?;
         // The token must not choose the algorithm. Otherwise an attacker could choose HS256 and use the public key as the secret.
@@ -148,7 +161,8 @@ impl Jwt {
             return None;
         }
         let claims = decode::<Claims>(claims)
-            .filter(|claims| claims.store.unwrap_or(DEFAULT_STORE) == store)?;
+            .filter(|claims| claims.store.unwrap_or(DEFAULT_STORE) == store.id)
+            .filter(|claims| claims.store_name.is_none() || claims.store_name == store.name)?;
         let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
         let now = now.as_secs_f64();
         if claims.exp.is_some_and(|end| now >= end) || claims.nbf.is_some_and(|start| now < start) {
@@ -239,6 +253,7 @@ mod tests {
             revision: 1,
             exp: now.as_secs() - 1,
             store: None,
+            store_name: None,
         };
         let hs256 = jwt("HS256", TTL);
         assert_eq!(hs256.verify(&signed(&hs256, &claims)), None);

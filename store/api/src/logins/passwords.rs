@@ -6,10 +6,9 @@ use std::sync::Arc;
 
 use argon2::{Algorithm, Argon2, Params, PasswordHasher, PasswordVerifier, Version};
 use bytes::Bytes;
-use mainstay_threads::{Pool, cores, names};
+use mainstay_threads::{FairPool, Owner, Pool, cores, names};
 use rand::TryRngCore;
 use rand::rngs::OsRng;
-use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use super::hashing_queues::{HashingQueue, HashingQueues};
@@ -40,8 +39,9 @@ pub enum PasswordAlgorithm {
 pub struct Passwords {
     algorithm: PasswordAlgorithm,
     /// `None` if the threads could not be started.
-    pool: Option<Pool>,
-    slots: Arc<Semaphore>,
+    pool: Option<Arc<Pool>>,
+    slots: FairPool,
+    owner: Owner,
     /// The queue for hashing the new passwords that root sets.
     new_passwords: Arc<HashingQueue>,
 }
@@ -66,8 +66,20 @@ impl Passwords {
         });
         Passwords {
             algorithm,
-            pool: pool.ok(),
-            slots: Arc::new(Semaphore::new(threads())),
+            pool: pool.ok().map(Arc::new),
+            slots: FairPool::new(threads()),
+            owner: Owner::Host,
+            new_passwords: HashingQueues::new(1).queue(),
+        }
+    }
+
+    /// The stores share the threads, and each has its own queues.
+    pub fn of_store(&self, owner: Owner) -> Passwords {
+        Passwords {
+            algorithm: self.algorithm,
+            pool: self.pool.clone(),
+            slots: self.slots.clone(),
+            owner,
             new_passwords: HashingQueues::new(1).queue(),
         }
     }
@@ -114,9 +126,7 @@ impl Passwords {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let Ok(slot) = self.slots.clone().acquire_owned().await else {
-            return Err(Error::Stopped);
-        };
+        let slot = self.slots.take(self.owner, 1).await;
         let pool = self.pool.as_ref().ok_or(Error::Internal)?;
         let task = pool.run(move || {
             // Released after the work, even if the caller no longer waits.

@@ -121,7 +121,9 @@ impl Contender {
                 read_first_key,
             ],
         };
-        let response = kv::txn(self.context.clone(), self.metadata.clone(), request).await?;
+        let response = kv::txn(self.context.clone(), self.metadata.clone(), request)
+            .await?
+            .value;
         let (header, succeeded) = (response.header, response.succeeded);
         let mut lists = lists(response);
         let first_key = lists.pop().unwrap_or_default().into_iter().next();
@@ -258,7 +260,7 @@ pub async fn resign(
         success: vec![op(Request::RequestDeleteRange(delete))],
         failure: Vec::new(),
     };
-    kv::txn(context, metadata, request).await
+    Ok(kv::txn(context, metadata, request).await?.value)
 }
 
 /// Changes the value of the key of a contender if its create revision is `revision`.
@@ -275,7 +277,7 @@ pub async fn replace(
         success: vec![put(key, value, lease)],
         failure: Vec::new(),
     };
-    kv::txn(context, metadata, request).await
+    Ok(kv::txn(context, metadata, request).await?.value)
 }
 
 /// All errors of the Lock and Election services have the code Unknown and the text of their cause,

@@ -16,7 +16,7 @@ use tonic::Status;
 
 pub use super::range_stream::range_stream;
 use super::{range, read_txn};
-use crate::context::Context;
+use crate::context::{Context, Reserved};
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
 use crate::wire::grpc::Encoding;
@@ -27,7 +27,7 @@ pub async fn put(
     context: Arc<Context>,
     metadata: RequestMetadata,
     request: PutRequest,
-) -> Result<PutResponse, Status> {
+) -> Result<Reserved<PutResponse>, Status> {
     let started = Instant::now();
     let result = put_key(&context, metadata, request).await;
     context.metrics.put_seconds.observe(started, result.is_ok());
@@ -38,17 +38,18 @@ async fn put_key(
     context: &Context,
     metadata: RequestMetadata,
     request: PutRequest,
-) -> Result<PutResponse, Status> {
+) -> Result<Reserved<PutResponse>, Status> {
     check::put(&request)?;
     let metadata = metadata.in_span("put", || spans::put(&request));
     let encoded_bytes = request.encoded_len();
-    match context
+    let outcome = context
         .propose(&metadata, Body::Put(request), encoded_bytes)
-        .await?
-    {
+        .await?;
+    let (outcome, memory) = context.complete(outcome).await?.split();
+    match outcome {
         Outcome::Put(mut response) => {
             response.header = header::complete(&context.node, response.header);
-            Ok(response)
+            Ok(memory.with(response))
         }
         _ => Err(wrong_outcome("put")),
     }
@@ -100,7 +101,7 @@ pub async fn delete_range(
     context: Arc<Context>,
     metadata: RequestMetadata,
     request: DeleteRangeRequest,
-) -> Result<DeleteRangeResponse, Status> {
+) -> Result<Reserved<DeleteRangeResponse>, Status> {
     let started = Instant::now();
     let result = delete_keys(&context, metadata, request).await;
     context
@@ -114,17 +115,18 @@ async fn delete_keys(
     context: &Context,
     metadata: RequestMetadata,
     request: DeleteRangeRequest,
-) -> Result<DeleteRangeResponse, Status> {
+) -> Result<Reserved<DeleteRangeResponse>, Status> {
     check::delete_range(&request)?;
     let metadata = metadata.in_span("delete_range", || spans::delete_range(&request));
     let encoded_bytes = request.encoded_len();
-    match context
+    let outcome = context
         .propose(&metadata, Body::DeleteRange(request), encoded_bytes)
-        .await?
-    {
+        .await?;
+    let (outcome, memory) = context.complete(outcome).await?.split();
+    match outcome {
         Outcome::DeleteRange(mut response) => {
             response.header = header::complete(&context.node, response.header);
-            Ok(response)
+            Ok(memory.with(response))
         }
         _ => Err(wrong_outcome("delete range")),
     }
@@ -135,7 +137,7 @@ pub async fn txn(
     context: Arc<Context>,
     metadata: RequestMetadata,
     request: TxnRequest,
-) -> Result<TxnResponse, Status> {
+) -> Result<Reserved<TxnResponse>, Status> {
     let started = Instant::now();
     let result = run_txn(&context, metadata, request).await;
     context.metrics.txn_seconds.observe(started, result.is_ok());
@@ -146,7 +148,7 @@ async fn run_txn(
     context: &Context,
     metadata: RequestMetadata,
     request: TxnRequest,
-) -> Result<TxnResponse, Status> {
+) -> Result<Reserved<TxnResponse>, Status> {
     check::txn(&request, context.limits.txn_ops)?;
     let is_read_only = mainstay_apply::is_read_only(&request);
     let metadata = metadata.in_span("txn", || spans::txn(&request, is_read_only));
@@ -154,13 +156,14 @@ async fn run_txn(
         return read_txn::run(context, &metadata, request).await;
     }
     let encoded_bytes = request.encoded_len();
-    match context
+    let outcome = context
         .propose(&metadata, Body::Txn(request), encoded_bytes)
-        .await?
-    {
+        .await?;
+    let (outcome, memory) = context.complete(outcome).await?.split();
+    match outcome {
         Outcome::Txn(mut response) => {
             response.header = header::complete(&context.node, response.header);
-            Ok(response)
+            Ok(memory.with(response))
         }
         _ => Err(wrong_outcome("txn")),
     }

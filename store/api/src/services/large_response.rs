@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use mainstay_proto::etcdserverpb::{
-    DeleteRangeResponse, LeaseLeasesResponse, LeaseTimeToLiveResponse, RangeResponse, TxnResponse,
-    response_op::Response,
+    DeleteRangeResponse, LeaseLeasesResponse, LeaseTimeToLiveResponse, PutResponse, RangeResponse,
+    TxnResponse, response_op::Response,
 };
 use mainstay_proto::mvccpb::KeyValue;
 use prost::Message;
 use tonic::Status;
 
-use crate::context::Context;
+use crate::context::{Context, Payer, Reserved};
 use crate::limits::{INLINE_COMPRESSED_BYTES, INLINE_RESPONSE_BYTES};
 use crate::wire::grpc::{self, Encoding};
 
@@ -27,15 +27,20 @@ pub trait LargeResponse: Message + 'static {
 /// Encodes a response.
 pub async fn encode<A: LargeResponse>(
     context: &Context,
-    response: A,
+    response: Reserved<A>,
     encoding: Encoding,
 ) -> Result<Bytes, Status> {
-    if is_short(&response, encoding) {
-        return grpc::encode(&response, encoding);
+    let is_short = is_short(&response.value, encoding);
+    let encode = move || {
+        let (response, memory) = response.split();
+        Ok(memory.with(grpc::encode(&response, encoding)?).into_bytes())
+    };
+    match is_short {
+        true => encode(),
+        // Another thread encodes the response and drops it. Without the box, the future of this
+        // function would be large for short responses too.
+        false => Box::pin(context.scan_for(Payer::Work, move |_| encode())).await,
     }
-    // Another thread encodes the response and drops it. Without the box, the future of this
-    // function would be large for short responses too.
-    Box::pin(context.scan(move |_| grpc::encode(&response, encoding))).await
 }
 
 fn is_short(response: &impl LargeResponse, encoding: Encoding) -> bool {
@@ -58,6 +63,12 @@ impl LargeResponse for RangeResponse {
     }
 }
 
+impl LargeResponse for PutResponse {
+    fn subtract_size(&self, budget: usize) -> Option<usize> {
+        subtract_records(self.prev_kv.as_slice(), budget)
+    }
+}
+
 impl LargeResponse for DeleteRangeResponse {
     fn subtract_size(&self, budget: usize) -> Option<usize> {
         subtract_records(&self.prev_kvs, budget)
@@ -71,7 +82,7 @@ impl LargeResponse for TxnResponse {
             match &op.response {
                 Some(Response::ResponseRange(range)) => range.subtract_size(left),
                 Some(Response::ResponseDeleteRange(deleted)) => deleted.subtract_size(left),
-                Some(Response::ResponsePut(put)) => subtract_records(put.prev_kv.as_slice(), left),
+                Some(Response::ResponsePut(put)) => put.subtract_size(left),
                 Some(Response::ResponseTxn(txn)) => txn.subtract_size(left),
                 None => Some(left),
             }
@@ -95,7 +106,7 @@ impl LargeResponse for LeaseTimeToLiveResponse {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_proto::etcdserverpb::{LeaseStatus, PutResponse, ResponseOp};
+    use mainstay_proto::etcdserverpb::{LeaseStatus, ResponseOp};
 
     use super::*;
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mainstay_apply::{Outcome, PermissionCheck};
 use mainstay_auth::Access;
+use mainstay_mvcc::work::KEY_MEMORY;
 use mainstay_proto::entry::{LeaseRevoke, command::Body};
 use mainstay_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
@@ -16,11 +17,14 @@ use prost::Message;
 use tonic::Status;
 
 use super::{kv::wrong_outcome, leader};
-use crate::context::{Context, Permit};
+use crate::context::{Context, Payer, Permit, Reserved};
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
 use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::{header, spans};
+
+/// The memory and the work for one lease of a list.
+const LISTED_LEASE_BYTES: usize = 64;
 
 /// Grants a lease. For id 0, this member chooses an id.
 pub async fn grant(
@@ -101,6 +105,7 @@ async fn renew(
     metadata: &RequestMetadata,
     id: i64,
 ) -> Result<LeaseKeepAliveResponse, Status> {
+    let _turn = context.wait_to_renew().await;
     let permit = permit_keys_of_leases(context, metadata, Access::Write, vec![id]).await?;
     context.ensure_auth_unchanged(permit)?;
     // As in etcd, read the revision before the renewal. The keys of the lease can change in the
@@ -124,16 +129,19 @@ pub async fn time_to_live(
     context: Arc<Context>,
     metadata: RequestMetadata,
     request: LeaseTimeToLiveRequest,
-) -> Result<LeaseTimeToLiveResponse, Status> {
+) -> Result<Reserved<LeaseTimeToLiveResponse>, Status> {
     let _ = context
         .permit(&metadata, |check| check.authenticated())
         .await?;
+    let turn = context.wait_for_lease_call(false).await;
     let deadline = context.deadline();
     let (ttl, granted_ttl) = context
         .node
         .lease_ttl(context.tenant.id, request.id, deadline)
         .await
         .map_err(Error::from)?;
+    drop(turn);
+    let mut memory = Reserved::from(());
     let mut response = LeaseTimeToLiveResponse {
         id: request.id,
         ttl,
@@ -146,8 +154,15 @@ pub async fn time_to_live(
             permit_keys_of_leases(&context, &metadata, Access::Read, vec![request.id]).await?;
         // Use a scan thread: `Leases::keys` waits for the batch that is being applied, and a lease can have many keys.
         let leases = context.tenant.leases.clone();
-        let keys = context.scan(move |_| Ok(leases.keys(request.id)));
-        let keys = keys.await?.unwrap_or_default();
+        let listed = context.read(move |_, memory| {
+            let count = |key: &[u8]| memory.take(KEY_MEMORY + key.len());
+            leases
+                .try_for_each_key(request.id, count)
+                .map_err(Error::from)?;
+            Ok(leases.keys(request.id).unwrap_or_default())
+        });
+        let keys;
+        (keys, memory) = listed.await?.split();
         // Check the permission for the listed keys too: some may have been attached to the lease
         // after the check above.
         permit_listed_keys(&context, &metadata, &keys).await?;
@@ -155,7 +170,7 @@ pub async fn time_to_live(
         response.keys = keys;
     }
     response.header = Some(context.header());
-    Ok(response)
+    Ok(memory.with(response))
 }
 
 /// Lists the leases. The one that expires first comes first.
@@ -163,18 +178,23 @@ pub async fn leases(
     context: Arc<Context>,
     metadata: RequestMetadata,
     _: LeaseLeasesRequest,
-) -> Result<LeaseLeasesResponse, Status> {
+) -> Result<Reserved<LeaseLeasesResponse>, Status> {
+    let bytes = context.tenant.leases.count() * LISTED_LEASE_BYTES;
+    context.wait_for_work(bytes).await;
+    let memory = context.response_limits.reserve(bytes).await;
+    let turn = context.wait_for_lease_call(true).await;
     let ids = context
         .node
         .lease_list(context.tenant.id, context.deadline())
         .await
         .map_err(Error::from)?;
+    drop(turn);
     let permit = permit_keys_of_leases(&context, &metadata, Access::Read, ids.clone()).await?;
     context.ensure_auth_unchanged(permit)?;
-    Ok(LeaseLeasesResponse {
+    Ok(memory.with(LeaseLeasesResponse {
         header: Some(context.header()),
         leases: ids.into_iter().map(|id| LeaseStatus { id }).collect(),
-    })
+    }))
 }
 
 /// Checks the permission for every key of the leases. The check waits for the batch that is being
@@ -197,7 +217,14 @@ async fn permit_keys_of_leases(
         return Ok(permit);
     }
     let leases = context.tenant.leases.clone();
-    let scan = context.scan(move |_| {
+    let payer = match access {
+        Access::Write => Payer::Renewals,
+        Access::Read => {
+            context.wait_for_work(0).await;
+            Payer::Work
+        }
+    };
+    let scan = context.scan_for(payer, move |_| {
         let check = PermissionCheck {
             registry: &registry,
             caller: &caller,

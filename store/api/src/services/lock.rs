@@ -50,6 +50,6 @@ pub async fn unlock(
     let deleted = kv::delete_range(context, metadata, delete)
         .await
         .map_err(with_code_unknown)?;
-    let header = deleted.header;
+    let header = deleted.value.header;
     Ok(UnlockResponse { header })
 }

@@ -31,6 +31,34 @@ pub async fn alarm(
     if !AlarmAction::is_valid(request.action) {
         return Err(Error::UnknownAlarmAction.into());
     }
+    let named = AlarmMember {
+        member_id: request.member_id,
+        alarm: request.alarm,
+    };
+    let is_wanted = |alarm: &AlarmMember| [0, alarm.alarm].contains(&request.alarm);
+    match request.action() {
+        // `etcdctl endpoint health` asks this, and a stranger must not write to the log.
+        AlarmAction::Get if context.has_only_strange_certificate(&metadata.credentials) => {
+            context.read_barrier().await?;
+            let alarms = context
+                .tenant
+                .alarms()
+                .into_iter()
+                .filter(is_wanted)
+                .collect();
+            return Ok(AlarmResponse {
+                header: Some(context.header()),
+                alarms,
+            });
+        }
+        AlarmAction::Deactivate
+            if alarms_of_cluster(&context).contains(&named)
+                && !context.tenant.alarms().contains(&named) =>
+        {
+            return Err(Error::AlarmOfCluster.into());
+        }
+        _ => {}
+    }
     let encoded_bytes = request.encoded_len();
     match context
         .propose(&metadata, Body::Alarm(request), encoded_bytes)
@@ -41,7 +69,6 @@ pub async fn alarm(
             revision,
         } => {
             if request.action() == AlarmAction::Get {
-                let is_wanted = |alarm: &AlarmMember| [0, alarm.alarm].contains(&request.alarm);
                 alarms.extend(alarms_of_cluster(&context).into_iter().filter(is_wanted));
             }
             let header = Some(header::at(&context.node, revision));
@@ -60,19 +87,24 @@ fn alarms_of_cluster(context: &Context) -> Vec<AlarmMember> {
 }
 
 /// The status of this member. It does not ask other members.
-pub async fn status(context: Arc<Context>, _: StatusRequest) -> Result<StatusResponse, Status> {
+pub async fn status(
+    context: Arc<Context>,
+    metadata: RequestMetadata,
+    _: StatusRequest,
+) -> Result<StatusResponse, Status> {
     let status = context.node.status();
     // Tools for etcd compare the size with the quota and with the size in use. So both sizes are the
     // logical bytes, to which the quota applies. They are never 0, because tools divide by them.
     let (size, quota) = context.size_and_quota();
-    let size = size.max(1);
+    let is_stranger = context.has_only_strange_certificate(&metadata.credentials);
+    let size = if is_stranger { 1 } else { size.max(1) };
     let mut errors = Vec::new();
     if status.leader.is_none() {
         errors.push(Error::NoLeader.text().to_owned());
     }
     let alarms = [context.tenant.alarms(), alarms_of_cluster(&context)];
     errors.extend(alarms.iter().flatten().map(alarm_text));
-    let (raft_index, raft_applied_index) = if context.tenant.is_default() {
+    let (raft_index, raft_applied_index) = if context.tenant.is_default() && !is_stranger {
         errors.extend(crate::index_limit::excess(&context));
         (context.node.metrics().committed_index, status.applied_index)
     } else {

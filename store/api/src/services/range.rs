@@ -3,12 +3,12 @@
 //! `large_response.rs` encodes.
 
 use bytes::Bytes;
-use mainstay_mvcc::Store;
+use mainstay_mvcc::{Store, work::ReadMemory};
 use mainstay_proto::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use tonic::Status;
 
-use super::large_response::{self, LargeResponse as _};
-use crate::context::Context;
+use super::large_response::{self, LargeResponse};
+use crate::context::{Attempt, Context, Reserved};
 use crate::error::Error;
 use crate::header;
 use crate::limits::{INLINE_LIST_KEYS, LARGE_RESPONSE_BYTES};
@@ -21,23 +21,34 @@ pub async fn read_and_encode(
     encoding: Encoding,
 ) -> Result<Bytes, Status> {
     let ids = header::at(&context.node, 0);
-    if is_short(&request) {
-        let mut response = read(&context.store(), &request, ids)?;
-        if context.budget.must_delay_large_responses()
-            && response.subtract_size(LARGE_RESPONSE_BYTES).is_none()
-        {
-            // Unread responses use too much memory. Drop this large response while the request waits,
-            // and read the keys again afterwards.
-            drop(response);
-            context.budget.wait_for_unread_responses().await;
-            response = read(&context.store(), &request, ids)?;
-        }
-        return large_response::encode(context, response, encoding).await;
+    if is_short(&request)
+        && let Some(response) = read_inline(context, |memory| {
+            read(&context.store(), &request, ids, memory)
+        })
+    {
+        return large_response::encode(context, response?, encoding).await;
     }
     // Encode the response outside the client thread too: it can be as large as the store.
-    context
-        .scan(move |store| grpc::encode(&read(store, &request, ids)?, encoding))
-        .await
+    let encoded = context
+        .read(move |store, memory| grpc::encode(&read(store, &request, ids, memory)?, encoding));
+    Ok(Box::pin(encoded).await?.into_bytes())
+}
+
+/// Reads on this thread. `None` if the response must wait for memory; it must then be read again.
+pub fn read_inline<A: LargeResponse>(
+    context: &Context,
+    read: impl FnOnce(&dyn ReadMemory) -> Result<A, Status>,
+) -> Option<Result<Reserved<A>, Status>> {
+    let memory = context.response_limits.memory(None);
+    let result = read(&memory);
+    let is_large = |response: &A| response.subtract_size(LARGE_RESPONSE_BYTES).is_none();
+    if context.budget.must_delay_large_responses() && result.as_ref().is_ok_and(is_large) {
+        return None;
+    }
+    match memory.finish(result) {
+        Attempt::Done(result) => Some(result),
+        Attempt::Needs(_) => None,
+    }
 }
 
 /// `ids` is the header for the response, without the revision.
@@ -45,8 +56,9 @@ fn read(
     store: &Store,
     request: &RangeRequest,
     ids: ResponseHeader,
+    memory: &dyn ReadMemory,
 ) -> Result<RangeResponse, Status> {
-    let found = store.range(request).map_err(Error::from)?;
+    let found = store.range_within(request, memory).map_err(Error::from)?;
     let header = Some(ResponseHeader {
         revision: found.revision,
         ..ids

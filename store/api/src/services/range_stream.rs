@@ -7,7 +7,7 @@ mod sorted;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mainstay_mvcc::PinnedRead;
+use mainstay_mvcc::{PinnedRead, work::ReadMemory};
 use mainstay_proto::etcdserverpb::{
     RangeRequest, RangeResponse, RangeStreamResponse, ResponseHeader,
 };
@@ -19,7 +19,7 @@ use super::auth_monitor::AuthMonitor;
 use super::leader;
 use crate::context::Context;
 use crate::error::Error;
-use crate::limits::STREAM_FIRST_CHUNK_KEYS;
+use crate::limits::{STREAM_CHUNK_FACTOR, STREAM_FIRST_CHUNK_KEYS};
 use crate::metadata::RequestMetadata;
 use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
 use crate::{check, header, spans};
@@ -40,9 +40,7 @@ pub async fn range_stream<B: IncomingBody>(
         .permit(&metadata, |check| check.range(&request))
         .await?;
     let checked_request = request.clone();
-    let chunks = context
-        .clone()
-        .at_rate(Box::pin(chunks(context.clone(), request)));
+    let chunks = Box::pin(chunks(context.clone(), request));
     let chunks = auth_monitor.guard(move |check| check.range(&checked_request), chunks);
     Ok(leader::guard(context, metadata, chunks))
 }
@@ -58,15 +56,14 @@ fn chunks(
             .scan(move |store| Cursor::open(store, request, target_bytes))
             .await?;
         loop {
-            let (advanced_cursor, chunk, is_last) = context
-                .scan(move |_| {
-                    let mut cursor = cursor;
-                    let (chunk, is_last) = cursor.chunk(ids)?;
-                    Ok((cursor, chunk, is_last))
-                })
-                .await?;
+            let read = context.read(move |_, memory| {
+                let mut cursor = cursor.clone();
+                let (chunk, is_last) = cursor.chunk(ids, memory)?;
+                Ok((cursor, chunk, is_last))
+            });
+            let ((advanced_cursor, chunk, is_last), memory) = read.await?.split();
             cursor = advanced_cursor;
-            yield chunk;
+            yield memory.with(chunk).into_bytes();
             if is_last {
                 break;
             }
@@ -75,6 +72,7 @@ fn chunks(
 }
 
 /// The position of a stream in its range of keys.
+#[derive(Clone)]
 struct Cursor {
     pinned: PinnedRead,
     request: RangeRequest,
@@ -128,7 +126,7 @@ impl Cursor {
     }
 
     /// Returns the complete list, if it must be sorted and is short enough.
-    fn read_sorted(&self) -> Result<Option<Vec<KeyValue>>, Status> {
+    fn read_sorted(&self, memory: &dyn ReadMemory) -> Result<Option<Vec<KeyValue>>, Status> {
         let Some(by) = sorted::target(&self.request).filter(|_| self.sent_keys == 0) else {
             return Ok(None);
         };
@@ -140,27 +138,32 @@ impl Cursor {
             by,
             (keys_to_send, count),
             self.target_bytes,
+            memory,
         )
     }
 
     /// Returns the next message, and whether it is the last. Only the last message has the fields
     /// `header`, `more` and `count`.
-    fn chunk(&mut self, ids: ResponseHeader) -> Result<(Bytes, bool), Status> {
+    fn chunk(
+        &mut self,
+        ids: ResponseHeader,
+        memory: &dyn ReadMemory,
+    ) -> Result<(Bytes, bool), Status> {
         let left = self.keys_to_send.saturating_sub(self.sent_keys);
         let max_keys = self
             .chunk_keys
             .min(usize::try_from(left).unwrap_or(usize::MAX));
         let mut response = RangeResponse::default();
-        if let Some(kvs) = self.read_sorted()? {
+        if let Some(kvs) = self.read_sorted(memory)? {
             response.kvs = kvs;
         } else if max_keys > 0 {
             response.kvs = self
                 .pinned
-                .range_chunk(
-                    &self.next_key,
-                    &self.request.range_end,
-                    max_keys,
+                .short_chunk(
+                    (&self.next_key, &self.request.range_end),
+                    (max_keys, STREAM_CHUNK_FACTOR * self.target_bytes),
                     self.request.keys_only,
+                    memory,
                 )
                 .map_err(Error::from)?;
         }
@@ -168,7 +171,7 @@ impl Cursor {
         if let Some(last) = response.kvs.last() {
             self.next_key = PinnedRead::next_key(&last.key);
         }
-        let is_last = self.sent_keys >= self.keys_to_send || response.kvs.len() < max_keys;
+        let is_last = self.sent_keys >= self.keys_to_send || response.kvs.is_empty();
         let bytes = response.encoded_len();
         self.chunk_keys = next_chunk_keys(self.chunk_keys, bytes, self.target_bytes);
         if is_last {

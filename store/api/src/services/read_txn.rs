@@ -1,10 +1,12 @@
 //! Runs a txn that only reads. It needs no log entry, and all its reads see the same revision.
 
+use mainstay_mvcc::{Store, work::ReadMemory};
+use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::{RangeRequest, TxnRequest, TxnResponse, request_op::Request};
 use tonic::Status;
 
-use super::range::{is_short, max_keys};
-use crate::context::Context;
+use super::range::{is_short, max_keys, read_inline};
+use crate::context::{Context, Reserved};
 use crate::error::Error;
 use crate::header;
 use crate::limits::INLINE_LIST_KEYS;
@@ -15,22 +17,26 @@ pub async fn run(
     context: &Context,
     metadata: &RequestMetadata,
     request: TxnRequest,
-) -> Result<TxnResponse, Status> {
+) -> Result<Reserved<TxnResponse>, Status> {
     if !is_serializable(&request) {
         context.read_barrier().await?;
     }
     let permit = context
         .permit(metadata, |check| check.txn(&request))
         .await?;
-    let mut response = if is_short_txn(&request) {
-        mainstay_apply::read_txn(&context.store(), &request).map_err(Error::from)?
-    } else {
-        context
-            .scan(move |store| Ok(mainstay_apply::read_txn(store, &request).map_err(Error::from)?))
-            .await?
+    let read = |store: &Store, request: &TxnRequest, memory: &dyn ReadMemory| {
+        Ok(mainstay_apply::read_txn(store, request, memory).map_err(Error::from)?)
+    };
+    let inline = || read_inline(context, |memory| read(&context.store(), &request, memory));
+    let mut response = match is_short_txn(&request).then(inline).flatten() {
+        Some(response) => response?,
+        None => {
+            Box::pin(context.check_allowance(|| Body::Txn(request.clone()))).await?;
+            Box::pin(context.read(move |store, memory| read(store, &request, memory))).await?
+        }
     };
     context.ensure_auth_unchanged(permit)?;
-    response.header = header::complete(&context.node, response.header);
+    response.value.header = header::complete(&context.node, response.value.header);
     Ok(response)
 }
 
@@ -44,6 +50,7 @@ fn is_serializable(request: &TxnRequest) -> bool {
 fn is_short_txn(request: &TxnRequest) -> bool {
     ranges(request).all(is_short)
         && ranges(request).map(max_keys).sum::<i64>() <= INLINE_LIST_KEYS
+        && request.compare.len() as i64 <= INLINE_LIST_KEYS
         && request
             .compare
             .iter()

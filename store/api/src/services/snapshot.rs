@@ -81,16 +81,15 @@ impl Drop for CancelOnDrop {
 }
 
 async fn export(context: Arc<Context>, sender: pipe::Sender, cancel: Cancel) -> Result<(), Error> {
-    let own_permit = match &context.share {
-        Some(share) => share.backups.clone().acquire_owned().await.ok(),
-        None => None,
-    };
-    let permit = context.backup_permits.clone().acquire_owned().await;
-    let permit = permit.map_err(|_| Error::Stopped)?;
+    // The export reads the store once before it sends anything.
+    context
+        .wait_for_work(context.store().logical_bytes().unsigned_abs() as usize)
+        .await;
+    let permit = context.pools.backups.take(context.budget.owner, 1).await;
     warn_about_argon2_users(&context);
     let started = Instant::now();
     let exported = spawn_blocking(move || {
-        let _permits = (permit, own_permit);
+        let (_permit, _in_store) = (permit, context.tenant.span().entered());
         let begin = |bytes| {
             tracing::info!(bytes, "sending a backup of the store");
             let durations = &context.metrics.maintenance.snapshot;

@@ -4,15 +4,17 @@ mod restore;
 
 use std::sync::Arc;
 
-use mainstay_apply::{Outcome, Tenant, check_settings};
+use mainstay_apply::{Outcome, Quota, Tenant, check_settings};
+use mainstay_auth::Caller;
 use mainstay_proto::admin::{
     CreateStoreRequest, DeleteStoreRequest, ListStoresRequest, ListStoresResponse, Store,
     StoreResponse, StoreSettings, UpdateStoreRequest,
 };
 use mainstay_proto::entry::{StoreChange, StoreRow, command::Body, store_change::Change};
+use mainstay_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
 use tonic::Status;
 
-pub use self::restore::{cancel_interrupted_restores, restore};
+pub use self::restore::{cancel_abandoned_restores, cancel_interrupted_restores, restore};
 use super::{kv::wrong_outcome, maintenance::alarm_name};
 use crate::context::Context;
 use crate::error::Error;
@@ -21,6 +23,7 @@ use crate::limits::{
     STORE_WATCHERS,
 };
 use crate::metadata::RequestMetadata;
+use crate::store_limits::ReachedLimits;
 
 pub async fn create(
     context: Arc<Context>,
@@ -41,7 +44,35 @@ pub async fn update(
         settings,
         ..request
     });
-    respond(&context, propose(&context, &metadata, change).await?)
+    let row = propose(&context, &metadata, change).await?;
+    disarm_if_it_has_space(&context, row.id).await?;
+    respond(&context, row)
+}
+
+/// Clients such as kube-apiserver never disarm an alarm, so a higher quota alone would not help them.
+async fn disarm_if_it_has_space(context: &Context, id: u64) -> Result<(), Error> {
+    let has_space = |tenant: &Arc<Tenant>| {
+        Quota::new(tenant.settings().quota_bytes).allows(tenant.store().logical_bytes())
+    };
+    let tenant = context
+        .applied_state
+        .tenants()
+        .get(id)
+        .cloned()
+        .filter(has_space);
+    let alarms = tenant.into_iter().flat_map(|tenant| tenant.alarms());
+    for alarm in Vec::from_iter(alarms.filter(|alarm| alarm.alarm() == AlarmType::Nospace)) {
+        let disarm = Body::Alarm(AlarmRequest {
+            action: AlarmAction::Deactivate.into(),
+            member_id: alarm.member_id,
+            alarm: alarm.alarm,
+        });
+        context
+            .node
+            .propose_for(id, Caller::Member, disarm, context.deadline())
+            .await?;
+    }
+    Ok(())
 }
 
 pub async fn delete(
@@ -69,9 +100,13 @@ pub async fn list(
     let tenants = context.applied_state.tenants();
     let mut all: Vec<_> = tenants.others().chain(tenants.loading()).collect();
     all.sort_by_cached_key(|tenant| tenant.settings().name.clone());
+    let limits = ReachedLimits::new(&context);
     Ok(ListStoresResponse {
         header: Some(context.header()),
-        stores: all.into_iter().map(|tenant| describe(tenant)).collect(),
+        stores: all
+            .into_iter()
+            .map(|tenant| describe(tenant, &limits))
+            .collect(),
     })
 }
 
@@ -171,7 +206,7 @@ fn describe_row(context: &Context, row: StoreRow) -> Store {
         .applied_state
         .tenants()
         .get(row.id)
-        .map(|tenant| describe(tenant));
+        .map(|tenant| describe(tenant, &ReachedLimits::new(context)));
     Store {
         id: row.id,
         settings: row.settings,
@@ -180,7 +215,7 @@ fn describe_row(context: &Context, row: StoreRow) -> Store {
     }
 }
 
-pub fn describe(tenant: &Tenant) -> Store {
+pub fn describe(tenant: &Tenant, limits: &ReachedLimits<'_>) -> Store {
     let (row, store) = (tenant.row(), tenant.store());
     let stats = store.stats();
     // Without the empty key, with which a restore raises the revision.
@@ -202,5 +237,10 @@ pub fn describe(tenant: &Tenant) -> Store {
         memory_bytes: tenant.memory_bytes() as i64,
         watchers: tenant.hub.stats().watchers as i64,
         alarms,
+        reached_limits: limits
+            .of(tenant)
+            .into_iter()
+            .map(|limit| limit.name().to_owned())
+            .collect(),
     }
 }

@@ -17,6 +17,7 @@ use tonic::Status;
 use self::tree::{Shape, Tree};
 use crate::context::Context;
 use crate::error::Error;
+use crate::store_limits::ReachedLimits;
 
 const DEPTH_MAX: u32 = 16;
 const MIN_PERCENT: std::ops::RangeInclusive<f64> = 0.1..=100.0;
@@ -77,7 +78,8 @@ pub async fn usage(context: Arc<Context>, request: UsageRequest) -> Result<Usage
 fn other_stores(context: &Context) -> impl Iterator<Item = admin::Store> + use<> {
     let tenants = context.applied_state.tenants();
     let visible = tenants.others().filter(|_| context.tenant.is_default());
-    Vec::from_iter(visible.map(|tenant| super::stores::describe(tenant))).into_iter()
+    let limits = ReachedLimits::new(context);
+    Vec::from_iter(visible.map(|tenant| super::stores::describe(tenant, &limits))).into_iter()
 }
 
 /// `None` if a field is out of range.

@@ -25,6 +25,8 @@ pub fn reasons() -> CancelReasons {
         compacted: Error::Compacted.text().to_owned(),
         // Not in etcd, which has no limit.
         too_many: "mainstay: too many watches on the stream".to_owned(),
+        too_many_of_store: "mainstay: too many watches in the store on this member".to_owned(),
+        too_large: "mainstay: the previous values of one revision are too large for a response; accept fragments".to_owned(),
     }
 }
 

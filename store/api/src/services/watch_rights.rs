@@ -19,6 +19,9 @@ use crate::error::{CODE_NAMES, Error};
 use crate::metadata::RequestMetadata;
 use crate::spans;
 
+/// The key of a watch is in its request, and in the hub.
+const KEY_COPIES: usize = 2;
+
 pub struct WatchRights<'a> {
     context: &'a Context,
     metadata: &'a RequestMetadata,
@@ -48,9 +51,18 @@ impl<'a> WatchRights<'a> {
     ) -> Result<(), StreamEnded> {
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => match self.check_create(&create).await {
-                Ok(()) => match self.metadata.start_span("watch", || spans::watch(&create)) {
-                    Some(span) => control.create_with(create, Box::new(span)).await,
-                    None => control.create(create).await,
+                Ok(()) => match self
+                    .context
+                    .hold_call_bytes(KEY_COPIES * (create.key.len() + create.range_end.len()))
+                {
+                    Ok(held) => {
+                        let span = self.metadata.start_span("watch", || spans::watch(&create));
+                        control.create_with(create, Box::new((held, span))).await
+                    }
+                    Err(error) => {
+                        self.context.record_refusal(error);
+                        control.refuse(error.to_string()).await
+                    }
                 },
                 Err(error) => {
                     let (keys, credentials) = (

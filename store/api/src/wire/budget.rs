@@ -20,8 +20,9 @@ mod unread;
 use std::fmt::Display;
 use std::sync::Arc;
 
+use mainstay_threads::{FairPool, Owner, Permit};
 use mainstay_transport::RemoteAddress;
-use tokio::sync::Semaphore;
+use tracing::Span;
 
 pub use active_requests::{ActiveRequest, ActiveRequests};
 pub use cpu_limiter::{ConnectionExecutor, CpuLimiter};
@@ -99,18 +100,21 @@ pub fn log_limit(
     );
 }
 
-/// The memory that all connections use together.
+/// The memory that the connections of one store use together. All stores share the pools.
 pub struct Budget {
-    authenticated_pool: Pool,
-    unauthenticated_pool: Pool,
-    unauthenticated_connections: UnauthenticatedConnections,
-    /// The responses that clients have not read yet.
+    pub owner: Owner,
+    /// See [`mainstay_apply::Tenant::span`].
+    pub span: Span,
+    authenticated_pool: FairPool,
+    unauthenticated_pool: Arc<Pool>,
+    unauthenticated_connections: Arc<UnauthenticatedConnections>,
+    /// The responses that the clients of this store have not read yet.
     unread: UnreadCounts,
     /// The part of `unread` that belongs to stalled streams, which have their own limit.
     stalled: UnreadCounts,
     refusals: RefusalCounters,
     /// Limits how many messages are decompressed at the same time, outside the client thread.
-    pub decompressions: Semaphore,
+    pub decompressions: FairPool,
 }
 
 impl Budget {
@@ -119,14 +123,37 @@ impl Budget {
             refusals.counter(limit);
         }
         Arc::new(Budget {
-            authenticated_pool: Pool::new(names::REQUEST_BYTES, REQUEST_BYTES),
-            unauthenticated_pool: Pool::new(names::UNAUTHENTICATED_BYTES, UNAUTHENTICATED_BYTES),
-            unauthenticated_connections: UnauthenticatedConnections::default(),
+            owner: Owner::Host,
+            span: Span::none(),
+            authenticated_pool: FairPool::new(REQUEST_BYTES),
+            unauthenticated_pool: Arc::new(Pool::new(
+                names::UNAUTHENTICATED_BYTES,
+                UNAUTHENTICATED_BYTES,
+            )),
+            unauthenticated_connections: Arc::default(),
             unread: UnreadCounts::default(),
             stalled: UnreadCounts::default(),
             refusals,
-            decompressions: Semaphore::new(CONCURRENT_DECOMPRESSIONS),
+            decompressions: FairPool::new(CONCURRENT_DECOMPRESSIONS),
         })
+    }
+
+    pub fn of_store(&self, owner: Owner, span: Span) -> Arc<Budget> {
+        Arc::new(Budget {
+            owner,
+            span,
+            authenticated_pool: self.authenticated_pool.clone(),
+            unauthenticated_pool: self.unauthenticated_pool.clone(),
+            unauthenticated_connections: self.unauthenticated_connections.clone(),
+            unread: UnreadCounts::default(),
+            stalled: UnreadCounts::default(),
+            refusals: self.refusals.clone(),
+            decompressions: self.decompressions.clone(),
+        })
+    }
+
+    pub fn request_bytes(&self) -> usize {
+        self.authenticated_pool.used()
     }
 }
 
@@ -185,14 +212,42 @@ impl ConnectionState {
         log_limit(limit, self.handle.remote, None);
     }
 
-    /// The pool of this connection, and the pool that all connections share.
-    fn pools(&self, class: ClientClass) -> [&Pool; 2] {
+    /// What this connection uses, and what all use.
+    #[cfg(test)]
+    fn used(&self, class: ClientClass) -> [usize; 2] {
         match class {
-            ClientClass::Unauthenticated => [&self.handle.pool, &self.budget.unauthenticated_pool],
+            ClientClass::Unauthenticated => [
+                self.handle.pool.used(),
+                self.budget.unauthenticated_pool.used(),
+            ],
             ClientClass::Authenticated => {
-                [&self.authenticated_pool, &self.budget.authenticated_pool]
+                [self.authenticated_pool.used(), self.budget.request_bytes()]
             }
         }
+    }
+
+    /// Reserves bytes in the pool of this connection and with the permit, or in neither.
+    fn reserve_authenticated(
+        &self,
+        permit: &mut Option<Permit>,
+        bytes: usize,
+    ) -> Result<(), LimitExceeded> {
+        let (own, budget) = (&self.authenticated_pool, &self.budget);
+        if !own.reserve(bytes) {
+            self.count_refusal(own.name);
+            return Err(own.limit_error());
+        }
+        let permit =
+            permit.get_or_insert_with(|| budget.authenticated_pool.empty_permit(budget.owner));
+        if permit.try_resize(permit.amount() + bytes) {
+            return Ok(());
+        }
+        own.release(bytes);
+        self.count_refusal(names::REQUEST_BYTES);
+        Err(LimitExceeded {
+            limit: names::REQUEST_BYTES,
+            limit_bytes: REQUEST_BYTES,
+        })
     }
 
     /// Reserves bytes in the pool of this connection and in the pool of all connections, or in
@@ -201,13 +256,11 @@ impl ConnectionState {
     /// If the pool of all unauthenticated connections is full, this function looks for the connection
     /// that uses the largest part of the pool. If that connection uses more than `self`, it is closed, and
     /// the bytes are reserved. Otherwise nothing is closed, and the call fails.
-    fn reserve(&self, class: ClientClass, bytes: usize) -> Result<(), LimitExceeded> {
-        if class == ClientClass::Unauthenticated {
-            self.budget
-                .unauthenticated_connections
-                .register(&self.handle);
-        }
-        let [connection_pool, shared_pool] = self.pools(class);
+    fn reserve_unauthenticated(&self, bytes: usize) -> Result<(), LimitExceeded> {
+        self.budget
+            .unauthenticated_connections
+            .register(&self.handle);
+        let (connection_pool, shared_pool) = (&self.handle.pool, &self.budget.unauthenticated_pool);
         if !connection_pool.reserve(bytes) {
             self.count_refusal(connection_pool.name);
             return Err(connection_pool.limit_error());
@@ -216,9 +269,7 @@ impl ConnectionState {
             return Ok(());
         }
         let connections = &self.budget.unauthenticated_connections;
-        if class == ClientClass::Unauthenticated
-            && let Some(closed) = connections.close_largest_except(&self.handle)
-        {
+        if let Some(closed) = connections.close_largest_except(&self.handle) {
             self.budget.refusals.count(shared_pool.name);
             log_limit(shared_pool.name, closed, None);
             shared_pool.reserve_over_limit(bytes);
@@ -229,10 +280,9 @@ impl ConnectionState {
         Err(shared_pool.limit_error())
     }
 
-    fn release(&self, class: ClientClass, bytes: usize) {
-        for pool in self.pools(class) {
-            pool.release(bytes);
-        }
+    fn release_unauthenticated(&self, bytes: usize) {
+        self.handle.pool.release(bytes);
+        self.budget.unauthenticated_pool.release(bytes);
     }
 }
 
@@ -250,6 +300,8 @@ pub struct Reservation {
     connection: Arc<ConnectionState>,
     class: ClientClass,
     bytes: usize,
+    /// For an authenticated client.
+    permit: Option<Permit>,
 }
 
 impl Reservation {
@@ -259,6 +311,7 @@ impl Reservation {
             connection,
             class,
             bytes: 0,
+            permit: None,
         }
     }
 
@@ -276,7 +329,12 @@ impl Reservation {
 
     /// Reserves `bytes` more.
     pub fn grow(&mut self, bytes: usize) -> Result<(), LimitExceeded> {
-        self.connection.reserve(self.class, bytes)?;
+        match self.class {
+            ClientClass::Unauthenticated => self.connection.reserve_unauthenticated(bytes)?,
+            ClientClass::Authenticated => self
+                .connection
+                .reserve_authenticated(&mut self.permit, bytes)?,
+        }
         self.bytes += bytes;
         Ok(())
     }
@@ -302,8 +360,14 @@ impl Reservation {
     }
 
     fn shrink(&mut self, bytes: usize) {
-        self.connection.release(self.class, bytes);
+        match self.class {
+            ClientClass::Unauthenticated => self.connection.release_unauthenticated(bytes),
+            ClientClass::Authenticated => self.connection.authenticated_pool.release(bytes),
+        }
         self.bytes -= bytes;
+        if let Some(permit) = &mut self.permit {
+            permit.try_resize(self.bytes);
+        }
     }
 }
 
@@ -323,7 +387,7 @@ mod tests {
     use crate::limits::UNAUTHENTICATED_CONNECTION_BYTES;
 
     fn used(connection: &ConnectionState, class: ClientClass) -> [usize; 2] {
-        connection.pools(class).map(|pool| pool.used())
+        connection.used(class)
     }
 
     #[test]
@@ -339,6 +403,20 @@ mod tests {
         assert_eq!(used(&connection, ClientClass::Authenticated), [600, 600]);
         drop(reservation);
         assert_eq!(used(&connection, ClientClass::Authenticated), [0, 0]);
+    }
+
+    #[test]
+    fn a_store_that_fills_its_share_leaves_memory_for_others() {
+        let host = Budget::new(RefusalCounters::default());
+        let reserve = |budget: &Arc<Budget>| {
+            let connection = ConnectionState::new(budget.clone());
+            let mut reservation = Reservation::new(connection, ClientClass::Authenticated);
+            reservation.grow(1 << 20).ok().map(|()| reservation)
+        };
+        let [a, b] = [1, 2].map(|id| host.of_store(Owner::Store(id), Span::none()));
+        let held = Vec::from_iter(std::iter::from_fn(|| reserve(&a)));
+        assert_eq!(held.len() << 20, REQUEST_BYTES / 8 * 3);
+        assert!(reserve(&b).is_some() && reserve(&host).is_some());
     }
 
     #[test]

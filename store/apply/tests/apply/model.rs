@@ -18,7 +18,9 @@ use mainstay_proto::{
 };
 use proptest::prelude::*;
 
-use crate::support::{Harness, compare, delete, grant, put_request, range, txn};
+use mainstay_proto::etcdserverpb::CompactionRequest;
+
+use crate::support::{Harness, compare, complete, delete, grant, put_request, range, txn};
 
 #[derive(Clone)]
 struct Model {
@@ -433,6 +435,7 @@ proptest! {
     ) {
         let (mut harness, mut follower) = (Harness::new(-1), Harness::new(-1));
         let mut model = Model { kvs: BTreeMap::new(), leases: BTreeSet::new(), revision: 1 };
+        let mut unread = Vec::new();
         for mut batch in batches {
             let mut expected = Vec::new();
             for body in &mut batch {
@@ -442,10 +445,11 @@ proptest! {
                 }
                 expected.push(model.apply(body));
             }
-            let replies = harness.apply_all(batch.clone()).expect("apply does not stop");
-            for ((body, reply), expected) in batch.iter().zip(replies).zip(expected) {
-                prop_assert_eq!(reply, expected, "{:?}", body);
-            }
+            let replies = harness.apply_without_late_reads(batch.clone()).expect("apply does not stop");
+            unread.extend(batch.clone().into_iter().zip(replies).zip(expected));
+            // Late reads must not depend on later writes and compactions.
+            let compaction = CompactionRequest { revision: model.revision, physical: false };
+            let _ = harness.apply(Body::Compact(compaction));
             assert_same_state(&harness, &model)?;
             // This member has no waiters, and other batches.
             for body in batch {
@@ -454,6 +458,10 @@ proptest! {
             }
             assert_same_state(&follower, &model)?;
         }
+        for ((body, reply), expected) in unread {
+            prop_assert_eq!(complete(reply), expected, "{:?}", body);
+        }
+        harness.applied_state.store().wait_compacted(model.revision).expect("the removal goes on");
         assert_same_state(&harness.reopen(-1), &model)?;
     }
 }

@@ -9,7 +9,7 @@ use mainstay_apply::{
 };
 use mainstay_auth::{Auth, Caller};
 use mainstay_lease::Leases;
-use mainstay_mvcc::{Store, Writer};
+use mainstay_mvcc::{Store, Writer, work::Uncounted};
 use mainstay_proto::{
     entry::command::Body,
     etcdserverpb::{
@@ -128,11 +128,19 @@ impl Harness {
         let mut waiter = self.waiters.register(0);
         let entry = self.entry_of(caller.clone(), 0, body);
         self.applier.apply(&[entry]).expect("an entry applies");
-        waiter.try_recv().expect("apply replies before it returns")
+        complete(waiter.try_recv().expect("apply replies before it returns"))
     }
 
     /// Applies commands as one batch and returns the replies.
     pub fn apply_all(&mut self, bodies: Vec<Body>) -> Result<Vec<Reply>, Error> {
+        Ok(self
+            .apply_without_late_reads(bodies)?
+            .into_iter()
+            .map(complete)
+            .collect())
+    }
+
+    pub fn apply_without_late_reads(&mut self, bodies: Vec<Body>) -> Result<Vec<Reply>, Error> {
         let waiters: Vec<_> = (0..bodies.len())
             .map(|n| self.waiters.register(n as u64))
             .collect();
@@ -192,6 +200,13 @@ impl Harness {
             .range(&range("\0", "\0"))
             .expect("a range")
             .kvs
+    }
+}
+
+pub fn complete(reply: Reply) -> Reply {
+    match reply? {
+        Outcome::Incomplete(incomplete) => incomplete.complete(&Uncounted),
+        outcome => Ok(outcome),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Rules for txns.
 
 use mainstay_apply::{ApplyError, Outcome, is_read_only, read_txn};
+use mainstay_mvcc::work::Uncounted;
 use mainstay_proto::{
     entry::command::Body,
     etcdserverpb::{
@@ -194,7 +195,7 @@ fn a_read_only_txn_needs_no_log_entry() {
     let read = txn(vec![value_is_1], vec![old_range, current_range], vec![]);
     assert!(is_read_only(&read));
     let store = harness.applied_state.store();
-    let response = read_txn(&store, &read).expect("an answer");
+    let response = read_txn(&store, &read, &Uncounted).expect("an answer");
     assert_eq!(
         response,
         run(&mut harness, read.clone()),
@@ -213,7 +214,7 @@ fn a_read_only_txn_needs_no_log_entry() {
     };
     future_read.success.push(op(Request::RequestRange(future)));
     assert_eq!(
-        read_txn(&store, &future_read),
+        read_txn(&store, &future_read, &Uncounted),
         Err(ApplyError::FutureRevision)
     );
 }

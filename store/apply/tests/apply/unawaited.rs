@@ -1,4 +1,4 @@
-//! A member on which no request waits reads nothing that only the response needs.
+//! Apply reads little for a response, and nothing if no request waits.
 
 use mainstay_auth::Caller;
 use mainstay_proto::{
@@ -60,5 +60,17 @@ fn a_replayed_entry_and_that_of_another_member_read_no_values() {
             assert!(harness.records() == with_waiters.records());
         }
         assert!(other_request.iter_mut().all(|it| it.try_recv().is_err()));
+    }
+}
+
+#[test]
+fn apply_leaves_long_reads_to_the_request() {
+    let mut harness = filled();
+    for body in costly_writes() {
+        let bodies = vec![body.clone()];
+        let allocated =
+            allocation_counter::measure(|| drop(harness.apply_without_late_reads(bodies)));
+        let bytes = allocated.bytes_total as usize;
+        assert!(bytes < VALUE_BYTES / 4, "{bytes} bytes for {body:?}");
     }
 }

@@ -13,6 +13,7 @@ use crate::error::Error;
 use crate::stores::Store;
 
 /// The width of a bar in characters.
+const SHOWN_STORES_MAX: usize = 20;
 const BAR_WIDTH: usize = 12;
 
 /// What [`Maintenance::usage`] reports. Start with `UsageOptions::default()`.
@@ -212,10 +213,24 @@ impl Usage {
             .iter()
             .map(|usage| usage.revisions_per_second)
             .sum();
+        let share = |usage: &StoreUsage| {
+            (usage.store.bytes as f64 / self.store_bytes as f64)
+                .max(usage.revisions_per_second / all_writes)
+        };
+        let mut shown = Vec::from_iter(&self.stores);
+        if shown.len() > SHOWN_STORES_MAX {
+            shown.sort_by(|one, other| share(other).total_cmp(&share(one)));
+            shown.truncate(SHOWN_STORES_MAX);
+            writeln!(
+                f,
+                "(the {SHOWN_STORES_MAX} largest or busiest of {} stores)",
+                self.stores.len()
+            )?;
+        }
         for StoreUsage {
             store,
             revisions_per_second: rate,
-        } in &self.stores
+        } in shown
         {
             let sizes = bar(&[(store.bytes as f64 / self.store_bytes as f64, '█')]);
             let (writes, bytes) = (

@@ -2,7 +2,7 @@
 
 mod read_ahead;
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
 use mainstay_rocksdb::{Direction, IteratorMode, ReadOptions, Snapshot};
@@ -18,6 +18,7 @@ use crate::{
         schema::{self, record_key, record_revision},
         state::State,
     },
+    shared::database::{Database, Turn},
     store::Store,
 };
 
@@ -25,10 +26,23 @@ use crate::{
 /// exists, so callers drop it as soon as they have copied the rows.
 pub struct FrozenStore<'a> {
     snapshot: Arc<Snapshot<'a>>,
+    /// Dropped after `snapshot`.
+    release: Arc<Release<'a>>,
     prefix: Prefix,
     state: State,
     /// Sorted revisions of superseded records that are compacted but not removed yet.
     superseded: Vec<Revision>,
+}
+
+/// Tells the background thread when a snapshot has ended that may have pinned a deleted store.
+struct Release<'a>(&'a Database);
+
+impl Drop for Release<'_> {
+    fn drop(&mut self) {
+        if self.0.has_pinned_garbage.swap(false, Ordering::SeqCst) {
+            self.0.add(Turn::FreeDeleted);
+        }
+    }
 }
 
 impl Store {
@@ -36,17 +50,22 @@ impl Store {
     /// rest of them, so do not call it on a thread that other tasks need.
     pub fn freeze(&self) -> Result<FrozenStore<'_>, Error> {
         let db = &self.inner().db;
-        FrozenStore::of(Arc::new(db.snapshot()), db.prefix)
+        let release = Arc::new(Release(self.inner().database()));
+        FrozenStore::of(Arc::new(db.snapshot()), release, db.prefix)
     }
 }
 
 impl<'a> FrozenStore<'a> {
     /// Another store of the same database, at the same commit.
     pub fn other(&self, id: u64) -> Result<FrozenStore<'a>, Error> {
-        FrozenStore::of(self.snapshot.clone(), Prefix::of(id))
+        FrozenStore::of(self.snapshot.clone(), self.release.clone(), Prefix::of(id))
     }
 
-    fn of(snapshot: Arc<Snapshot<'a>>, prefix: Prefix) -> Result<FrozenStore<'a>, Error> {
+    fn of(
+        snapshot: Arc<Snapshot<'a>>,
+        release: Arc<Release<'a>>,
+        prefix: Prefix,
+    ) -> Result<FrozenStore<'a>, Error> {
         let state = match snapshot.get(prefix.add(schema::STATE))? {
             Some(row) => State::decode(&row)?,
             None => State::default(),
@@ -54,6 +73,7 @@ impl<'a> FrozenStore<'a> {
         let progress = Progress::decode(snapshot.get(prefix.add(schema::PROGRESS))?.as_deref())?;
         let mut frozen = FrozenStore {
             snapshot,
+            release,
             prefix,
             state,
             superseded: Vec::new(),

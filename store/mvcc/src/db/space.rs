@@ -1,9 +1,11 @@
 //! The disk space of a database: how much it uses, and how removed rows give it back.
 
+use std::collections::BTreeSet;
+
 use mainstay_rocksdb::{BottommostLevelCompaction, CompactOptions, properties};
 
 use super::Db;
-use crate::error::Error;
+use crate::{error::Error, format::schema};
 
 /// One call of [`Db::rewrite`] covers about this many table files.
 const TABLES_PER_REWRITE: usize = 8;
@@ -63,6 +65,30 @@ impl Db {
             counts.stored += file.num_entries.saturating_sub(file.num_deletions);
         }
         Ok(counts)
+    }
+
+    pub fn has_snapshots(&self) -> bool {
+        self.int_property(properties::NUM_SNAPSHOTS) > 0
+    }
+
+    /// The stores without rows with whose old rows a table file begins or ends.
+    pub fn removed_stores_in_files(&self) -> Result<BTreeSet<u64>, Error> {
+        let store_of = |key: Vec<u8>| match key.split_first()? {
+            // A shorter key is the bound of a removed range.
+            (&schema::STORES, rest) if rest.len() > size_of::<u64>() => {
+                Some(u64::from_be_bytes(*rest.first_chunk()?))
+            }
+            _ => None,
+        };
+        let files = self.rocks.live_files()?.into_iter();
+        let keys = files
+            .flat_map(|file| [file.start_key, file.end_key])
+            .flatten();
+        let mut ids: BTreeSet<u64> = keys.filter_map(store_of).collect();
+        for id in self.store_ids()? {
+            ids.remove(&id);
+        }
+        Ok(ids)
     }
 
     /// The main revisions with which table files begin, sorted and without duplicates.

@@ -19,6 +19,13 @@ impl Revision {
         Revision { main, sub }
     }
 
+    pub fn next(self) -> Revision {
+        let sub = self.sub.checked_add(1);
+        sub.map_or(Revision::new(self.main + 1, 0), |sub| {
+            Revision::new(self.main, sub)
+        })
+    }
+
     /// The highest possible `Revision` with this main revision.
     pub fn last_of(main: i64) -> Revision {
         Revision {

@@ -198,12 +198,13 @@ fn find_survivors(inner: &Inner, main: i64, compact: i64) -> Result<Option<Vec<R
         from: &[],
         end: None,
     };
-    Reader { inner, batch: None }.scan(&all, main, usize::MAX, |hit| {
+    Reader::new(inner, None).scan(&all, Revision::last_of(main), usize::MAX, |hit| {
         has_keys = true;
         inner.hash_progress.fetch_add(1, Relaxed);
         if hit.latest.main <= compact {
             revisions.push(hit.latest.revision());
         }
+        Ok(std::ops::ControlFlow::Continue(()))
     })?;
     revisions.sort_unstable();
     Ok(has_keys.then_some(revisions))

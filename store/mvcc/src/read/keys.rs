@@ -18,7 +18,19 @@ pub struct KeyMeta {
     pub version: i64,
     /// 0 if the key has no lease.
     pub lease: i64,
+    pub value_bytes: u64,
 }
+
+/// The existing keys of a range.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RangeSize {
+    pub keys: u64,
+    pub key_bytes: u64,
+    pub value_bytes: u64,
+}
+
+/// Keys that are measured each time the index lock is taken.
+const MEASURED_KEYS: u64 = 4096;
 
 impl Latest {
     pub fn key_meta(&self) -> Option<KeyMeta> {
@@ -27,6 +39,7 @@ impl Latest {
             mod_revision: self.main,
             version: self.version,
             lease: self.lease,
+            value_bytes: self.value_len.into(),
         })
     }
 }
@@ -37,6 +50,30 @@ impl Store {
         let read_revision = reader.read_revision(0).ok()?;
         let hits = reader.gather(&Bounds::One(key), &read_revision, 1).ok()?;
         hits.first().and_then(|hit| hit.latest.key_meta())
+    }
+
+    /// Visits the keys of a range in the index, until `is_enough`. Writes in the meantime may or may not count.
+    pub fn measure(
+        &self,
+        key: &[u8],
+        range_end: &[u8],
+        is_enough: impl Fn(RangeSize) -> bool,
+    ) -> RangeSize {
+        let (mut size, mut next) = (RangeSize::default(), Some(key.to_vec()));
+        while let Some(from) = next.take().filter(|_| !is_enough(size)) {
+            let index = &self.inner().shared.read().index;
+            index.walk(&Bounds::new(&from, range_end), true, |key, latest| {
+                size.keys += 1;
+                size.key_bytes += key.len() as u64;
+                size.value_bytes += u64::from(latest.value_len);
+                if size.keys % MEASURED_KEYS > 0 {
+                    return ControlFlow::Continue(());
+                }
+                next = Some([key, &[0]].concat());
+                ControlFlow::Break(())
+            });
+        }
+        size
     }
 
     /// Whether the latest value of a key can be read without the disk; true if the key does not exist.

@@ -1,13 +1,16 @@
 //! Reads one revision in several chunks.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
 use mainstay_proto::mvccpb::KeyValue;
 
 use crate::{
     error::Error,
     index::bounds::Bounds,
-    read::reader::{Hit, ReadRevision},
+    read::reader::{Hit, ReadRevision, Reader},
     store::Store,
+    work::{ReadMemory, Uncounted},
 };
 
 /// Reads the store at one revision. It does not delay compaction: after a compaction beyond the
@@ -35,7 +38,7 @@ impl PinnedRead {
     }
 
     pub fn revision(&self) -> i64 {
-        self.read_revision.main
+        self.read_revision.upto.main
     }
 
     /// The latest revision of the store at the time when this `PinnedRead` was created.
@@ -56,14 +59,63 @@ impl PinnedRead {
         limit: usize,
         keys_only: bool,
     ) -> Result<Vec<KeyValue>, Error> {
-        let reader = self.store.reader();
-        let hits = reader.gather(&Bounds::new(from, range_end), &self.read_revision, limit)?;
+        self.short_chunk(
+            (from, range_end),
+            (limit, usize::MAX),
+            keys_only,
+            &Uncounted,
+        )
+    }
+
+    /// Like [`PinnedRead::range_chunk`], but also ends with the record that takes its values above `bytes_max`.
+    pub fn short_chunk(
+        &self,
+        (from, range_end): (&[u8], &[u8]),
+        (limit, bytes_max): (usize, usize),
+        keys_only: bool,
+        memory: &dyn ReadMemory,
+    ) -> Result<Vec<KeyValue>, Error> {
+        let reader = Reader {
+            memory,
+            ..self.store.reader()
+        };
+        let bounds = Bounds::new(from, range_end);
+        let (mut hits, mut bytes) = (Vec::new(), 0);
+        reader.scan(&bounds, self.read_revision.upto, limit, |hit| {
+            bytes += hit.key.len()
+                + if keys_only {
+                    0
+                } else {
+                    hit.latest.value_len as usize
+                };
+            let hit = if keys_only { hit.without_value() } else { hit };
+            memory.take(hit.memory())?;
+            hits.push(hit);
+            Ok(if bytes > bytes_max {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            })
+        })?;
         let kvs = match keys_only {
             true => hits.into_iter().map(Hit::into_keys_only_kv).collect(),
             false => reader.fetch(hits, &self.read_revision)?,
         };
         reader.ensure_not_compacted(&self.read_revision)?;
         Ok(kvs)
+    }
+
+    /// See [`crate::Batch::all_pass`].
+    pub fn all_pass(
+        &self,
+        (key, range_end): (&[u8], &[u8]),
+        with_values: bool,
+        test: &dyn Fn(&KeyValue) -> bool,
+    ) -> Result<Option<bool>, Error> {
+        let bounds = Bounds::new(key, range_end);
+        self.store
+            .reader()
+            .all_pass(&bounds, &self.read_revision, with_values, test)
     }
 
     /// Number of keys in the range at this revision.

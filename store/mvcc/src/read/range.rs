@@ -13,6 +13,7 @@ use crate::{
     index::bounds::Bounds,
     read::reader::{Hit, ReadRevision, Reader},
     store::Store,
+    work::{KEY_MEMORY, ReadMemory, Uncounted},
 };
 
 /// Maximum attempts to read at the latest revision. The read is retried if that revision was compacted
@@ -37,9 +38,22 @@ impl Store {
     ///
     /// Errors: `Compacted`, `FutureRevision`, and failures of the store.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
+        self.range_within(request, &Uncounted)
+    }
+
+    /// Like [`Store::range`]. The result stays counted in `memory`.
+    pub fn range_within(
+        &self,
+        request: &RangeRequest,
+        memory: &dyn ReadMemory,
+    ) -> Result<RangeResult, Error> {
         self.inner().counters.count_range();
+        let reader = Reader {
+            memory,
+            ..self.reader()
+        };
         for _ in 0..RETRIES_MAX {
-            match range(&self.reader(), request) {
+            match range(&reader, request) {
                 Err(Error::Compacted) if request.revision <= 0 => {}
                 result => return result,
             }
@@ -50,6 +64,19 @@ impl Store {
 
 /// Executes a range request.
 pub(crate) fn range(reader: &Reader<'_>, request: &RangeRequest) -> Result<RangeResult, Error> {
+    // Lets the owner of the memory end a long series of ranges.
+    reader.memory.take(0)?;
+    let before = reader.memory.taken();
+    let result = read(reader, request);
+    let kvs = result.iter().flat_map(|result| &result.kvs);
+    let bytes: usize = kvs
+        .map(|kv| KEY_MEMORY + kv.key.len() + kv.value.len())
+        .sum();
+    reader.memory.keep(before + bytes);
+    result
+}
+
+fn read(reader: &Reader<'_>, request: &RangeRequest) -> Result<RangeResult, Error> {
     let bounds = Bounds::new(&request.key, &request.range_end);
     let read_revision = reader.read_revision(request.revision)?;
     let mut result = RangeResult {
@@ -110,6 +137,8 @@ pub(crate) fn range(reader: &Reader<'_>, request: &RangeRequest) -> Result<Range
         hits.truncate(limit.unwrap_or(usize::MAX));
         hits_to_kvs(reader, hits, request, &read_revision)?
     };
+    // The list may have room for all keys of the range.
+    result.kvs.shrink_to(2 * result.kvs.len());
     reader.ensure_not_compacted(&read_revision)?;
     Ok(result)
 }

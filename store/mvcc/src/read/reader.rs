@@ -5,9 +5,10 @@
 //! revision has passed every revision that needs it. Each read ends with
 //! [`Reader::ensure_not_compacted`], which detects a compaction that passed the revision during the read.
 
+mod count;
 mod fetch;
 
-use std::ops::ControlFlow;
+use std::{cell::Cell, ops::ControlFlow};
 
 use bytes::Bytes;
 use mainstay_proto::mvccpb::KeyValue;
@@ -21,6 +22,7 @@ use crate::{
         pending::{Pending, PendingWrite},
     },
     store::Store,
+    work::{self, KEY_MEMORY, ReadMemory, Uncounted},
 };
 
 /// Maximum number of keys that are read each time the index lock is taken.
@@ -30,6 +32,9 @@ const CHUNK_KEYS: usize = 1024;
 pub(crate) struct Reader<'a> {
     pub inner: &'a Inner,
     pub batch: Option<BatchState<'a>>,
+    /// The position of all reads, if a [`crate::Hold`] keeps it.
+    pub held: Option<Revision>,
+    pub memory: &'a dyn ReadMemory,
 }
 
 /// The uncommitted state of a batch, for reads through the batch.
@@ -41,6 +46,7 @@ pub(crate) struct BatchState<'a> {
     /// The highest revision that a request may ask for.
     pub requestable_max: i64,
     pub compact: i64,
+    pub work: &'a Cell<u64>,
 }
 
 /// The revision of a read.
@@ -48,8 +54,15 @@ pub(crate) struct BatchState<'a> {
 pub(crate) struct ReadRevision {
     /// Latest revision of the store, uncommitted writes included.
     pub current: i64,
-    /// Revision to read at.
-    pub main: i64,
+    /// The last record that the read sees.
+    pub upto: Revision,
+}
+
+impl ReadRevision {
+    pub fn new(current: i64, main: i64) -> ReadRevision {
+        let upto = Revision::last_of(main);
+        ReadRevision { current, upto }
+    }
 }
 
 /// A key that exists at the revision of the read.
@@ -72,14 +85,26 @@ struct IndexEntry {
 
 impl Store {
     pub(crate) fn reader(&self) -> Reader<'_> {
-        Reader {
-            inner: self.inner(),
-            batch: None,
-        }
+        Reader::new(self.inner(), None)
     }
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    pub fn new(inner: &'a Inner, batch: Option<BatchState<'a>>) -> Reader<'a> {
+        Reader {
+            inner,
+            batch,
+            held: None,
+            memory: &Uncounted,
+        }
+    }
+
+    fn count_work(&self, work: u64) {
+        if let Some(batch) = &self.batch {
+            batch.work.set(batch.work.get() + work);
+        }
+    }
+
     /// Checks the revision of a request; 0 or less means the latest.
     pub fn read_revision(&self, requested: i64) -> Result<ReadRevision, Error> {
         let (current, requestable_max, compact) = match &self.batch {
@@ -89,11 +114,11 @@ impl Reader<'_> {
                 (shared.revision, shared.revision, shared.compact)
             }
         };
+        if let Some(upto) = self.held {
+            return Ok(ReadRevision { current, upto });
+        }
         if requested <= 0 {
-            return Ok(ReadRevision {
-                current,
-                main: current,
-            });
+            return Ok(ReadRevision::new(current, current));
         }
         if requested > requestable_max {
             return Err(Error::FutureRevision);
@@ -101,10 +126,7 @@ impl Reader<'_> {
         if requested < compact {
             return Err(Error::Compacted);
         }
-        Ok(ReadRevision {
-            current,
-            main: requested,
-        })
+        Ok(ReadRevision::new(current, requested))
     }
 
     /// Fails with `Compacted` if the compact revision has moved past `read_revision` during the read.
@@ -113,7 +135,7 @@ impl Reader<'_> {
             Some(batch) => batch.compact,
             None => self.inner.compact_revision(),
         };
-        if read_revision.main < compact {
+        if read_revision.upto.main < compact && self.held.is_none() {
             Err(Error::Compacted)
         } else {
             Ok(())
@@ -126,18 +148,57 @@ impl Reader<'_> {
         &self,
         bounds: &Bounds<'_>,
         read_revision: &ReadRevision,
-    ) -> (Vec<&PendingWrite>, i64) {
+    ) -> (Vec<&PendingWrite>, Revision) {
+        let (upto, committed) = (read_revision.upto, self.inner.revision());
         match &self.batch {
-            Some(batch) => {
-                let committed = self.inner.revision();
-                let writes = match read_revision.main > committed {
-                    true => batch.pending.within(bounds, read_revision.main),
-                    false => Vec::new(),
-                };
-                (writes, read_revision.main.min(committed))
-            }
-            None => (Vec::new(), read_revision.main),
+            Some(batch) if upto.main > committed => (
+                batch.pending.within(bounds, upto.main),
+                Revision::last_of(committed),
+            ),
+            _ => (Vec::new(), upto),
         }
+    }
+
+    /// Whether every existing key passes the test, or `None` if no key exists. It keeps one value at a time in memory.
+    pub fn all_pass(
+        &self,
+        bounds: &Bounds<'_>,
+        read_revision: &ReadRevision,
+        with_values: bool,
+        test: &dyn Fn(&KeyValue) -> bool,
+    ) -> Result<Option<bool>, Error> {
+        let (writes, upto) = self.uncommitted_writes(bounds, read_revision);
+        let key_bytes = writes.iter().map(|write| write.record.key.len() as u64);
+        self.count_work(work::of_visits(writes.len() as u64, key_bytes.sum()));
+        let mut live = writes
+            .iter()
+            .filter(|write| !write.latest.is_tombstone())
+            .peekable();
+        let has_live = live.peek().is_some();
+        let mut result = has_live.then(|| live.all(|write| test(&write.record.clone().into_kv())));
+        if result == Some(false) {
+            return Ok(result);
+        }
+        self.scan(bounds, upto, usize::MAX, |mut hit| {
+            if writes
+                .binary_search_by_key(&&hit.key, |write| &write.record.key)
+                .is_ok()
+            {
+                return Ok(ControlFlow::Continue(()));
+            }
+            if with_values && hit.value.is_none() {
+                hit.value = Some(self.must_read(&hit.key, hit.latest.revision(), upto)?.value);
+            }
+            let passes = test(&hit.into_kv());
+            result = Some(passes);
+            Ok(if passes {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            })
+        })?;
+        self.ensure_not_compacted(read_revision)?;
+        Ok(result)
     }
 
     /// Existing keys in order, at most `limit`.
@@ -147,8 +208,8 @@ impl Reader<'_> {
         read_revision: &ReadRevision,
         limit: usize,
     ) -> Result<Vec<Hit>, Error> {
-        let (writes, main) = self.uncommitted_writes(bounds, read_revision);
-        let hits = self.gather_committed(bounds, main, limit.saturating_add(writes.len()))?;
+        let (writes, upto) = self.uncommitted_writes(bounds, read_revision);
+        let hits = self.gather_committed(bounds, upto, limit.saturating_add(writes.len()))?;
         if writes.is_empty() {
             return Ok(hits);
         }
@@ -160,21 +221,25 @@ impl Reader<'_> {
     fn gather_committed(
         &self,
         bounds: &Bounds<'_>,
-        main: i64,
+        upto: Revision,
         limit: usize,
     ) -> Result<Vec<Hit>, Error> {
         let mut hits = Vec::new();
-        self.scan(bounds, main, limit, |hit| hits.push(hit))?;
+        self.scan(bounds, upto, limit, |hit| {
+            self.memory.take(hit.memory())?;
+            hits.push(hit);
+            Ok(ControlFlow::Continue(()))
+        })?;
         Ok(hits)
     }
 
-    /// Calls `take` for each committed key that exists at the revision `main`, in order and for at most `limit` keys.
+    /// Calls `take` for each committed key that exists at `upto`, in order and for at most `limit` keys.
     pub fn scan(
         &self,
         bounds: &Bounds<'_>,
-        main: i64,
+        upto: Revision,
         limit: usize,
-        mut take: impl FnMut(Hit),
+        mut take: impl FnMut(Hit) -> Result<ControlFlow<()>, Error>,
     ) -> Result<(), Error> {
         let mut taken = 0;
         let mut next_key: Option<Vec<u8>> = None;
@@ -184,13 +249,17 @@ impl Reader<'_> {
                 _ => *bounds,
             };
             let keys_max = CHUNK_KEYS.min(limit - taken);
-            let found = self.find(&bounds, main, keys_max);
+            let found = self.find(&bounds, upto, keys_max);
+            let key_bytes = found.iter().map(|entry| entry.key.len() as u64);
+            self.count_work(work::of_visits(found.len() as u64, key_bytes.sum()));
             let last = found.last().map(|f| f.key.clone());
             let may_have_more = found.len() == keys_max && matches!(bounds, Bounds::Span { .. });
             for key in found {
-                if let Some(hit) = self.resolve(key, main)? {
+                if let Some(hit) = self.resolve(key, upto)? {
                     taken += 1;
-                    take(hit);
+                    if take(hit)?.is_break() {
+                        return Ok(());
+                    }
                 }
             }
             match last {
@@ -225,7 +294,7 @@ impl Reader<'_> {
                 return Ok(None);
             };
             match tree.nth(tree.rank(from) + skipped) {
-                Some(first) if shared.is_newest(read_revision.main) => (first.to_vec(), count),
+                Some(first) if shared.is_newest(read_revision.upto) => (first.to_vec(), count),
                 _ => return Ok(None),
             }
         };
@@ -234,13 +303,13 @@ impl Reader<'_> {
             end: *end,
         };
         Ok(Some((
-            self.gather_committed(&bounds, read_revision.main, limit)?,
+            self.gather_committed(&bounds, read_revision.upto, limit)?,
             count,
         )))
     }
 
-    /// Up to `keys_max` keys of the index that may exist at the revision `main`.
-    fn find(&self, bounds: &Bounds<'_>, main: i64, keys_max: usize) -> Vec<IndexEntry> {
+    /// Up to `keys_max` keys of the index that may exist at `upto`.
+    fn find(&self, bounds: &Bounds<'_>, upto: Revision, keys_max: usize) -> Vec<IndexEntry> {
         let mut found = Vec::with_capacity(if matches!(bounds, Bounds::One(_)) {
             1
         } else {
@@ -250,11 +319,11 @@ impl Reader<'_> {
             return found;
         }
         let shared = self.inner.shared.read();
-        // If the index has nothing newer than `main`, a key with a tombstone does not exist at `main`.
+        // If the index has nothing newer than `upto`, a key with a tombstone does not exist at `upto`.
         // So the walk can skip these keys.
-        let live_only = shared.is_newest(main);
+        let live_only = shared.is_newest(upto);
         shared.index.walk(bounds, live_only, |key, latest| {
-            let start = (latest.main > main).then(|| shared.index.start(key, latest, main));
+            let start = (latest.revision() > upto).then(|| shared.index.start(key, latest, upto));
             found.push(IndexEntry {
                 key: Bytes::copy_from_slice(key),
                 latest: *latest,
@@ -268,8 +337,8 @@ impl Reader<'_> {
         found
     }
 
-    /// The state of the key at the revision `main`, if it existed then.
-    fn resolve(&self, found: IndexEntry, main: i64) -> Result<Option<Hit>, Error> {
+    /// The state of the key at `upto`, if it existed then.
+    fn resolve(&self, found: IndexEntry, upto: Revision) -> Result<Option<Hit>, Error> {
         let IndexEntry { key, latest, start } = found;
         let Some(start) = start else {
             return Ok((!latest.is_tombstone()).then_some(Hit {
@@ -280,8 +349,8 @@ impl Reader<'_> {
         };
         let record = match start {
             ReadStart::Exact(version) if version.tombstone => None,
-            ReadStart::Exact(version) => Some(self.must_read(&key, version.revision, main)?),
-            ReadStart::Follow(newer) => self.follow(&key, newer, main)?,
+            ReadStart::Exact(version) => Some(self.must_read(&key, version.revision, upto)?),
+            ReadStart::Follow(newer) => self.follow(&key, newer, upto)?,
         };
         Ok(record.map(|record| {
             let latest = Latest::of(&record);
@@ -293,14 +362,19 @@ impl Reader<'_> {
         }))
     }
 
-    /// Follows the links in `Record::prev` from `newer`, which is after `main`, back to the record that is
-    /// valid at `main`.
+    /// Follows the links in `Record::prev` from `newer`, which is after `upto`, back to the record that is
+    /// valid at `upto`.
     ///
-    /// Every followed link leads to a record after `main`, or to the value that is valid at `main`.
-    /// Neither is removed while `main` can be read, so a missing record means corruption. A link to
-    /// a tombstone at or before `main` is not followed: the key did not exist.
-    fn follow(&self, key: &Bytes, newer: Revision, main: i64) -> Result<Option<Record>, Error> {
-        let mut record = self.must_read(key, newer, main)?;
+    /// Every followed link leads to a record after `upto`, or to the value that is valid at `upto`.
+    /// Neither is removed while `upto` can be read, so a missing record means corruption. A link to
+    /// a tombstone at or before `upto` is not followed: the key did not exist.
+    fn follow(
+        &self,
+        key: &Bytes,
+        newer: Revision,
+        upto: Revision,
+    ) -> Result<Option<Record>, Error> {
+        let mut record = self.must_read(key, newer, upto)?;
         loop {
             let Some(prev) = record.prev else {
                 return Ok(None);
@@ -311,98 +385,27 @@ impl Reader<'_> {
                     record.revision
                 )));
             }
-            if prev.main <= main && !record.follows_value() {
+            if prev <= upto && !record.follows_value() {
                 return Ok(None);
             }
-            record = self.must_read(key, prev, main)?;
-            if record.revision.main <= main {
+            record = self.must_read(key, prev, upto)?;
+            if record.revision <= upto {
                 return Ok(Some(record));
             }
         }
     }
 
     /// Reads a record that must exist.
-    fn must_read(&self, key: &[u8], revision: Revision, main: i64) -> Result<Record, Error> {
-        self.must_exist(self.inner.db.record(revision)?, key, revision, main)
-    }
-
-    /// Checks the result of reading a record that must exist. A missing record gives the error
-    /// `Compacted` if a compaction has passed the revision of the read, and `Corrupt` otherwise.
-    fn must_exist(
-        &self,
-        found: Option<Record>,
-        key: &[u8],
-        revision: Revision,
-        main: i64,
-    ) -> Result<Record, Error> {
-        match found {
-            Some(record) if record.key == key => Ok(record),
-            Some(_) => Err(Error::corrupt(format!(
-                "record {revision:?} is of another key"
-            ))),
-            None if self.inner.compact_revision() > main => Err(Error::Compacted),
-            None => Err(Error::corrupt(format!("record {revision:?} is missing"))),
-        }
-    }
-
-    /// Number of existing keys in the bounds.
-    pub fn count(&self, bounds: &Bounds<'_>, read_revision: &ReadRevision) -> Result<u64, Error> {
-        let (writes, main) = self.uncommitted_writes(bounds, read_revision);
-        let mut count = self.count_committed(bounds, main)?;
-        for write in writes {
-            let shared = self.inner.shared.read();
-            let existed = shared
-                .index
-                .get(&write.record.key)
-                .is_some_and(|l| !l.is_tombstone());
-            count = count + u64::from(!write.latest.is_tombstone()) - u64::from(existed);
-        }
-        Ok(count)
-    }
-
-    fn count_committed(&self, bounds: &Bounds<'_>, main: i64) -> Result<u64, Error> {
-        let (count, newest_indexed, is_newest) = {
-            let shared = self.inner.shared.read();
-            (
-                shared.index.count(bounds),
-                shared.newest_indexed,
-                shared.is_newest(main),
-            )
-        };
-        if is_newest {
-            return Ok(count);
-        }
-        match bounds {
-            Bounds::Empty => Ok(0),
-            // If there are fewer changes since `main` than keys, read the changes instead of the keys.
-            Bounds::Span { .. } if newest_indexed.main.abs_diff(main) < count => {
-                self.count_back(bounds, main, count, newest_indexed)
-            }
-            _ => Ok(self.gather_committed(bounds, main, usize::MAX)?.len() as u64),
-        }
-    }
-
-    /// Computes the number of keys at the revision `main`. Starts with `count`, the number of keys at the
-    /// revision `newest`, and undoes the changes between the two revisions.
-    fn count_back(
-        &self,
-        bounds: &Bounds<'_>,
-        main: i64,
-        count: u64,
-        newest: Revision,
-    ) -> Result<u64, Error> {
-        let mut count = count as i64;
-        let from = Revision::new(main + 1, 0);
-        for record in self.inner.db.records(from, newest) {
-            let record = record?;
-            if bounds.contains(&record.key) {
-                let (existed, exists) = (record.follows_value(), !record.tombstone);
-                count += i64::from(existed) - i64::from(exists);
-            }
-        }
-        // `count` can be negative only if a compaction has removed records. `ensure_not_compacted` detects
-        // such a compaction at the end of the read.
-        Ok(u64::try_from(count).unwrap_or(0))
+    fn must_read(&self, key: &[u8], revision: Revision, upto: Revision) -> Result<Record, Error> {
+        let record = must_exist(
+            self.inner,
+            self.inner.db.record(revision)?,
+            key,
+            revision,
+            upto,
+        )?;
+        self.count_work(record.value.len() as u64);
+        Ok(record)
     }
 
     /// The latest state of a key, uncommitted writes included.
@@ -427,7 +430,28 @@ impl Reader<'_> {
         {
             return Ok(write.record.clone().into_kv());
         }
-        Ok(self.must_read(key, latest.revision(), i64::MAX)?.into_kv())
+        Ok(self
+            .must_read(key, latest.revision(), Revision::last_of(i64::MAX))?
+            .into_kv())
+    }
+}
+
+/// Checks the result of reading a record that must exist. A missing record gives the error
+/// `Compacted` if a compaction has passed the revision of the read, and `Corrupt` otherwise.
+fn must_exist(
+    inner: &Inner,
+    found: Option<Record>,
+    key: &[u8],
+    revision: Revision,
+    upto: Revision,
+) -> Result<Record, Error> {
+    match found {
+        Some(record) if record.key == key => Ok(record),
+        Some(_) => Err(Error::corrupt(format!(
+            "record {revision:?} is of another key"
+        ))),
+        None if inner.compact_revision() > upto.main => Err(Error::Compacted),
+        None => Err(Error::corrupt(format!("record {revision:?} is missing"))),
     }
 }
 
@@ -467,6 +491,22 @@ impl Latest {
 }
 
 impl Hit {
+    pub fn memory(&self) -> usize {
+        KEY_MEMORY + self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+    }
+
+    /// Drops a value that was read with the state. The key is copied, because it shares that memory.
+    pub fn without_value(self) -> Hit {
+        match self.value {
+            None => self,
+            Some(_) => Hit {
+                key: Bytes::copy_from_slice(&self.key),
+                latest: self.latest,
+                value: None,
+            },
+        }
+    }
+
     fn into_kv(mut self) -> KeyValue {
         KeyValue {
             value: self.value.take().unwrap_or_default(),
@@ -475,7 +515,8 @@ impl Hit {
     }
 
     pub fn into_keys_only_kv(self) -> KeyValue {
-        self.latest.keys_only_kv(self.key)
+        let hit = self.without_value();
+        hit.latest.keys_only_kv(hit.key)
     }
 
     /// Like [`Hit::into_keys_only_kv`], but with the lease.

@@ -63,6 +63,8 @@ pub(crate) struct Job {
 #[derive(Debug, Default)]
 struct Work {
     jobs: VecDeque<Job>,
+    /// The revision of each [`crate::Hold`].
+    held: Vec<i64>,
     hashes: VecDeque<HashKv>,
     /// The compact revision up to which removal is finished.
     done: i64,
@@ -86,7 +88,8 @@ struct Work {
 
 impl Work {
     fn take_job(&mut self) -> Option<Task> {
-        (!self.closing)
+        let revision = self.jobs.front()?.revision;
+        (!self.closing && self.held.iter().all(|held| revision <= *held))
             .then(|| self.jobs.pop_front())?
             .map(Task::Compact)
     }
@@ -277,6 +280,21 @@ impl Compactor {
         work.rewrite_waiters.0.push((0, callback));
         work.rewrite.request_check();
         self.doorbell.ring();
+    }
+
+    /// Compactions beyond this revision wait until [`Compactor::release`].
+    pub fn hold(&self, revision: i64) {
+        self.work.lock().held.push(revision);
+    }
+
+    pub fn release(&self, revision: i64) {
+        let mut work = self.work.lock();
+        if let Some(at) = work.held.iter().position(|held| *held == revision) {
+            work.held.swap_remove(at);
+        }
+        if !work.jobs.is_empty() {
+            self.doorbell.ring();
+        }
     }
 
     /// No record is removed while the guard exists, even if compactions are committed.

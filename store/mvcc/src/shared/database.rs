@@ -25,6 +25,8 @@ pub(crate) struct Database {
     pub options: Options,
     pub helpers: Helpers,
     pub removal_backlog: SharedBacklog,
+    /// Set while a backup keeps rows of a deleted store in the files.
+    pub has_pinned_garbage: AtomicBool,
     /// Set when another database has replaced this one. Its files are removed when the last reader is gone.
     retired: AtomicBool,
     next_number: AtomicU64,
@@ -44,6 +46,8 @@ struct Turns {
 pub(crate) enum Turn {
     Work(u64),
     Close(u64),
+    /// Rewrites the files that have rows of deleted stores.
+    FreeDeleted,
 }
 
 /// Dropping this value ends the thread. It waits until the database is closed, unless the database is retired.
@@ -83,6 +87,7 @@ impl Background {
             options,
             helpers: Helpers::default(),
             removal_backlog: SharedBacklog::default(),
+            has_pinned_garbage: AtomicBool::new(false),
             retired: AtomicBool::new(false),
             next_number: AtomicU64::new(0),
             turns: Mutex::default(),

@@ -28,10 +28,9 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Whether the index has no record after the revision `main`. Then the newest state of every key is its
-    /// state at `main`.
-    pub fn is_newest(&self, main: i64) -> bool {
-        main >= self.newest_indexed.main
+    /// Whether the index has no record after `upto`. Then the newest state of every key is its state at `upto`.
+    pub fn is_newest(&self, upto: Revision) -> bool {
+        upto >= self.newest_indexed
     }
 }
 

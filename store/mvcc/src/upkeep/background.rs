@@ -43,5 +43,6 @@ fn take_turn(database: &Database, turn: Turn) {
                 deleted_stores::remove_if_deleted(&store);
             }
         }
+        Turn::FreeDeleted => deleted_stores::free_space(database),
     }
 }

@@ -7,7 +7,10 @@ use crate::{
     db::{Db, directory},
     error::Error,
     format::schema::DEFAULT_STORE,
-    shared::inner::Inner,
+    shared::{
+        database::{Database, Turn},
+        inner::Inner,
+    },
     store::Store,
     upkeep::checkpoint::{checkpoint_stem, remove_checkpoint},
 };
@@ -29,6 +32,9 @@ impl Store {
         for id in inner.db.store_ids()?.into_iter().filter(|id| !exists(*id)) {
             remove(&inner.db.of_store(id), &inner.database().path)?;
         }
+        if !inner.db.removed_stores_in_files()?.is_empty() {
+            inner.database().add(Turn::FreeDeleted);
+        }
         Ok(())
     }
 }
@@ -44,15 +50,35 @@ pub(crate) fn remove_if_deleted(inner: &Inner) {
     if !inner.deleted.load(Ordering::Acquire) {
         return;
     }
-    let free_space = || {
-        remove(&inner.db, &inner.database().path)?;
-        let mut next = Some(Vec::new());
-        while let Some(from) = next {
-            next = inner.db.rewrite(&from, &[u8::MAX])?;
-        }
-        Ok::<_, Error>(())
-    };
-    if let Err(error) = free_space() {
+    let removed = remove(&inner.db, &inner.database().path);
+    if let Err(error) = removed.and_then(|()| rewrite(&inner.db, inner.database())) {
         tracing::warn!(%error, "cannot remove a deleted store; the next start tries again");
     }
+}
+
+/// For stores whose rows a backup has pinned during the first rewrite.
+pub(crate) fn free_space(database: &Database) {
+    let Some(any) = database.stores().pop().filter(|_| !database.is_retired()) else {
+        return;
+    };
+    let rewrite_all = || {
+        let mut ids = any.db.removed_stores_in_files()?.into_iter();
+        ids.try_for_each(|id| rewrite(&any.db.of_store(id), database))
+    };
+    if let Err(error) = rewrite_all() {
+        tracing::warn!(%error, "cannot free the space of a deleted store; the next start tries again");
+    }
+}
+
+fn rewrite(db: &Db, database: &Database) -> Result<(), Error> {
+    // Set first, so that a backup that ends at this moment cannot miss it.
+    database.has_pinned_garbage.store(true, Ordering::SeqCst);
+    if !db.has_snapshots() {
+        database.has_pinned_garbage.store(false, Ordering::SeqCst);
+    }
+    let mut next = Some(Vec::new());
+    while let Some(from) = next {
+        next = db.rewrite(&from, &[u8::MAX])?;
+    }
+    Ok(())
 }

@@ -1,6 +1,6 @@
 //! Writes: one batch holds the effects of several log entries and becomes visible as a whole.
 
-use std::{collections::BTreeMap, ops::Bound, sync::Arc};
+use std::{cell::Cell, collections::BTreeMap, ops::Bound, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_proto::{etcdserverpb::RangeRequest, mvccpb::KeyValue};
@@ -9,6 +9,7 @@ use crate::{
     db::{RowChanges, after_prefix},
     error::Error,
     format::{schema, state::State},
+    index::bounds::Bounds,
     read::{
         history::Change,
         keys::KeyMeta,
@@ -52,6 +53,7 @@ pub(crate) struct Core {
     pub state: State,
     pub prev_budget: PrevBudget,
     pub txns: u64,
+    pub work: Cell<u64>,
 }
 
 impl Core {
@@ -64,15 +66,18 @@ impl Core {
         requestable_max: i64,
     ) -> Reader<'a> {
         let (pending, compact) = (&self.pending, self.state.compact);
-        Reader {
-            inner,
-            batch: Some(BatchState {
-                pending,
-                revision,
-                requestable_max,
-                compact,
-            }),
-        }
+        let batch = BatchState {
+            pending,
+            revision,
+            requestable_max,
+            compact,
+            work: &self.work,
+        };
+        Reader::new(inner, Some(batch))
+    }
+
+    pub fn count_work(&self, work: u64) {
+        self.work.set(self.work.get() + work);
     }
 }
 
@@ -101,6 +106,7 @@ impl Writer {
             state: self.state,
             prev_budget: PrevBudget::new(self.want_prev.clone()),
             txns: 0,
+            work: Cell::new(0),
         };
         Batch {
             writer: self,
@@ -139,6 +145,28 @@ impl Batch<'_> {
     /// Like [`crate::Store::range`], but sees the batch's writes.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
         range::range(&self.latest_reader(), request)
+    }
+
+    /// Whether every key of the range passes the test, or `None` if it has no key. Without `with_values`, the test may get
+    /// empty values.
+    pub fn all_pass(
+        &self,
+        (key, range_end): (&[u8], &[u8]),
+        with_values: bool,
+        test: &dyn Fn(&KeyValue) -> bool,
+    ) -> Result<Option<bool>, Error> {
+        let (reader, bounds) = (self.latest_reader(), Bounds::new(key, range_end));
+        reader.all_pass(&bounds, &reader.read_revision(0)?, with_values, test)
+    }
+
+    /// The [work](crate::work) of this batch so far.
+    pub fn work(&self) -> u64 {
+        self.core.work.get()
+    }
+
+    /// Adds work that was done outside the store.
+    pub fn count_work(&self, work: u64) {
+        self.core.count_work(work);
     }
 
     pub fn get(&self, key: &[u8]) -> Result<Option<KeyValue>, Error> {

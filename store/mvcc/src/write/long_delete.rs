@@ -34,6 +34,12 @@ pub struct LongDelete<'w, 'k> {
     writer: &'w mut Writer,
     from: &'k [u8],
     end: Option<&'k [u8]>,
+    revoked: Option<Revoked>,
+}
+
+struct Revoked {
+    lease: i64,
+    meta_key: Bytes,
 }
 
 /// Result of a long delete.
@@ -43,7 +49,7 @@ pub struct LongDeleteResult {
     pub keys: i64,
     /// Revision of the store after the delete.
     pub revision: i64,
-    /// The deleted keys that had a lease, each with its lease.
+    /// The deleted keys that had a lease, each with its lease. Empty after [`LongDelete::of_lease`].
     pub leased: Vec<(Bytes, i64)>,
 }
 
@@ -64,20 +70,33 @@ impl Writer {
             writer: self,
             from,
             end,
+            revoked: None,
         })
     }
 }
 
 impl LongDelete<'_, '_> {
+    /// Deletes only the keys with this lease, and also its metadata row. The range must have such a key.
+    pub fn of_lease(mut self, lease: i64, meta_key: Bytes) -> Self {
+        self.revoked = Some(Revoked { lease, meta_key });
+        self
+    }
+
     /// Deletes the keys with the same result as [`crate::Mutation::delete_range`] in its own batch.
     /// `applied` is as in [`crate::Batch::commit`].
     ///
     /// After an error the writer refuses further writes, because it is unknown what reached
     /// RocksDB.
     pub fn commit(self, applied: &[u8]) -> Result<LongDeleteResult, Error> {
-        let LongDelete { writer, from, end } = self;
+        let LongDelete {
+            writer,
+            from,
+            end,
+            revoked,
+        } = self;
         writer.begin_write()?;
         let mut tombstones = Tombstones::new(writer.state());
+        tombstones.lease = revoked.as_ref().map(|revoked| revoked.lease);
         let mut table = writer.inner().db.begin_table()?;
         let mut next_key = Some(from.to_vec());
         while let Some(from) = next_key {
@@ -94,8 +113,16 @@ impl LongDelete<'_, '_> {
         state.revision = next.main;
         let mut batch = writer.inner().db.begin();
         batch.put(schema::STATE, state.encode());
+        if let Some(revoked) = &revoked {
+            batch.delete(schema::meta_key(&revoked.meta_key));
+        }
         writer.write(batch, applied)?;
-        writer.inner().publish_deleted(&state, (from, end));
+        match revoked {
+            Some(revoked) => writer
+                .inner()
+                .publish_revoked(&state, (from, end), revoked.lease),
+            None => writer.inner().publish_deleted(&state, (from, end)),
+        }
         writer.end_write(state, (0, next.sub.into(), u64::from(next.sub > 1)));
         Ok(LongDeleteResult {
             keys: next.sub.into(),
@@ -110,6 +137,8 @@ struct Tombstones {
     state: State,
     /// Revision of the next tombstone.
     next: Revision,
+    /// If this is set, the keys of other leases stay.
+    lease: Option<i64>,
     leased: Vec<(Bytes, i64)>,
     /// Encoded tombstones that are not written yet, one after the other.
     encoded: Vec<u8>,
@@ -123,6 +152,7 @@ impl Tombstones {
         Tombstones {
             state,
             next: Revision::new(state.revision + 1, 0),
+            lease: None,
             leased: Vec::new(),
             encoded: Vec::new(),
             ends: Vec::new(),
@@ -131,24 +161,18 @@ impl Tombstones {
 
     /// Encodes tombstones for the next keys. Returns the key to continue from if there may be more.
     fn gather(&mut self, inner: &Inner, from: &[u8], end: Option<&[u8]>) -> Option<Vec<u8>> {
-        let mut next_key = None;
-        let shared = inner.shared.read();
-        shared.index.tree.walk(from, end, true, |key, latest| {
-            self.add(key, latest);
-            if self.ends.len() < CHUNK_KEYS {
-                return ControlFlow::Continue(());
+        walk_chunk(inner, from, end, |key, latest| {
+            if self.lease.is_none_or(|lease| lease == latest.lease) {
+                self.add(key, latest);
             }
-            next_key = Some([key, &[0]].concat());
-            ControlFlow::Break(())
-        });
-        next_key
+        })
     }
 
     fn add(&mut self, key: &[u8], latest: &Latest) {
         let accounting = &mut self.state.accounting;
         accounting.delete(key.len(), Some(latest.value_len));
         let key = Bytes::copy_from_slice(key);
-        if latest.lease != 0 {
+        if latest.lease != 0 && self.lease.is_none() {
             self.leased.push((key.clone(), latest.lease));
         }
         let record = Record::tombstone(
@@ -176,7 +200,52 @@ impl Tombstones {
     }
 }
 
+/// Visits the next existing keys. Returns the key to continue from if there may be more.
+fn walk_chunk(
+    inner: &Inner,
+    from: &[u8],
+    end: Option<&[u8]>,
+    mut visit: impl FnMut(&[u8], &Latest),
+) -> Option<Vec<u8>> {
+    let (mut next_key, mut visited) = (None, 0);
+    let shared = inner.shared.read();
+    shared.index.tree.walk(from, end, true, |key, latest| {
+        visit(key, latest);
+        visited += 1;
+        if visited < CHUNK_KEYS {
+            return ControlFlow::Continue(());
+        }
+        next_key = Some([key, &[0]].concat());
+        ControlFlow::Break(())
+    });
+    next_key
+}
+
 impl Inner {
+    fn publish_revoked(&self, state: &State, (from, end): (&[u8], Option<&[u8]>), lease: i64) {
+        let (mut next, mut next_key) = (Revision::new(state.revision, 0), Some(from.to_vec()));
+        while let Some(from) = next_key {
+            let mut keys = Vec::new();
+            next_key = walk_chunk(self, &from, end, |key, latest| {
+                keys.extend((latest.lease == lease).then(|| key.to_vec()));
+            });
+            let mut shared = self.shared.write();
+            for key in keys {
+                let Revision { main, sub } = next;
+                shared.index.add(
+                    &key,
+                    Latest {
+                        main,
+                        sub,
+                        ..Latest::default()
+                    },
+                );
+                (shared.newest_indexed, next) = (next, next.next());
+            }
+        }
+        self.publish(state, &[]);
+    }
+
     /// Makes a long delete visible, like [`Inner::publish`] for a batch.
     fn publish_deleted(&self, state: &State, (from, end): (&[u8], Option<&[u8]>)) {
         let mut next = Revision::new(state.revision, 0);

@@ -8,11 +8,13 @@ use crate::{
     format::{accounting::Accounting, record::Record, revision::Revision},
     index::bounds::Bounds,
     read::{
+        held::Position,
         keys::KeyMeta,
         range::{self, RangeResult},
         reader::{Hit, ReadRevision, Reader},
     },
     shared::inner::Inner,
+    work,
     write::batch::Core,
 };
 
@@ -100,6 +102,8 @@ impl<'a> Mutation<'a> {
             }),
             None => None,
         };
+        self.core
+            .count_work(work::of_writes(1, (key.len() + value.len()) as u64));
         let accounting = &mut self.core.state.accounting;
         let value_len = u32::try_from(value.len()).unwrap_or(u32::MAX);
         accounting.put(
@@ -135,10 +139,7 @@ impl<'a> Mutation<'a> {
         let bounds = Bounds::new(key, range_end);
         let reader = self.latest_reader();
         let current = self.current_revision();
-        let read_revision = ReadRevision {
-            current,
-            main: current,
-        };
+        let read_revision = ReadRevision::new(current, current);
         let hits = reader.gather(&bounds, &read_revision, usize::MAX)?;
         let states: Vec<_> = hits.iter().map(|hit| hit.latest).collect();
         let budget = &self.core.prev_budget;
@@ -157,6 +158,8 @@ impl<'a> Mutation<'a> {
         };
         for (kv, latest) in prev_kvs.iter().zip(states) {
             self.core
+                .count_work(work::of_writes(1, kv.key.len() as u64));
+            self.core
                 .state
                 .accounting
                 .delete(kv.key.len(), Some(latest.value_len));
@@ -170,6 +173,14 @@ impl<'a> Mutation<'a> {
             self.core.pending.push(record, before);
         }
         Ok(prev_kvs)
+    }
+
+    /// The position after the writes so far.
+    pub fn position(&self) -> Position {
+        match self.next_revision().sub.checked_sub(1) {
+            Some(sub) => Position(Revision::new(self.main, sub)),
+            None => Position::after(self.main - 1),
+        }
     }
 
     fn next_revision(&self) -> Revision {

@@ -70,7 +70,17 @@ impl NewDir {
 
     /// Imports a backup into the store.
     pub fn import(&self, file: File, bump_revision: u64) -> Result<ImportSummary> {
-        let raise_by = Some(bump_revision).filter(|by| *by > 0);
+        self.import_with_stores(file, bump_revision, 0)
+    }
+
+    /// See [`mainstay_snapshot::import_with_stores`].
+    pub fn import_with_stores(
+        &self,
+        file: File,
+        bump_revision: u64,
+        stores_min: i64,
+    ) -> Result<ImportSummary> {
+        let raise_by = (Some(bump_revision).filter(|by| *by > 0), stores_min);
         let options = Options::new(self.store());
         progress::import(file, &options, &self.applied, raise_by)
     }

@@ -22,6 +22,7 @@ pub fn read(values: &mut Values) -> Result<LoginSettings, FlagError> {
     Ok(LoginSettings {
         tokens: token_kind(values.text("auth-token"))?,
         password_hash: password_hash(values)?,
+        store_password_cost_max: values.at_most("max-store-password-cost", 31),
         attempts_per_minute: u32::try_from(attempts).unwrap_or(u32::MAX),
         by_certificate: values.boolean("client-cert-auth"),
     })

@@ -90,6 +90,11 @@ pub fn settings(mut values: Values) -> Result<Settings, FlagError> {
             "max-concurrent-streams",
             unsigned_or_default(&values, "max-concurrent-streams"),
         )?,
+        max_client_connections: usize::try_from(unsigned_or_default(
+            &values,
+            "max-client-connections",
+        ))
+        .unwrap_or(usize::MAX),
         client_threads: client_threads(&values, &memory)?,
         memory,
         keepalive: keepalive(&values),

@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 use mainstay_threads::ClientThreads;
 
 use super::error::FlagError;
+use super::memory_limit;
 use super::values::Values;
 use crate::settings::Memory;
 
@@ -16,7 +17,7 @@ const CLIENT_THREADS_MAX: usize = 16;
 /// Each client thread has its own buffers, so there is at most one for this much memory.
 const BYTES_PER_CLIENT_THREAD: u64 = 128 * MIB;
 
-/// `detected` is the limit of the control group.
+/// `detected` is the limit of the process.
 pub fn read(values: &Values, detected: Option<u64>) -> Result<Memory, FlagError> {
     let limit = bytes(values, "memory-bytes", 64 * MIB)?.or(detected);
     // A share between `least` and `most`. Without a limit, the default.
@@ -50,6 +51,11 @@ pub fn read(values: &Values, detected: Option<u64>) -> Result<Memory, FlagError>
         ))),
         recent_event_bytes: size(up_to(32, 2 * MIB, mainstay_watch::RING_BYTES_MAX)),
         unsent_event_bytes: size(up_to(8, 8 * MIB, mainstay_watch::PENDING_BYTES_MAX)),
+        response_bytes: size(
+            limit
+                .or_else(memory_limit::of_machine)
+                .map_or(BYTES_MAX, |bytes| bytes / 3),
+        ),
         index_bytes_max: match values.integer("max-index-bytes") {
             0 => limit.map(|limit| limit / 2),
             given => u64::try_from(given).ok(),

@@ -1,15 +1,30 @@
-//! Reads the memory limit of this process from its control group, of version 1 or 2.
+//! Reads the memory limit of this process from its control group, of version 1 or 2, and from `RLIMIT_DATA`.
 
 use std::fs;
 use std::path::Path;
 
+use rustix::process::{Resource, getrlimit};
+
 /// Version 1 reports "no limit" as a number near 2^63.
 const NO_LIMIT_FROM: u64 = 1 << 60;
 
-/// The lowest limit of the group and its parents in bytes.
+/// The lowest limit in bytes.
 pub fn of_this_process() -> Option<u64> {
-    let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-    lowest(&groups, Path::new("/sys/fs/cgroup"))
+    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let of_groups = lowest(&groups, Path::new("/sys/fs/cgroup"));
+    of_groups
+        .into_iter()
+        .chain(getrlimit(Resource::Data).current)
+        .min()
+}
+
+pub fn of_machine() -> Option<u64> {
+    let text = fs::read_to_string("/proc/meminfo").ok()?;
+    let total = text
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let kib: u64 = total.trim().strip_suffix(" kB")?.parse().ok()?;
+    Some(kib << 10)
 }
 
 /// `groups` has lines of the form `id:controllers:path`.

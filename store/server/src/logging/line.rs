@@ -10,8 +10,10 @@ use chrono::{SecondsFormat, Utc};
 use serde::Serializer as _;
 use serde_json::Value;
 use tracing::field::{Field, Visit};
+use tracing::span::{Attributes, Id};
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::layer::Context;
+use tracing_subscriber::registry::LookupSpan;
 
 use super::rate_limit::{RateLimit, kind_of};
 use super::writer::Writer;
@@ -25,8 +27,19 @@ pub struct Layer {
     rate_limit: Arc<Mutex<RateLimit>>,
 }
 
-impl<S: Subscriber> tracing_subscriber::Layer<S> for Layer {
-    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+/// Only the spans with this name add their fields to the lines.
+const STORE_SPAN: &str = "store";
+
+impl<S: Subscriber + for<'a> LookupSpan<'a>> tracing_subscriber::Layer<S> for Layer {
+    fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
+        if let Some(span) = context.span(id).filter(|span| span.name() == STORE_SPAN) {
+            let mut fields = Fields::default();
+            attributes.record(&mut fields);
+            span.extensions_mut().insert(fields);
+        }
+    }
+
+    fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
         let (place, kind, now) = (event.metadata(), kind_of(event), Instant::now());
         if self
             .rate_limit()
@@ -34,6 +47,15 @@ impl<S: Subscriber> tracing_subscriber::Layer<S> for Layer {
         {
             let mut fields = Fields::default();
             event.record(&mut fields);
+            let mut spans = context.event_scope(event).into_iter().flatten();
+            let of_store =
+                spans.find_map(|span| Some(span.extensions().get::<Fields>()?.rest.clone()));
+            fields.rest.extend(
+                of_store
+                    .into_iter()
+                    .flatten()
+                    .filter(|(name, _)| place.fields().field(name).is_none()),
+            );
             self.write(place, fields);
         }
     }

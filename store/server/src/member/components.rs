@@ -216,6 +216,7 @@ fn hub_options(
     let mut options = mainstay_watch::Options::new(header, mainstay_api::watch_reasons());
     options.ring_bytes_max = settings.memory.recent_event_bytes;
     options.pending_bytes_max = settings.memory.unsent_event_bytes;
+    options.response_bytes_max = settings.memory.response_bytes / 2;
     options.progress_interval = settings.watch_progress_interval;
     options.fragment_bytes_max = settings.max_request_bytes + (512 << 10);
     faults.plant_hub(&mut options);

@@ -107,6 +107,8 @@ pub fn bind_peers(
 pub fn limits(settings: &Settings) -> Limits {
     Limits {
         request_bytes: settings.max_request_bytes,
+        response_bytes: settings.memory.response_bytes,
+        connections: settings.max_client_connections,
         txn_ops: settings.max_txn_ops,
         election_timeout: settings.election_timeout,
         concurrent_streams: settings.max_concurrent_streams,
@@ -160,7 +162,7 @@ impl ClientListeners {
 
 /// Starts accepting clients.
 pub fn serve(listeners: ClientListeners, context: &Arc<Context>) -> ActiveListeners {
-    let limits = ListenerLimits::new(&context.refusals);
+    let limits = ListenerLimits::new(&context.refusals, context.limits.connections);
     let api = Api::new(context.clone());
     let (open, closed) = watch::channel(());
     let mut accepting = JoinSet::new();

@@ -357,7 +357,8 @@ impl RunningMember<'_> {
             node.clone(),
             applied_state.clone(),
         );
-        let checking = corruption::compare_regularly(node.clone(), settings.corruption);
+        let checking =
+            corruption::compare_regularly(node.clone(), applied_state.clone(), settings.corruption);
         let tasks = node.tasks();
         tasks.spawn_until_done("compact", compacting);
         tasks.spawn(
@@ -380,7 +381,11 @@ impl RunningMember<'_> {
         );
         notify::ready();
         let limiting = async {
-            mainstay_api::enforce_index_limit(context.clone()).await;
+            tokio::join!(
+                mainstay_api::enforce_index_limit(context.clone()),
+                mainstay_api::log_store_limits(context.clone()),
+                mainstay_api::cancel_abandoned_restores(context.clone()),
+            );
             std::future::pending().await
         };
         tokio::select! {

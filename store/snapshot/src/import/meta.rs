@@ -11,6 +11,7 @@ pub(super) struct Meta {
     pub finished_compaction: i64,
     storage_version: Option<String>,
     pub origin: Origin,
+    pub store_id: Option<u64>,
 }
 
 impl Meta {
@@ -20,6 +21,7 @@ impl Meta {
             finished_compaction: -1,
             storage_version: None,
             origin: Origin::default(),
+            store_id: None,
         };
         scan.rows::<Error>(bucket, |key, value| {
             match key {
@@ -33,6 +35,7 @@ impl Meta {
                     meta.storage_version = Some(String::from_utf8_lossy(value).into_owned());
                 }
                 schema::CONSISTENT_INDEX => meta.origin.index = decode_number(value)?,
+                schema::STORE_ID => meta.store_id = Some(decode_number(value)?),
                 schema::TERM => meta.origin.term = decode_number(value)?,
                 schema::CONF_STATE => {
                     let conf_state: ConfState = serde_json::from_slice(value)

@@ -3,6 +3,7 @@
 
 use super::Stream;
 use crate::{
+    event::Collected,
     group::{CollectSummary, Group},
     stats::add,
     watcher::LIVE,
@@ -62,10 +63,12 @@ impl Stream {
         if collected.events > 0 {
             add(&self.hub.counters.pending_events, collected.events as i64);
             self.pending_bytes.grow(collected.bytes);
+            self.list_bytes
+                .grow(collected.events * size_of::<Collected>());
         }
     }
 
-    /// Turns the live watches into slow ones, because the ring no longer has what they need. They
+    /// Turns the live watches into slow ones, because the ring no longer has what they need, or they cannot get it together. They
     /// already have all events before revision `first`, and continue at that revision.
     fn fall_behind(&mut self, first: i64) {
         let mut group = std::mem::replace(&mut self.live_group, Group::new(LIVE));

@@ -57,7 +57,7 @@ impl Stream {
         }
         if self.hub.has_most_watchers() {
             tracing::warn!(limit = "watchers_of_store", "a client exceeded a limit");
-            return self.refuse(reasons.too_many.clone());
+            return self.refuse(reasons.too_many_of_store.clone());
         }
         if request.watch_id != PICK_ID && self.watchers.contains_key(&request.watch_id) {
             return self.refuse(reasons.duplicate_id.clone());

@@ -108,9 +108,17 @@ impl Stream {
     }
 
     fn deliver(&mut self, next: i64, read: &ReadRevisions) {
-        let Some(group) = self.slow_groups.remove(&next) else {
+        let Some(mut group) = self.slow_groups.remove(&next) else {
             return;
         };
+        if let Some(first) = read
+            .revisions
+            .first()
+            .filter(|first| !group.can_collect(first))
+        {
+            let part = group.split_off(self.new_group_id(), &mut self.watchers, first);
+            self.add_slow_group(next, std::mem::replace(&mut group, part));
+        }
         // As in etcd, these responses have the current revision in their header. Read it only now,
         // so that it is not below the revision of any event in the response.
         let header_revision = Some(self.hub.published());

@@ -110,3 +110,77 @@ pub async fn others(options: &Options) -> Result<()> {
     b.get("k").at_revision(kept).await?;
     Ok(())
 }
+
+async fn expect_state(hosting: &mut Hosting, state: &str) -> Result<()> {
+    let list = hosting.store("list").await?;
+    let found = list
+        .lines()
+        .nth(1)
+        .and_then(|line| line.split_whitespace().nth(1));
+    ensure!(found == Some(state), "expected {state}:\n{list}");
+    if state == "serving" {
+        return Ok(());
+    }
+    let sample = format!("mainstay_store_limit_reached{{store=\"a\",limit=\"{state}\"}}");
+    let endpoint = hosting.act_as(ROOT)?.http_endpoint(0);
+    let log = &hosting.cluster.members[0].log;
+    let is_shown = async || {
+        let text = std::fs::read_to_string(log)?;
+        let is_logged = text
+            .lines()
+            .any(|line| line.contains(state) && line.contains(r#""store":"a""#));
+        Ok(is_logged && plain_http::metric(&endpoint, &sample).await? == Some(1.0))
+    };
+    wait_async(
+        "the log and the metrics show the limit",
+        Duration::from_secs(60),
+        sleep,
+        is_shown,
+    )
+    .await?;
+    Ok(())
+}
+
+pub async fn visible(options: &Options) -> Result<()> {
+    let plan = hosting::plan(options, 1).flag("--quota-backend-bytes=3000000");
+    let mut hosting = Hosting::start(&plan, &["a", "b"]).await?;
+    let (a, b) = (hosting.client("a")?, hosting.client("b")?);
+    a.put("old", "").await?;
+    hosting.store("update a --memory=50kB").await?;
+    fill(&a, 0, "exceed its memory").await?;
+    expect_state(&mut hosting, "OVER-MEMORY").await?;
+    // kube-apiserver needs these to compact.
+    a.put("old", "").await?;
+    a.put("compact_rev_key", "").await?;
+    hosting
+        .store("update a --memory=1TiB --quota=500kB")
+        .await?;
+    fill(&a, 100_000, NO_SPACE).await?;
+    expect_state(&mut hosting, "NOSPACE").await?;
+    hosting.store("update a --quota=1MB").await?;
+    a.put("new", "").await?;
+    expect_state(&mut hosting, "serving").await?;
+    fill(&b, 100_000, NO_SPACE).await?;
+    expect_state(&mut hosting, "CLUSTER-FULL").await?;
+
+    a.access().add_role("auditor").await?;
+    let log = &hosting.cluster.members[0].log;
+    let names_store = async || {
+        let text = std::fs::read_to_string(log)?;
+        let has = |message| {
+            text.lines()
+                .any(|line| line.contains(message) && line.contains(r#""store":"a""#))
+        };
+        Ok(["created a role", "alarm raised", "memory_of_store"]
+            .into_iter()
+            .all(has))
+    };
+    wait_async(
+        "the lines about the store name it",
+        Duration::from_secs(60),
+        sleep,
+        names_store,
+    )
+    .await?;
+    Ok(())
+}

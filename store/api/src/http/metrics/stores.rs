@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use crate::context::Context;
 use crate::metrics::MetricsText;
+use crate::store_limits::ReachedLimits;
 
 pub fn write(context: &Context, text: &mut MetricsText) {
     let tenants = context.applied_state.tenants();
@@ -17,6 +18,22 @@ pub fn write(context: &Context, text: &mut MetricsText) {
         "The format of the data. A release that does not know it cannot run this member.",
     )
     .value(tenants.format());
+    let pools = &context.pools;
+    for (pool, used) in [
+        ("request_bytes", context.budget.request_bytes()),
+        ("response_bytes", pools.responses.used()),
+        ("scans", pools.scans.used()),
+        ("backups", pools.backups.used()),
+        ("writes", pools.writes.used() + pools.compactions.used()),
+        ("lease_calls", pools.lease_calls.used()),
+    ] {
+        text.gauge(
+            "mainstay_pool_used",
+            "What all stores hold of something that they share.",
+        )
+        .labelled(&[("pool", pool)], used);
+    }
+    let limits = ReachedLimits::new(context);
     for tenant in tenants.others() {
         let (settings, store) = (tenant.settings(), tenant.store());
         let labels = [("store", settings.name.as_str())];
@@ -37,9 +54,31 @@ pub fn write(context: &Context, text: &mut MetricsText) {
             "Watchers of a store on this member.",
         )
         .labelled(&labels, tenant.hub.stats().watchers);
+        text.gauge(
+            "mainstay_store_memory_bytes",
+            "The memory of the index, the leases and the users of a store.",
+        )
+        .labelled(&labels, tenant.memory_bytes());
+        text.counter(
+            "mainstay_store_apply_work_total",
+            "The work of applying the entries of a store. 256 KiB take about a millisecond.",
+        )
+        .labelled(&labels, tenant.work());
+        for limit in limits.of(tenant) {
+            text.gauge(
+                "mainstay_store_limit_reached",
+                "Present while a store is at this limit.",
+            )
+            .labelled(&[labels[0], ("limit", limit.name())], 1_u64);
+        }
         let Some(share) = context.share_of(tenant.id) else {
             continue;
         };
+        text.gauge(
+            "mainstay_store_open_call_bytes",
+            "The memory of the open calls of a store.",
+        )
+        .labelled(&labels, share.call_bytes.get());
         text.counter(
             "mainstay_store_requests_total",
             "Requests that count for the rate of a store.",

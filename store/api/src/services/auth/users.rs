@@ -57,6 +57,7 @@ pub async fn user_change_password(
         }
         false => hash_password(&context, password).await?,
     };
+    context.logins.check_cost(&password_hash)?;
     let body = Body::UserChangePassword(UserChangePassword {
         name: request.name,
         password_hash,

@@ -63,7 +63,9 @@ pub async fn read(
         success: vec![op(Request::RequestRange(request))],
         ..Default::default()
     };
-    let response = kv::txn(context.clone(), metadata.clone(), request).await?;
+    let response = kv::txn(context.clone(), metadata.clone(), request)
+        .await?
+        .value;
     let header = response.header;
     Ok((header, lists(response).pop().unwrap_or_default()))
 }

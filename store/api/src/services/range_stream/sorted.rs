@@ -6,7 +6,7 @@
 //! chunk, so it sends some records twice and others never.
 
 use bytes::Bytes;
-use mainstay_mvcc::PinnedRead;
+use mainstay_mvcc::{PinnedRead, work::ReadMemory};
 use mainstay_proto::etcdserverpb::{
     RangeRequest,
     range_request::{SortOrder, SortTarget},
@@ -33,6 +33,7 @@ pub fn read(
     by: SortTarget,
     (limit, count): (usize, usize),
     bytes_max: usize,
+    memory: &dyn ReadMemory,
 ) -> Result<Option<Vec<KeyValue>>, Status> {
     // etcd reads one record more than requested, sorts all of them, and then drops the last one.
     let records_to_read = limit.saturating_add(1).min(count);
@@ -41,7 +42,12 @@ pub fn read(
     let (mut from, mut chunk_keys) = (request.key.clone(), STREAM_FIRST_CHUNK_KEYS);
     while found.len() < records_to_read {
         chunk_keys = chunk_keys.min(records_to_read - found.len());
-        let chunk = pinned.range_chunk(&from, &request.range_end, chunk_keys, without_values);
+        let chunk = pinned.short_chunk(
+            (&from, &request.range_end),
+            (chunk_keys, bytes_max),
+            without_values,
+            memory,
+        );
         let chunk = chunk.map_err(Error::from)?;
         let Some(last) = chunk.last() else { break };
         from = PinnedRead::next_key(&last.key);

@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use mainstay_apply::Tenant;
@@ -18,7 +18,7 @@ use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::{body, complete, describe_row, propose, require_format};
@@ -28,6 +28,10 @@ use crate::limits::{RESTORE_CANCEL_TIME, RESTORE_FREE_BYTES};
 use crate::metadata::RequestMetadata;
 use crate::services::auth_monitor::AuthMonitor;
 use crate::wire::grpc::{IncomingBody, MessageReader, MessageStream};
+
+/// A restore begins again when the leader is lost.
+const ATTEMPTS_MAX: u32 = 4;
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 pub async fn restore<B: IncomingBody>(
     context: Arc<Context>,
@@ -41,23 +45,35 @@ pub async fn restore<B: IncomingBody>(
         let replaced = check(&context, &settings.name, &request).await?;
         let file = receive(&context, request.data, &mut messages).await?;
         let source = RowsOf { source: request.from_store, target: settings.name.clone() };
-        let store = propose(&context, &metadata, Change::BeginRestore(settings)).await?.id;
-        let mut cancel = CancelOnDrop(Some((context.node.clone(), store)));
         let replaces = replaced.as_ref().map_or(0, |tenant| tenant.id);
-        let (sender, mut groups) = mpsc::channel(1);
-        let loaded = Arc::new(AtomicU64::new(0));
-        let (progress, keep_revision) = (loaded.clone(), request.keep_revision);
-        let import = spawn_blocking(move || import(file, &source, keep_revision, replaced, &progress, sender));
-        while let Some(rows) = groups.recv().await {
-            let (keys, values) = rows.into_iter().unzip();
-            let change = Change::Restore(RestoredRows { store, keys, values });
-            context.node.propose(body(change), context.deadline()).await.map_err(Error::from)?;
-            yield response(loaded.load(Relaxed), None);
+        let mut attempts = 1;
+        'attempt: loop {
+            let store = propose(&context, &metadata, Change::BeginRestore(settings.clone())).await?.id;
+            let mut cancel = CancelOnDrop(Some((context.node.clone(), store)));
+            let (sender, mut groups) = mpsc::channel(1);
+            let loaded = Arc::new(AtomicU64::new(0));
+            let (progress, keep_revision) = (loaded.clone(), request.keep_revision);
+            let (file, source, replaced) = (file.try_clone().map_err(refusal)?, source.clone(), replaced.clone());
+            let import = spawn_blocking(move || import(file, &source, keep_revision, replaced, &progress, sender));
+            while let Some(rows) = groups.recv().await {
+                let (keys, values) = rows.into_iter().unzip();
+                let change = Change::Restore(RestoredRows { store, keys, values });
+                match context.node.propose(body(change), context.deadline()).await {
+                    // These rows may still arrive after later ones, so only a new store is safe.
+                    Err(ProposeError::TimeoutLeaderFail | ProposeError::Timeout) if attempts < ATTEMPTS_MAX => {
+                        attempts += 1;
+                        continue 'attempt;
+                    }
+                    result => drop(result.map_err(Error::from)?),
+                }
+                yield response(loaded.load(Relaxed), None);
+            }
+            import.await.map_err(|_| Error::Internal)?.map_err(refusal)?;
+            let row = propose(&context, &metadata, Change::FinishRestore(FinishRestore { store, replaces })).await?;
+            cancel.0.take();
+            yield response(loaded.load(Relaxed), Some(describe_row(&context, row)));
+            break;
         }
-        import.await.map_err(|_| Error::Internal)?.map_err(refusal)?;
-        let row = propose(&context, &metadata, Change::FinishRestore(FinishRestore { store, replaces })).await?;
-        cancel.0.take();
-        yield response(loaded.load(Relaxed), Some(describe_row(&context, row)));
     };
     Ok(monitor.guard(|check| check.root(), Box::pin(responses)))
 }
@@ -147,6 +163,11 @@ fn refusal(error: impl Into<mainstay_snapshot::Error>) -> Status {
             tracing::error!(%error, "cannot write or read the file of a restore");
             Error::Internal.into()
         }
+        mainstay_snapshot::Error::File(mainstay_snapshot::bbolt::Error::NoChecksum) => {
+            Status::invalid_argument(
+                "mainstay: the backup cannot be restored: it has no checksum, so it is cut off",
+            )
+        }
         error => {
             Status::invalid_argument(format!("mainstay: the backup cannot be restored: {error}"))
         }
@@ -190,6 +211,33 @@ pub fn cancel_interrupted_restores(context: &Context) -> impl Future<Output = ()
     async move {
         for row in own {
             cancel(&node, row.id).await;
+        }
+    }
+}
+
+/// While this member leads, deletes the stores that a former member was restoring. Runs until the member stops.
+pub async fn cancel_abandoned_restores(context: Arc<Context>) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        if !context.node.is_leader() {
+            continue;
+        }
+        let rows = Vec::from_iter(
+            context
+                .applied_state
+                .tenants()
+                .loading()
+                .map(|tenant| tenant.row()),
+        );
+        let members = context.applied_state.membership();
+        for row in rows {
+            if members
+                .nodes
+                .iter()
+                .all(|member| member.id != row.restored_by)
+            {
+                cancel(&context.node, row.id).await;
+            }
         }
     }
 }

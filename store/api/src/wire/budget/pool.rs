@@ -61,7 +61,7 @@ impl Pool {
 pub struct LimitExceeded {
     /// The name of the limit.
     pub limit: &'static str,
-    limit_bytes: usize,
+    pub(super) limit_bytes: usize,
 }
 
 impl From<LimitExceeded> for Status {

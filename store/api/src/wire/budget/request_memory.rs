@@ -75,7 +75,7 @@ mod tests {
     const LONG: usize = UNAUTHENTICATED_MESSAGE_BYTES + 1;
 
     fn used(connection: &ConnectionState, class: ClientClass) -> usize {
-        connection.pools(class)[0].used()
+        connection.used(class)[0]
     }
 
     #[test]

@@ -152,15 +152,13 @@ impl ConnectionState {
         let mut body_reservation =
             body_bytes.map(|_| Reservation::new(self.clone(), ClientClass::Unauthenticated));
         let bytes = UNREAD_CALL_BYTES + header_bytes;
-        let result = self
-            .reserve(ClientClass::Unauthenticated, bytes)
-            .and_then(|()| {
-                self.handle.unwritten_header_bytes.fetch_add(bytes, Relaxed);
-                match (&mut body_reservation, body_bytes) {
-                    (Some(reservation), Some(bytes)) => reservation.grow(UNREAD_CALL_BYTES + bytes),
-                    _ => Ok(()),
-                }
-            });
+        let result = self.reserve_unauthenticated(bytes).and_then(|()| {
+            self.handle.unwritten_header_bytes.fetch_add(bytes, Relaxed);
+            match (&mut body_reservation, body_bytes) {
+                (Some(reservation), Some(bytes)) => reservation.grow(UNREAD_CALL_BYTES + bytes),
+                _ => Ok(()),
+            }
+        });
         if result.is_err() {
             self.handle.close();
         }
@@ -172,7 +170,7 @@ impl ConnectionState {
     pub fn release_headers(&self) {
         if self.handle.unwritten_header_bytes.load(Relaxed) > 0 {
             let bytes = self.handle.unwritten_header_bytes.swap(0, Relaxed);
-            self.release(ClientClass::Unauthenticated, bytes);
+            self.release_unauthenticated(bytes);
         }
     }
 }

@@ -13,6 +13,7 @@ use std::task::Context;
 use std::time::Duration;
 
 use tokio::sync::Notify;
+use tracing::Instrument;
 
 use super::stalled_streams::{StreamTotals, UnreadStream};
 use super::{Budget, ClientClass, ConnectionState, LimitExceeded, Reservation, names};
@@ -121,7 +122,7 @@ impl UnreadBytes {
         budget.unread.add(bytes, usize::from(is_large));
         let unread = responses.unread.fetch_add(bytes, Relaxed) + bytes;
         if unread >= LARGE_RESPONSE_BYTES && !responses.monitored.swap(true, Relaxed) {
-            tokio::spawn(monitor_reader(connection.clone()));
+            tokio::spawn(monitor_reader(connection.clone()).instrument(budget.span.clone()));
         }
         UnreadBytes {
             connection: connection.clone(),
@@ -290,7 +291,7 @@ impl Drop for Monitor<'_> {
 }
 
 impl Budget {
-    /// Whether the unread responses of all connections together exceed their limit.
+    /// Whether the unread responses of this store exceed their limit.
     fn has_too_much_unread(&self) -> bool {
         self.unread.bytes().saturating_sub(self.stalled.bytes()) > UNREAD_BYTES
     }

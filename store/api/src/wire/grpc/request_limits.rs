@@ -112,8 +112,12 @@ impl RequestLimits {
         self.check_length(UNAUTHENTICATED_MESSAGE_BYTES + 1)?;
         let (connection, limit) = (self.memory.connection().clone(), self.limit);
         self.decompression = Some(Box::pin(async move {
-            let _permit = connection.budget().decompressions.acquire().await;
-            let task = tokio::task::spawn_blocking(move || gzip::decompress(&compressed, limit));
+            let budget = connection.budget();
+            let permit = budget.decompressions.take(budget.owner, 1).await;
+            let task = tokio::task::spawn_blocking(move || {
+                let _permit = permit;
+                gzip::decompress(&compressed, limit)
+            });
             task.await.unwrap_or_else(|error| {
                 let text = format!("grpc: failed to decompress the received message: {error}");
                 Err(Status::new(Code::Internal, text))

@@ -2,7 +2,7 @@
 
 use mainstay_proto::mvccpb::KeyValue;
 
-use super::{Hit, ReadRevision, Reader};
+use super::{Hit, ReadRevision, Reader, must_exist};
 use crate::{error::Error, format::schema::record_key, shared::parallel::PART_ITEMS};
 
 /// A long list checks this many of its records to guess whether all are in the cache.
@@ -18,19 +18,16 @@ impl Reader<'_> {
         let mut unread: Vec<_> = hits.iter_mut().filter(|hit| hit.value.is_none()).collect();
         // Records are stored by revision. Reading them in this order is much cheaper.
         unread.sort_unstable_by_key(|hit| hit.latest.revision());
-        let (committed, db) = (
-            Reader {
-                inner: self.inner,
-                batch: None,
-            },
-            &self.inner.db,
-        );
+        let bytes = unread.iter().map(|hit| hit.latest.value_len as usize).sum();
+        self.memory.take(bytes)?;
+        self.count_work(bytes as u64);
+        let (inner, db) = (self.inner, &self.inner.db);
         let read = |hits: &mut [&mut Hit]| {
             let mut records = db.record_reader();
             for hit in hits {
                 let revision = hit.latest.revision();
                 let found = records.read(revision)?;
-                let record = committed.must_exist(found, &hit.key, revision, read_revision.main)?;
+                let record = must_exist(inner, found, &hit.key, revision, read_revision.upto)?;
                 hit.value = Some(record.value);
             }
             Ok(())

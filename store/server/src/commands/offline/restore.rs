@@ -1,9 +1,11 @@
 //! `mainstay snapshot restore`: creates a data directory from a backup, like etcdutl.
 
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
+use mainstay_intent::revision_after_restore;
 use mainstay_snapshot::ImportSummary;
 
 use super::new_cluster::NewCluster;
@@ -26,6 +28,9 @@ pub struct Arguments {
     /// Marks everything before the increased revision as compacted; requires --bump-revision.
     #[arg(long)]
     mark_compacted: bool,
+    /// With --bump-revision, raises each other store to at least this revision. All members need the same number.
+    #[arg(long, value_name = "REVISION", requires = "mark_compacted")]
+    raise_stores_to: Option<i64>,
 }
 
 pub fn run(arguments: &Arguments) -> Result<()> {
@@ -39,9 +44,24 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         progress::verify(&file).with_context(|| arguments.file.display().to_string())?;
     }
     let dir = arguments.cluster.begin()?;
-    let imported = dir.import(file, arguments.bump_revision);
+    // `store restore` raises a store to the clock, perhaps after this backup. Only a single member may read its own clock.
+    let clock = revision_after_restore(0, SystemTime::now());
+    let stores_min = arguments
+        .raise_stores_to
+        .or(arguments.cluster.has_one_member()?.then_some(clock));
+    let imported = dir.import_with_stores(file, arguments.bump_revision, stores_min.unwrap_or(0));
     let imported = imported.with_context(|| arguments.file.display().to_string())?;
     report(&dir, &imported);
+    if imported.stores > 0
+        && arguments.mark_compacted
+        && stores_min.is_none()
+        && imported.revision < clock / 2
+    {
+        eprintln!(
+            "warning: a store that `store restore` has filled since this backup now has a lower revision than its clients \
+             know; to prevent that, restore every member with --raise-stores-to={clock}"
+        );
+    }
     dir.finish()
 }
 

@@ -32,6 +32,15 @@ pub fn run(arguments: &Arguments) -> Result<()> {
         Format::Json => println!("{}", serde_json::to_string(&status)?),
         Format::Table => print!("{}", table(&HEADERS, &cells(&status))),
     }
+    if !matches!(arguments.write_out, Format::Json) {
+        // Scripts for etcdutl expect one line on stdout.
+        for store in &status.stores {
+            eprintln!(
+                "store {:?}: revision {}, {} keys",
+                store.name, store.revision, store.total_key
+            );
+        }
+    }
     Ok(())
 }
 
@@ -116,6 +125,7 @@ mod tests {
             total_key: 1,
             total_size: 20_480,
             version: "3.7.0".into(),
+            stores: Vec::new(),
         };
         let expected = "\
 ┌──────────┬──────────┬────────────┬────────────┬─────────┐

@@ -93,11 +93,15 @@ impl Stopped {
                 last - committed
             );
         }
-        println!(
-            "Revision {}, log index {}",
-            store.revision(),
-            applier.applied().index()
-        );
+        let (revision, applied) = (store.revision(), applier.applied());
+        let (index, term) = (applied.index(), applied.term());
+        match applier.applied_state().tenants().others().count() {
+            0 => println!("Revision {revision}, log index {index}"),
+            // The revision of the default store does not show which member has the newest data.
+            others => println!(
+                "Log index {index} of term {term}, with the default store and {others} more"
+            ),
+        }
         Ok(())
     }
 

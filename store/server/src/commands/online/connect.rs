@@ -54,7 +54,35 @@ impl std::fmt::Debug for Secret {
 impl Server {
     /// Connects to the only endpoint, and logs in if a user is set. Each call has one attempt, with this deadline.
     pub async fn connect(&self, deadline: Duration) -> Result<Client> {
-        let url = self.url()?;
+        self.connect_to(self.only_endpoint()?, deadline).await
+    }
+
+    fn only_endpoint(&self) -> Result<&str> {
+        let endpoints = &self.endpoints;
+        if endpoints.contains(',') {
+            bail!("snapshot must be requested to one selected node, not multiple {endpoints}");
+        }
+        Ok(endpoints)
+    }
+
+    /// Like [`Server::connect`], for each endpoint.
+    pub async fn connect_to_each(&self, deadline: Duration) -> Result<Vec<Client>> {
+        let endpoints = self.endpoints.split(',').map(str::trim);
+        futures::future::try_join_all(endpoints.map(|endpoint| self.connect_to(endpoint, deadline)))
+            .await
+    }
+
+    pub fn has_certificate(&self) -> bool {
+        self.cert.is_some()
+    }
+
+    pub fn uses_tls(&self) -> bool {
+        self.url(&self.endpoints)
+            .is_ok_and(|url| url.starts_with("https") || url.starts_with("unixs"))
+    }
+
+    async fn connect_to(&self, endpoint: &str, deadline: Duration) -> Result<Client> {
+        let url = self.url(endpoint)?;
         let builder = self.credentials()?.endpoint(url).deadline(deadline);
         let builder = builder
             .connect_timeout(CONNECT_TIMEOUT)
@@ -79,11 +107,7 @@ impl Server {
         Ok(builder)
     }
 
-    fn url(&self) -> Result<String> {
-        let endpoints = &self.endpoints;
-        if endpoints.contains(',') {
-            bail!("snapshot must be requested to one selected node, not multiple {endpoints}");
-        }
+    fn url(&self, endpoints: &str) -> Result<String> {
         let secure = self.cacert.is_some() || self.cert.is_some() || self.insecure_skip_tls_verify;
         match endpoints.split_once("://") {
             // As in etcdctl, a certificate flag enables TLS.
@@ -132,7 +156,8 @@ mod tests {
 
     fn url(arguments: &[&str]) -> Result<String> {
         let line = ["x"].iter().chain(arguments);
-        CommandLine::try_parse_from(line)?.server.url()
+        let server = CommandLine::try_parse_from(line)?.server;
+        server.url(server.only_endpoint()?)
     }
 
     #[test]

@@ -1,25 +1,24 @@
 //! `mainstay store`: manages the stores of a running cluster.
 
+mod hashes;
 mod limits;
+mod restore;
+mod table;
 
-use std::io::{Read, Write as _};
+use std::io::Write as _;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, ensure};
-use bytes::Bytes;
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, Subcommand};
 use mainstay_apply::DEFAULT_STORE_NAME;
 use mainstay_client::Client;
-use mainstay_client::stores::{RestoreOptions, Store, StoreSettings, Stores};
+use mainstay_client::stores::{Store, StoreSettings, Stores};
 
 use self::limits::Limits;
+use self::table::table;
 use super::connect::Server;
 use super::download::download;
 use crate::commands::backup_file;
-use crate::progress;
-
-/// The member accepts requests of at least this size, whatever its flags are.
-const UPLOAD_PART_BYTES: u64 = 256 << 10;
 
 #[derive(Debug, Args)]
 pub struct Target {
@@ -43,10 +42,18 @@ pub enum Action {
         /// Prints JSON with all settings instead of a table.
         #[arg(long)]
         json: bool,
+        /// Also prints the memory, the watchers and the rates, with their limits.
+        #[arg(long, conflicts_with = "json")]
+        wide: bool,
         #[command(flatten)]
         server: Server,
     },
-    /// Changes the settings that are given, and keeps the others.
+    /// Compares the data of all stores between the members in --endpoints, and fails if it differs.
+    Hashes {
+        #[command(flatten)]
+        server: Server,
+    },
+    /// Changes the settings that are given, and keeps the others. Disarms NOSPACE if the store then has space.
     Update {
         #[command(flatten)]
         target: Target,
@@ -69,26 +76,7 @@ pub enum Action {
         file: PathBuf,
     },
     /// Creates a store from a backup of etcd or Mainstay, while the other stores serve.
-    Restore(Restore),
-}
-
-#[derive(Debug, Args)]
-pub struct Restore {
-    #[command(flatten)]
-    target: Target,
-    /// The backup.
-    file: PathBuf,
-    /// If the store exists, replaces all its data. Its settings stay, and it serves until the backup is loaded.
-    #[arg(long)]
-    replace: bool,
-    /// Does not raise the revision. Use this only if no client knew the store of the backup.
-    #[arg(long, conflicts_with = "replace")]
-    keep_revision: bool,
-    /// The store to take from the backup of a whole cluster, or `default`. By default it has the name of the new store.
-    #[arg(long, value_name = "NAME")]
-    from_store: Option<String>,
-    #[command(flatten)]
-    limits: Limits,
+    Restore(restore::Restore),
 }
 
 pub fn run(action: Action) -> Result<()> {
@@ -120,19 +108,27 @@ async fn call(action: Action) -> Result<String> {
     Ok(match action {
         Action::Create { target, limits } => {
             let settings = limits.over(StoreSettings::named(&target.name));
-            table(&[target.stores()?.create(&settings).await?])
+            let stores = target.stores()?;
+            check_clients(&stores, &settings).await?;
+            let store = stores.create(&settings).await?;
+            advise(&store.settings, &target.server);
+            table(&[store], false)
         }
-        Action::List { json, server } => match server.client()?.stores().list().await? {
+        Action::List { json, wide, server } => match list(&server).await? {
             stores if json => serde_json::to_string_pretty(&stores)? + "\n",
-            stores => table(&stores),
+            stores => table(&stores, wide),
         },
+        Action::Hashes { server } => hashes::compare(&server, &list(&server).await?).await?,
         Action::Update { target, limits } => {
             let stores = target.stores()?;
             let store = stores.get(&target.name).await?;
             let store = store.with_context(|| format!("there is no store {:?}", target.name))?;
-            table(&[stores
-                .update(&limits.over(store.settings), Some(store.version))
-                .await?])
+            let settings = limits.over(store.settings);
+            check_clients(&stores, &settings).await?;
+            table(
+                &[stores.update(&settings, Some(store.version)).await?],
+                false,
+            )
         }
         Action::Delete { target, with_data } => {
             let (stores, name) = (target.stores()?, &target.name);
@@ -144,7 +140,7 @@ async fn call(action: Action) -> Result<String> {
             stores.delete(name).await?;
             format!("deleted the store {name}\n")
         }
-        Action::Restore(arguments) => table(&[upload(arguments).await?]),
+        Action::Restore(arguments) => table(&[restore::run(arguments).await?], false),
         Action::Backup { target, file } => {
             visit(&target.server.client()?, &target.name).await?;
             let backup = backup_file::NewBackup::create(&file)?;
@@ -155,88 +151,60 @@ async fn call(action: Action) -> Result<String> {
     })
 }
 
-async fn upload(arguments: Restore) -> Result<Store> {
-    let file = backup_file::open(&arguments.file)?;
-    let advice = || {
-        format!(
-            "{} must be a complete file of `snapshot save` or `store backup`",
-            arguments.file.display()
-        )
-    };
-    progress::verify(&file).with_context(advice)?;
-    let (bytes, file) = (file.metadata()?.len(), backup_file::open(&arguments.file)?);
-    let bar = progress::bytes("uploading", bytes);
-    let uploaded = bar.clone();
-    // After an error of this file, the member finds that the checksum is missing.
-    let parts = std::iter::from_fn(move || {
-        let mut part = Vec::new();
-        let read = (&file)
-            .take(UPLOAD_PART_BYTES)
-            .read_to_end(&mut part)
-            .ok()?;
-        uploaded.inc(read as u64);
-        (read > 0).then(|| Bytes::from(part))
-    });
-    let mut options = RestoreOptions::default();
-    (options.replace, options.keep_revision) = (arguments.replace, arguments.keep_revision);
-    options.from_store = arguments.from_store;
-    let settings = arguments
-        .limits
-        .over(StoreSettings::named(&arguments.target.name));
-    let show = |loaded| {
-        bar.set_message("loading");
-        bar.set_position(loaded);
-    };
-    let (stores, name) = (arguments.target.stores()?, &settings.name);
-    ensure!(
-        !arguments.replace || !settings.clients.is_empty() || stores.get(name).await?.is_some(),
-        "there is no store {name:?} to replace; to create it, name its --client"
-    );
-    let restored = stores
-        .restore(&settings, &options, futures::stream::iter(parts), show)
-        .await;
-    bar.finish_and_clear();
-    Ok(restored?)
+async fn list(server: &Server) -> Result<Vec<Store>> {
+    let listed = server.client()?.stores().list().await;
+    match server.has_certificate() {
+        true => Ok(listed?),
+        false => listed.context("cannot list the stores; a cluster with stores usually needs --cacert, --cert and --key"),
+    }
 }
 
-fn table(stores: &[Store]) -> String {
-    let size = |bytes: i64| {
-        u64::try_from(bytes).map_or("none".to_owned(), |bytes| {
-            indicatif::HumanBytes(bytes).to_string()
-        })
-    };
-    let width = stores
-        .iter()
-        .map(|store| store.settings.name.len())
-        .fold(4, usize::max);
-    let line = |[name, state, revision, keys, bytes, quota, clients]: [&str; 7]| {
-        format!(
-            "{name:<width$}  {state:<9} {revision:>14} {keys:>9} {bytes:>11} {quota:>11}  {clients}\n"
-        )
-    };
-    let rows = stores.iter().map(|store| {
-        let state = match &store.alarms[..] {
-            _ if store.loading => "restoring".to_owned(),
-            [] => "serving".to_owned(),
-            alarms => alarms.join(","),
-        };
-        let (settings, revision, keys) = (
-            &store.settings,
-            store.revision.to_string(),
-            store.keys.to_string(),
+/// The member refuses such a client too, but its error has no names.
+async fn check_clients(stores: &Stores, settings: &StoreSettings) -> Result<()> {
+    if settings.clients.is_empty() {
+        return Ok(());
+    }
+    let others = stores
+        .list()
+        .await?
+        .into_iter()
+        .filter(|other| !other.loading);
+    for other in others
+        .map(|other| other.settings)
+        .filter(|other| other.name != settings.name)
+    {
+        if let Some(client) = settings
+            .clients
+            .iter()
+            .find(|client| other.clients.contains(client))
+        {
+            bail!(
+                "a name cannot be the client of two stores: {client:?} selects the store {}",
+                other.name
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Says why no client may reach a new store.
+fn advise(settings: &StoreSettings, server: &Server) {
+    if settings.clients.is_empty() {
+        eprintln!(
+            "note: nobody can use this store yet; name a certificate with `store update {} --client NAME`",
+            settings.name
         );
-        let (bytes, quota) = (size(store.bytes), size(settings.quota_bytes));
-        line([
-            &settings.name,
-            &state,
-            &revision,
-            &keys,
-            &bytes,
-            &quota,
-            &settings.clients.join(","),
-        ])
-    });
-    line([
-        "NAME", "STATE", "REVISION", "KEYS", "SIZE", "QUOTA", "CLIENTS",
-    ]) + &rows.collect::<String>()
+    }
+    for client in settings
+        .clients
+        .iter()
+        .filter(|client| client.contains(','))
+    {
+        eprintln!("note: {client:?} is one name; for several, repeat --client");
+    }
+    if !server.uses_tls() {
+        eprintln!(
+            "note: only a client certificate selects a store, so the members need TLS and --client-cert-auth"
+        );
+    }
 }

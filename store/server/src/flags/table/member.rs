@@ -62,6 +62,8 @@ pub const CLIENTS: &[Flag] = &[
         "The most comparisons or operations in one branch of a transaction."),
     flag("max-concurrent-streams", "10000", Uint, "COUNT",
         "The most calls and streams that one connection can have open."),
+    flag("max-client-connections", "65536", Uint, "COUNT",
+        "The most connections of clients. The limit of open files can lower it. Not in etcd."),
     flag("grpc-keepalive-min-time", "5s", Duration, "DURATION",
         "A client that pings more often than this loses its connection."),
     flag("grpc-keepalive-interval", "2h0m0s", Duration, "DURATION",

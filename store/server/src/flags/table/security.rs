@@ -85,6 +85,9 @@ pub const LOGINS: &[Flag] = &[
          etcd."),
     flag("bcrypt-cost", "10", Uint, "COST",
         "The cost of bcrypt, from 4 to 31. Each step doubles the time of a login."),
+    flag("max-store-password-cost", "12", Uint, "COST",
+        "The highest cost of bcrypt that the clients of a store can use, or that of `--bcrypt-cost` \
+         if it is higher. Each step also doubles the limit for Argon2. Not in etcd."),
     flag("auth-attempts-per-minute", "60", Uint, "COUNT",
         "The limit for failed logins of one user from one address. 0 means no limit. Not in etcd."),
 ];

@@ -9,9 +9,6 @@ use mainstay_transport::{ConnectionLimit, ConnectionLimiter};
 use super::handshake::OpenTimeouts;
 use crate::process::open_files;
 
-/// Largest number of client connections that have received a response. The limit is lower if the process is not
-/// allowed to open enough files.
-const CLIENT_CONNECTIONS_MAX: usize = 20_000;
 /// Largest number of client connections that have not received a response yet. It is high enough for a thousand
 /// clients that reconnect at the same time.
 const CLIENT_PENDING_MAX: usize = 2048;
@@ -36,10 +33,11 @@ pub struct ListenerLimits {
 }
 
 impl ListenerLimits {
-    pub fn new(refusals: &RefusalCounters) -> ListenerLimits {
+    /// `client_connections_max` is lowered if the process is not allowed to open enough files.
+    pub fn new(refusals: &RefusalCounters, client_connections_max: usize) -> ListenerLimits {
         let connections_max = open_files::connections_max();
         let pending = CLIENT_PENDING_MAX.min(connections_max / 4);
-        let active = CLIENT_CONNECTIONS_MAX.min(connections_max - pending);
+        let active = client_connections_max.min(connections_max - pending);
         let limit = |name, max| ConnectionLimit {
             max,
             refused: refusals.counter(name),

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use mainstay_apply::AppliedState;
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
 use mainstay_raft::{HashComparison, HashError, Node};
@@ -51,14 +52,14 @@ pub async fn check_at_start(node: &Node) -> Result<()> {
 }
 
 /// Compares the members regularly while this member is the leader. Never returns.
-pub async fn compare_regularly(node: Node, checks: CorruptionChecks) {
+pub async fn compare_regularly(node: Node, state: AppliedState, checks: CorruptionChecks) {
     tokio::join!(
-        compare_latest(&node, checks.all_keys_interval),
-        compare_compactions(&node, checks.compaction_hashes_interval)
+        compare_latest(&node, &state, checks.all_keys_interval),
+        compare_compactions(&node, &state, checks.compaction_hashes_interval)
     );
 }
 
-async fn compare_latest(node: &Node, period: Option<Duration>) {
+async fn compare_latest(node: &Node, state: &AppliedState, period: Option<Duration>) {
     let Some(period) = period else { return };
     let mut ticks = ticks(period);
     loop {
@@ -67,11 +68,11 @@ async fn compare_latest(node: &Node, period: Option<Duration>) {
             continue;
         }
         let found = node.corruption().check_periodically().await;
-        raise_alarms(node, &found).await;
+        raise_alarms(node, state, &found).await;
     }
 }
 
-async fn compare_compactions(node: &Node, period: Option<Duration>) {
+async fn compare_compactions(node: &Node, state: &AppliedState, period: Option<Duration>) {
     let Some(period) = period else { return };
     let mut ticks = ticks(period);
     loop {
@@ -80,7 +81,7 @@ async fn compare_compactions(node: &Node, period: Option<Duration>) {
             continue;
         }
         if let Some(found) = node.corruption().check_compaction().await {
-            raise_alarms(node, &found).await;
+            raise_alarms(node, state, &found).await;
         }
     }
 }
@@ -92,11 +93,17 @@ fn ticks(period: Duration) -> tokio::time::Interval {
 }
 
 /// Raises the CORRUPT alarm for each member with wrong data.
-async fn raise_alarms(node: &Node, found: &HashComparison) {
+async fn raise_alarms(node: &Node, state: &AppliedState, found: &HashComparison) {
+    let settings = state
+        .tenants()
+        .get(found.store)
+        .filter(|tenant| !tenant.is_default())
+        .map(|tenant| tenant.settings());
     for member in found.corrupt_members() {
         tracing::error!(
             member = format!("{member:x}"),
             store = found.store,
+            store_name = settings.as_ref().map(|settings| &settings.name),
             revision = found.revision,
             hashes = format!("{:x?}", found.hashes),
             "members have different data"

@@ -20,7 +20,7 @@ pub struct Limits {
     /// The most bytes of keys and history, such as `2GiB`, or `none`. 512 MiB by default.
     #[arg(long, value_name = "BYTES", value_parser = limit)]
     quota: Option<i64>,
-    /// The memory on each member for the index, for waiting requests, and for unsent events. 64 MiB each by default.
+    /// The memory on each member for the index, open calls, waiting requests and unsent events. 64 MiB each by default.
     #[arg(long, value_name = "BYTES", value_parser = limit)]
     memory: Option<i64>,
     /// On each member, or `none`. Further requests wait. 1000 by default.
@@ -72,9 +72,11 @@ fn limit(text: &str) -> Result<i64> {
         "k" => Some(1000),
         "m" => Some(1_000_000),
         "g" => Some(1_000_000_000),
+        "t" => Some(1_000_000_000_000),
         "ki" => Some(1 << 10),
         "mi" => Some(1 << 20),
         "gi" => Some(1 << 30),
+        "ti" => Some(1 << 40),
         _ => None,
     };
     let number = factor.and_then(|factor| factor.checked_mul(digits.parse().ok()?));

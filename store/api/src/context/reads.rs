@@ -1,0 +1,130 @@
+//! Runs large reads on the scan threads, within the memory for responses.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::Duration;
+
+use mainstay_apply::{Incomplete, Outcome};
+use mainstay_mvcc::{Store, work::ReadMemory};
+use mainstay_threads::run_in_own_task;
+use rustix::time::{ClockId, clock_gettime};
+use tonic::Status;
+
+use super::Context;
+use super::response_memory::{Attempt, Reserved};
+use crate::error::Error;
+use crate::limits::{STORE_LATE_READ_TIME, WORK_PER_SECOND_OF_CPU};
+
+/// The bucket of a store that pays for a scan.
+#[derive(Clone, Copy)]
+pub enum Payer {
+    Work,
+    Renewals,
+}
+
+fn cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
+}
+
+impl Context {
+    /// Runs a large read on a scan thread. Waits if the store is in debt, or has its share of the threads.
+    pub async fn scan<T, F>(&self, read: F) -> Result<T, Status>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
+    {
+        self.wait_for_work(0).await;
+        self.budget.wait_for_unread_responses().await;
+        self.scan_for(Payer::Work, read).await
+    }
+
+    /// Like [`Context::scan`], but waits only for a thread.
+    pub async fn scan_for<T, F>(&self, payer: Payer, read: F) -> Result<T, Status>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
+    {
+        let context = self.clone();
+        let scan = run_in_own_task(async move {
+            let permit = context.pools.scans.take(context.budget.owner, 1).await;
+            if context.is_stopping.load(SeqCst) {
+                return Ok(Err(Error::Stopped.into()));
+            }
+            let threads = context.scan_threads.clone();
+            threads
+                .run(move || {
+                    let (_permit, _in_store) = (permit, context.budget.span.enter());
+                    let Some(share) = &context.share else {
+                        return read(&context.store());
+                    };
+                    let began = cpu_time();
+                    let result = read(&context.store());
+                    let work =
+                        cpu_time().saturating_sub(began).as_secs_f64() * WORK_PER_SECOND_OF_CPU;
+                    match payer {
+                        Payer::Work => share.work.charge(work as usize),
+                        Payer::Renewals => share.renewal_work.charge(work as usize),
+                    }
+                    result
+                })
+                .await
+        });
+        scan.await.flatten().unwrap_or_else(|error| {
+            tracing::error!(%error, "a read of the store panicked");
+            Err(Error::Internal.into())
+        })
+    }
+
+    /// Like [`Context::scan`], for a read that builds a response. If the memory for that is in use, it gives its thread back,
+    /// waits, and begins again. It ends early if this future is dropped.
+    pub async fn read<T, F>(&self, read: F) -> Result<Reserved<T>, Status>
+    where
+        T: Send + 'static,
+        F: Fn(&Store, &dyn ReadMemory) -> Result<T, Status> + Send + Sync + 'static,
+    {
+        let (read, caller, mut permit) = (Arc::new(read), Arc::new(()), None);
+        loop {
+            let (read, caller, limits) = (
+                read.clone(),
+                Arc::downgrade(&caller),
+                self.response_limits.clone(),
+            );
+            let attempt = self.scan(move |store| {
+                let memory = limits.memory(permit).for_scan(store, caller);
+                let result = read(store, &memory);
+                Ok(memory.finish(result))
+            });
+            match attempt.await? {
+                Attempt::Done(result) => return result,
+                Attempt::Needs(bytes) => permit = Some(self.response_limits.wait_for(bytes).await),
+            }
+        }
+    }
+
+    /// Does the reads that apply has left to the request.
+    pub async fn complete(&self, outcome: Outcome) -> Result<Reserved<Outcome>, Status> {
+        match outcome {
+            Outcome::Incomplete(incomplete) => Box::pin(self.read_late(incomplete)).await,
+            outcome => Ok(outcome.into()),
+        }
+    }
+
+    async fn read_late(&self, incomplete: Incomplete) -> Result<Reserved<Outcome>, Status> {
+        let read =
+            self.read(move |_, memory| Ok(incomplete.complete(memory).map_err(Error::from)?));
+        // No compacted record of the store is removed meanwhile, and too many of these would stop the writes of all.
+        let limit = self
+            .share
+            .as_ref()
+            .map_or(Duration::MAX, |_| STORE_LATE_READ_TIME);
+        let is_limit = |status: &Status| {
+            [Error::ResponseTooLarge, Error::TooMuchWork]
+                .map(Error::text)
+                .contains(&status.message())
+        };
+        match tokio::time::timeout(limit, read).await {
+            Ok(result) if !result.as_ref().is_err_and(is_limit) => result,
+            _ => Err(Error::ResponseLost.into()),
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! The memory of responses, from their first key until their last byte is sent. All stores share one pool of it.
+
+use std::cell::{Cell, RefCell};
+use std::sync::Weak;
+
+use bytes::Bytes;
+use mainstay_mvcc::{Error as StoreError, Store, work::ReadMemory};
+use mainstay_threads::{FairPool, Owner, Permit};
+use tonic::Status;
+
+use crate::error::Error;
+
+/// A response is in memory twice while it is encoded, and twice as often for JSON.
+const COPIES: usize = 2;
+/// Up to this memory, a response needs nothing of the pool.
+const FREE_BYTES_OF_HOST: usize = 2 << 20;
+const FREE_BYTES_OF_STORE: usize = 32 << 10;
+/// The ranges of a store's request may read this much in addition to twice the store, including what they drop again.
+const READ_BYTES_OF_STORE: usize = 256 << 20;
+
+/// What the responses of one owner may take.
+#[derive(Clone)]
+pub struct ResponseLimits {
+    pool: FairPool,
+    owner: Owner,
+    free_bytes: usize,
+    bytes_max: usize,
+    copies: usize,
+}
+
+impl ResponseLimits {
+    pub fn new(pool: FairPool, owner: Owner) -> ResponseLimits {
+        let (free_bytes, bytes_max) = match owner {
+            Owner::Host => (FREE_BYTES_OF_HOST, pool.size().saturating_mul(2)),
+            // Half of the part that the stores share.
+            Owner::Store(_) => (FREE_BYTES_OF_STORE, pool.size() / 8 * 3),
+        };
+        ResponseLimits {
+            pool,
+            owner,
+            free_bytes,
+            bytes_max,
+            copies: COPIES,
+        }
+    }
+
+    pub fn for_json(self) -> ResponseLimits {
+        ResponseLimits {
+            copies: 2 * COPIES,
+            ..self
+        }
+    }
+
+    pub fn memory(&self, permit: Option<Permit>) -> ResponseMemory<'_> {
+        ResponseMemory {
+            limits: self,
+            covered: Cell::new(permit.as_ref().map_or(self.free_bytes, Permit::amount)),
+            permit: RefCell::new(permit),
+            taken: Cell::new(0),
+            read_bytes_left: Cell::new(usize::MAX),
+            caller: None,
+            shortage: Cell::new(None),
+        }
+    }
+
+    /// Takes twice as much as an attempt has needed, so that few attempts are enough.
+    pub async fn wait_for(&self, bytes: usize) -> Permit {
+        self.pool
+            .take(self.owner, bytes.saturating_mul(2).min(self.bytes_max))
+            .await
+    }
+
+    /// For a response whose size is known to be at most `bytes`.
+    pub async fn reserve(&self, bytes: usize) -> Reserved<()> {
+        let bytes = bytes.saturating_mul(self.copies).min(self.bytes_max);
+        let permit = match bytes > self.free_bytes {
+            true => Some(self.pool.take(self.owner, bytes).await),
+            false => None,
+        };
+        Reserved {
+            value: (),
+            permit,
+            is_json: self.copies > COPIES,
+        }
+    }
+}
+
+/// The memory of one attempt to read a response.
+pub struct ResponseMemory<'a> {
+    limits: &'a ResponseLimits,
+    permit: RefCell<Option<Permit>>,
+    /// The memory up to which the permit need not grow.
+    covered: Cell<usize>,
+    taken: Cell<usize>,
+    read_bytes_left: Cell<usize>,
+    caller: Option<Weak<()>>,
+    shortage: Cell<Option<Shortage>>,
+}
+
+#[derive(Clone, Copy)]
+enum Shortage {
+    PoolIsBusy(usize),
+    Final(Error),
+}
+
+pub enum Attempt<T> {
+    Done(Result<Reserved<T>, Status>),
+    /// The pool did not have this much memory at once.
+    Needs(usize),
+}
+
+impl ResponseMemory<'_> {
+    /// The read ends when `caller` is gone.
+    pub fn for_scan(mut self, store: &Store, caller: Weak<()>) -> Self {
+        if self.limits.owner != Owner::Host {
+            self.read_bytes_left
+                .set(READ_BYTES_OF_STORE + 2 * store.list_bytes());
+        }
+        self.caller = Some(caller);
+        self
+    }
+
+    pub fn finish<T>(self, result: Result<T, Status>) -> Attempt<T> {
+        let (bytes, is_json) = (
+            self.taken.get() * self.limits.copies,
+            self.limits.copies > COPIES,
+        );
+        match self.shortage.get() {
+            Some(Shortage::PoolIsBusy(bytes)) => Attempt::Needs(bytes),
+            Some(Shortage::Final(error)) => Attempt::Done(Err(error.into())),
+            None => {
+                let mut permit = self.permit.into_inner();
+                permit.iter_mut().for_each(|permit| shrink(permit, bytes));
+                Attempt::Done(result.map(|value| Reserved {
+                    value,
+                    permit,
+                    is_json,
+                }))
+            }
+        }
+    }
+
+    fn try_take(&self, bytes: usize) -> Result<(), Shortage> {
+        if self
+            .caller
+            .as_ref()
+            .is_some_and(|caller| caller.strong_count() == 0)
+        {
+            return Err(Shortage::Final(Error::ContextCanceled));
+        }
+        let left = self.read_bytes_left.get().checked_sub(bytes);
+        self.read_bytes_left
+            .set(left.ok_or(Shortage::Final(Error::TooMuchWork))?);
+        self.taken.set(self.taken.get() + bytes);
+        let (needed, limits) = (self.taken.get() * self.limits.copies, self.limits);
+        if needed <= self.covered.get() {
+            return Ok(());
+        }
+        if needed > limits.bytes_max {
+            return Err(Shortage::Final(Error::ResponseTooLarge));
+        }
+        // With some more, the next keys need no lock of the pool.
+        let wanted = (needed + needed / 8).min(limits.bytes_max);
+        let mut permit = self.permit.borrow_mut();
+        if !permit
+            .get_or_insert_with(|| limits.pool.empty_permit(limits.owner))
+            .try_resize(wanted)
+        {
+            return Err(Shortage::PoolIsBusy(needed));
+        }
+        self.covered.set(wanted);
+        Ok(())
+    }
+}
+
+impl ReadMemory for ResponseMemory<'_> {
+    fn take(&self, bytes: usize) -> Result<(), StoreError> {
+        self.try_take(bytes).map_err(|shortage| {
+            self.shortage.set(Some(shortage));
+            StoreError::NoMemory
+        })
+    }
+
+    fn taken(&self) -> usize {
+        self.taken.get()
+    }
+
+    fn keep(&self, bytes: usize) {
+        self.taken.set(bytes);
+    }
+}
+
+fn shrink(permit: &mut Permit, bytes: usize) {
+    permit.try_resize(bytes.min(permit.amount()));
+}
+
+/// A response with its memory.
+pub struct Reserved<T> {
+    pub value: T,
+    permit: Option<Permit>,
+    is_json: bool,
+}
+
+impl<T> From<T> for Reserved<T> {
+    fn from(value: T) -> Reserved<T> {
+        Reserved {
+            value,
+            permit: None,
+            is_json: false,
+        }
+    }
+}
+
+impl<T> Reserved<T> {
+    /// Separates the value from its memory, so that [`Reserved::with`] can give the memory to another value.
+    pub fn split(self) -> (T, Reserved<()>) {
+        let Reserved {
+            value,
+            permit,
+            is_json,
+        } = self;
+        (
+            value,
+            Reserved {
+                value: (),
+                permit,
+                is_json,
+            },
+        )
+    }
+
+    pub fn with<U>(self, value: U) -> Reserved<U> {
+        Reserved {
+            value,
+            permit: self.permit,
+            is_json: self.is_json,
+        }
+    }
+}
+
+impl Reserved<Bytes> {
+    /// The memory stays taken until the bytes are dropped.
+    pub fn into_bytes(mut self) -> Bytes {
+        match &mut self.permit {
+            None => return self.value,
+            Some(permit) if !self.is_json => shrink(permit, self.value.len()),
+            Some(_) => {}
+        }
+        Bytes::from_owner(self)
+    }
+}
+
+impl AsRef<[u8]> for Reserved<Bytes> {
+    fn as_ref(&self) -> &[u8] {
+        &self.value
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn read(limits: &ResponseLimits, bytes: usize) -> Attempt<Bytes> {
+        let memory = limits.memory(None);
+        let taken = memory.take(bytes).map_err(Error::from);
+        memory.finish(taken.map(|()| vec![0; bytes].into()).map_err(Status::from))
+    }
+
+    fn sent(attempt: Attempt<Bytes>) -> Result<Bytes, String> {
+        match attempt {
+            Attempt::Done(result) => result
+                .map(Reserved::into_bytes)
+                .map_err(|status| status.message().to_owned()),
+            Attempt::Needs(_) => Err("waits".to_owned()),
+        }
+    }
+
+    #[test]
+    fn unread_responses_delay_only_their_own_store() {
+        let pool = FairPool::new(80 * MIB);
+        let [a, b, host] = [Owner::Store(1), Owner::Store(2), Owner::Host]
+            .map(|owner| ResponseLimits::new(pool.clone(), owner));
+        assert_eq!(
+            sent(read(&a, 16 * MIB)),
+            Err(Error::ResponseTooLarge.to_string())
+        );
+        assert_eq!(
+            sent(read(&a.clone().for_json(), 8 * MIB)),
+            Err(Error::ResponseTooLarge.to_string())
+        );
+        let unread = Vec::from_iter(std::iter::from_fn(|| sent(read(&a, 5 * MIB)).ok()));
+        assert_eq!(pool.used(), unread.len() * 5 * MIB);
+        assert!(matches!(read(&a, 5 * MIB), Attempt::Needs(_)));
+        for (limits, bytes) in [(&a, 1000), (&b, 10 * MIB), (&host, 60 * MIB)] {
+            assert!(sent(read(limits, bytes)).is_ok());
+        }
+        drop(unread);
+        assert_eq!(pool.used(), 0);
+    }
+}

@@ -1,0 +1,51 @@
+//! Keeps out those who are neither the client of a store nor a user of the default store, while the cluster has stores.
+//!
+//! Such a certificate may be that of a tenant whom the host has cut off. So it proves nothing: its connection has the limits of
+//! unauthenticated clients, and it writes nothing to the log.
+
+use mainstay_auth::Caller;
+
+use super::Context;
+use crate::error::Error;
+use crate::logins::credentials::Credentials;
+use crate::metadata::RequestMetadata;
+
+impl Context {
+    fn has_neighbours(&self) -> bool {
+        self.tenant.is_default()
+            && !self.is_visit
+            && self.applied_state.tenants().others().next().is_some()
+    }
+
+    /// `name` is the common name of a certificate.
+    pub fn is_stranger(&self, name: &str) -> bool {
+        let registry = self.logins.registry();
+        registry.is_enabled() && registry.user(name).is_none() && self.has_neighbours()
+    }
+
+    pub fn has_only_strange_certificate(&self, credentials: &Credentials) -> bool {
+        credentials.token().is_none()
+            && credentials
+                .certificate_name()
+                .is_some_and(|name| self.is_stranger(name))
+    }
+
+    /// Like [`Context::identify`], for a write.
+    pub(super) async fn identify_writer(
+        &self,
+        metadata: &RequestMetadata,
+    ) -> Result<Caller, tonic::Status> {
+        let is_refused = |caller: &Caller| self.is_stranger(caller.name().unwrap_or_default());
+        let caller = self.identify(metadata).await?;
+        if !is_refused(&caller) {
+            return Ok(caller);
+        }
+        // Another member may have added the user a moment ago.
+        Box::pin(self.read_barrier()).await?;
+        match self.identify(metadata).await? {
+            caller if !is_refused(&caller) => Ok(caller),
+            Caller::Unauthenticated => Err(Error::UserEmpty.into()),
+            _ => Err(Error::PermissionDenied.into()),
+        }
+    }
+}

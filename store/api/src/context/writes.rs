@@ -1,0 +1,225 @@
+//! Bounds the work that the writes of a store have in the log.
+//!
+//! A store has [`STORE_WRITE_PERMITS`] on each member. A write takes more of them the more it costs, and keeps them until it
+//! is applied. A write whose estimate exceeds the allowance of the store is refused.
+
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use mainstay_apply::{Outcome, Shape, limit};
+use mainstay_auth::{Caller, Registry};
+use mainstay_mvcc::work;
+use mainstay_proto::entry::command::Body;
+use mainstay_raft::ProposeError;
+use mainstay_threads::{Permit, client_task};
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::Context;
+use super::reads::Payer;
+use crate::error::Error;
+use crate::fairness::Share;
+use crate::limits::{STORE_ALLOWANCE_MIN, STORE_WRITE_PERMIT_BYTES, STORE_WRITE_PERMITS};
+
+/// With more costly steps, a write is estimated only after the earlier writes are applied, because these could add keys.
+const COSTLY_STEPS_BESIDE_OTHERS: usize = 16;
+/// kube-apiserver puts this key before each compaction.
+const COMPACTION_KEY: &[u8] = b"compact_rev_key";
+/// No real hash of a password is longer.
+const PASSWORD_HASH_BYTES: usize = 256;
+
+impl Context {
+    /// The most work of one request.
+    fn allowance(&self) -> u64 {
+        (limit(self.tenant.settings().memory_bytes) as u64 / 4).max(STORE_ALLOWANCE_MIN)
+    }
+
+    pub(super) async fn propose_in_turn(
+        &self,
+        share: &Share,
+        caller: Caller,
+        body: Body,
+    ) -> Result<Outcome, Status> {
+        let (body, deadline) = (Arc::new(body), self.deadline());
+        let permit = self.admit_write(share, &caller, &body, deadline).await?;
+        self.check_memory(&body)?;
+        let (node, store, body) = (
+            self.node.clone(),
+            self.tenant.id,
+            Arc::unwrap_or_clone(body),
+        );
+        let mut proposal = Proposal(Some(Box::pin(async move {
+            let _permit = permit;
+            node.propose_for(store, caller, body, deadline).await
+        })));
+        Ok(Pin::new(&mut proposal).await.map_err(Error::from)?)
+    }
+
+    async fn admit_write(
+        &self,
+        share: &Share,
+        caller: &Caller,
+        body: &Arc<Body>,
+        deadline: Instant,
+    ) -> Result<Permit, Status> {
+        let owner = self.budget.owner;
+        if matches!(**body, Body::Compact(_)) {
+            // A compaction frees space, so it waits only for the previous one.
+            return Ok(self
+                .until(share, deadline, self.pools.compactions.take(owner, 1))
+                .await?);
+        }
+        let checks_leases = self.logins.registry().check_root(caller).is_err();
+        let (shape, bytes) = (Shape::of(body, checks_leases), body.encoded_len());
+        let of_text =
+            1 + work::of_writes(shape.steps as u64, bytes as u64) / STORE_WRITE_PERMIT_BYTES;
+        let is_costly = shape.costly_steps > 0 || changes_users(body);
+        let is_alone = changes_users(body)
+            || shape.costly_steps > COSTLY_STEPS_BESIDE_OTHERS
+            || self.is_in_debt(share);
+        let mut count = if is_alone {
+            STORE_WRITE_PERMITS
+        } else {
+            permits(of_text)
+        };
+        if !is_costly && let Some(permit) = self.pools.writes.take(owner, count).now_or_never() {
+            return Ok(permit);
+        }
+        let _waiting = self.count_waiting(share, bytes)?;
+        if is_costly {
+            self.until(share, deadline, self.wait_for_work(0)).await?;
+        }
+        loop {
+            let mut permit = self
+                .until(share, deadline, self.pools.writes.take(owner, count))
+                .await?;
+            if shape.costly_steps == 0 {
+                return Ok(permit);
+            }
+            self.read_barrier().await?;
+            let work = self.estimate(body.clone(), shape, checks_leases).await?;
+            count = count.max(permits(
+                of_text + work / (self.allowance() / STORE_WRITE_PERMITS as u64),
+            ));
+            if permit.try_resize(count) {
+                return Ok(permit);
+            }
+        }
+    }
+
+    /// Fails if the work is above the allowance. Plain deletes and revokes are never refused, because they free space, and a
+    /// key dies only once.
+    async fn estimate(
+        &self,
+        body: Arc<Body>,
+        shape: Shape,
+        checks_leases: bool,
+    ) -> Result<u64, Status> {
+        let (tenant, allowance) = (self.tenant.clone(), self.allowance());
+        let is_exempt = matches!(*body, Body::DeleteRange(_) | Body::LeaseRevoke(_));
+        // Other members can add keys after the estimate, and each costly step would multiply them.
+        if shape.costly_steps > 2 * self.limits.txn_ops && self.tenant.settings().memory_bytes > 0 {
+            return Err(Error::TooMuchWork.into());
+        }
+        let estimate = move |_: &_| Ok(tenant.estimate(&body, checks_leases, allowance));
+        match self.scan_for(Payer::Work, estimate).await? {
+            work if work > allowance && !is_exempt => Err(Error::TooMuchWork.into()),
+            work => Ok(work),
+        }
+    }
+
+    /// Applies the allowance to the compares of a txn that only reads.
+    pub async fn check_allowance(&self, body: impl FnOnce() -> Body) -> Result<(), Status> {
+        let Some(body) = self.share.as_ref().map(|_| body()) else {
+            return Ok(());
+        };
+        let shape = Shape::of(&body, false);
+        if shape.costly_steps > 0 {
+            self.wait_for_work(0).await;
+            self.estimate(Arc::new(body), shape, false).await?;
+        }
+        Ok(())
+    }
+
+    /// A store above its memory can still write its existing keys, delete and compact.
+    fn check_memory(&self, body: &Body) -> Result<(), Error> {
+        let (tenant, registry) = (&self.tenant, self.logins.registry());
+        let grows = || match body {
+            Body::LeaseGrant(_)
+            | Body::UserAdd(_)
+            | Body::RoleAdd(_)
+            | Body::UserGrantRole(_)
+            | Body::RoleGrantPermission(_) => true,
+            Body::UserChangePassword(change) => change.password_hash.len() > PASSWORD_HASH_BYTES,
+            _ => tenant.may_create(body, |key| key != COMPACTION_KEY),
+        };
+        let exceeds = |added: u64| {
+            added + registry.key_set_bytes() > limit(tenant.settings().memory_bytes) as u64
+        };
+        match (tenant.is_over_memory() && grows())
+            || added_key_set_bytes(&registry, body).is_some_and(exceeds)
+        {
+            true => Err(Error::StoreMemoryExceeded),
+            false => Ok(()),
+        }
+    }
+}
+
+fn permits(wanted: u64) -> usize {
+    wanted.min(STORE_WRITE_PERMITS as u64) as usize
+}
+
+fn changes_users(body: &Body) -> bool {
+    !matches!(
+        body,
+        Body::Put(_)
+            | Body::DeleteRange(_)
+            | Body::Txn(_)
+            | Body::LeaseGrant(_)
+            | Body::LeaseRevoke(_)
+            | Body::Alarm(_)
+    )
+}
+
+fn added_key_set_bytes(registry: &Registry, body: &Body) -> Option<u64> {
+    match body {
+        Body::UserGrantRole(grant) => Some(registry.bytes_of_holder(&grant.role)),
+        Body::RoleGrantPermission(grant) => {
+            Some(registry.bytes_of_permission(&grant.name, grant.perm.as_ref()?))
+        }
+        _ => None,
+    }
+}
+
+/// Goes on by itself if it is dropped. Otherwise a client that cancels its writes would have any number of them in the log.
+struct Proposal(Option<BoxFuture<'static, Result<Outcome, ProposeError>>>);
+
+impl Future for Proposal {
+    type Output = Result<Outcome, ProposeError>;
+
+    fn poll(
+        mut self: Pin<&mut Self>,
+        cx: &mut std::task::Context<'_>,
+    ) -> std::task::Poll<Self::Output> {
+        let polled = self
+            .0
+            .as_mut()
+            .map_or(std::task::Poll::Pending, |proposal| proposal.poll_unpin(cx));
+        self.0.take_if(|_| polled.is_ready());
+        polled
+    }
+}
+
+impl Drop for Proposal {
+    fn drop(&mut self) {
+        if let Some((proposal, runtime)) = self
+            .0
+            .take()
+            .zip(tokio::runtime::Handle::try_current().ok())
+        {
+            runtime.spawn(async move { drop(client_task(pin!(proposal)).await) });
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The limits that a store has reached. The list of stores, the metrics and the log show the same ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mainstay_apply::{Tenant, limit};
+use mainstay_proto::etcdserverpb::{AlarmMember, AlarmType};
+use tokio::time::{Instant, sleep};
+
+use crate::context::Context;
+use crate::error::Error;
+
+/// A limit counts as reached for this time after it has refused a request, unless the settings change.
+const REFUSAL_TIME: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum StoreLimit {
+    Quota,
+    ClusterFull,
+    ClusterCorrupt,
+    Memory,
+    Watchers,
+    CostlyPassword,
+    Rate,
+    OpenCalls,
+    Work,
+    ResponseSize,
+}
+
+impl StoreLimit {
+    pub fn name(self) -> &'static str {
+        match self {
+            StoreLimit::Quota => "NOSPACE",
+            StoreLimit::ClusterFull => "CLUSTER-FULL",
+            StoreLimit::ClusterCorrupt => "CLUSTER-CORRUPT",
+            StoreLimit::Memory => "OVER-MEMORY",
+            StoreLimit::Watchers => "MAX-WATCHERS",
+            StoreLimit::CostlyPassword => "COSTLY-PASSWORD",
+            StoreLimit::Rate => "OVER-RATE",
+            StoreLimit::OpenCalls => "MAX-CALLS",
+            StoreLimit::Work => "COSTLY-REQUEST",
+            StoreLimit::ResponseSize => "LARGE-RESPONSE",
+        }
+    }
+
+    /// For the limits that only their refusals show.
+    fn of_error(error: Error) -> Option<StoreLimit> {
+        match error {
+            Error::TooManyRequests => Some(StoreLimit::Rate),
+            Error::TooManyCalls => Some(StoreLimit::OpenCalls),
+            Error::TooMuchWork => Some(StoreLimit::Work),
+            Error::StoreMemoryExceeded => Some(StoreLimit::Memory),
+            Error::ResponseTooLarge | Error::ResponseLost => Some(StoreLimit::ResponseSize),
+            _ => None,
+        }
+    }
+}
+
+fn has(alarms: &[AlarmMember], kind: AlarmType) -> bool {
+    alarms.iter().any(|alarm| alarm.alarm() == kind)
+}
+
+/// Finds the limits of many stores. Create it anew for each look.
+pub struct ReachedLimits<'a> {
+    context: &'a Context,
+    of_cluster: BTreeSet<StoreLimit>,
+}
+
+impl ReachedLimits<'_> {
+    pub fn new(context: &Context) -> ReachedLimits<'_> {
+        let (alarms, quota) = (context.applied_state.alarms(), limit(context.quota_bytes));
+        let used = context
+            .applied_state
+            .tenants()
+            .logical_bytes()
+            .unsigned_abs() as usize;
+        // The cluster refuses large writes first.
+        let is_full = quota.saturating_sub(used) <= context.limits.request_bytes.min(quota / 10);
+        let states = [
+            (
+                StoreLimit::ClusterFull,
+                is_full || has(&alarms, AlarmType::Nospace),
+            ),
+            (StoreLimit::ClusterCorrupt, has(&alarms, AlarmType::Corrupt)),
+        ];
+        ReachedLimits {
+            context,
+            of_cluster: reached(states).collect(),
+        }
+    }
+
+    pub fn of(&self, tenant: &Tenant) -> BTreeSet<StoreLimit> {
+        let (settings, registry) = (tenant.settings(), tenant.auth.registry());
+        let is_costly = |hash| self.context.logins.is_too_costly_for_stores(hash);
+        let states = [
+            (StoreLimit::Quota, has(&tenant.alarms(), AlarmType::Nospace)),
+            (StoreLimit::Memory, tenant.is_over_memory()),
+            (
+                StoreLimit::Watchers,
+                tenant.hub.stats().watchers >= limit(settings.watchers) as u64,
+            ),
+            (
+                StoreLimit::CostlyPassword,
+                registry.password_hashes().any(is_costly),
+            ),
+        ];
+        let mut limits = self.of_cluster.clone();
+        limits.extend(reached(states));
+        if let Some(share) = self.context.share_of(tenant.id) {
+            let refusals = share.refusals.lock();
+            let states = refusals.iter().map(|(limit, (at, under))| {
+                (*limit, at.elapsed() < REFUSAL_TIME && *under == settings)
+            });
+            limits.extend(reached(states));
+        }
+        limits
+    }
+}
+
+fn reached(
+    states: impl IntoIterator<Item = (StoreLimit, bool)>,
+) -> impl Iterator<Item = StoreLimit> {
+    states
+        .into_iter()
+        .filter_map(|(limit, is_reached)| is_reached.then_some(limit))
+}
+
+impl Context {
+    /// Call this for each error that a limit has caused.
+    pub fn record_refusal(&self, error: Error) {
+        if let Some((share, limit)) = self.share.as_ref().zip(StoreLimit::of_error(error)) {
+            share
+                .refusals
+                .lock()
+                .insert(limit, (Instant::now(), self.tenant.settings()));
+        }
+    }
+}
+
+/// Logs when a store reaches a limit, and when that ends. Runs until the member stops.
+pub async fn log_store_limits(context: Arc<Context>) {
+    let mut logged: BTreeMap<u64, BTreeSet<StoreLimit>> = BTreeMap::new();
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let (tenants, limits) = (
+            context.applied_state.tenants(),
+            ReachedLimits::new(&context),
+        );
+        logged.retain(|id, _| tenants.get(*id).is_some());
+        for tenant in tenants.others() {
+            let (now, store) = (limits.of(tenant), &tenant.settings().name);
+            let before = logged.entry(tenant.id).or_default();
+            for limit in now.difference(before) {
+                tracing::warn!(store, limit = limit.name(), "a store has reached a limit");
+            }
+            for limit in before.difference(&now) {
+                tracing::info!(
+                    store,
+                    limit = limit.name(),
+                    "a store is within a limit again"
+                );
+            }
+            *before = now;
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! `mainstay store hashes`. `etcdctl endpoint hashkv` compares only the default store.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use mainstay_apply::DEFAULT_STORE_NAME;
+use mainstay_client::Client;
+use mainstay_client::stores::Store;
+
+use crate::commands::online::connect::Server;
+
+/// A hash reads its whole store.
+const DEADLINE: Duration = Duration::from_secs(600);
+/// Members that have compacted to different revisions have different hashes, so the comparison begins again.
+const ATTEMPTS_MAX: usize = 3;
+
+pub async fn compare(server: &Server, stores: &[Store]) -> Result<String> {
+    let members = server.connect_to_each(DEADLINE).await?;
+    ensure!(
+        members.len() > 1,
+        "name at least two members in --endpoints"
+    );
+    let others = stores
+        .iter()
+        .filter(|store| !store.loading)
+        .map(|store| store.settings.name.as_str());
+    let (mut text, mut all_agree) = (String::new(), true);
+    for name in [DEFAULT_STORE_NAME].into_iter().chain(others) {
+        let (revision, hashes) = hashes(&members, name)
+            .await
+            .with_context(|| format!("the store {name}"))?;
+        let agree = hashes.iter().all(|hash| Some(hash) == hashes.first());
+        let verdict = if agree { "equal" } else { "DIFFERENT" };
+        text += &format!("{name}: {verdict} at revision {revision}: {hashes:?}\n");
+        all_agree &= agree;
+    }
+    ensure!(all_agree, "the members have different data:\n{text}");
+    Ok(text)
+}
+
+/// Returns a revision that all members have, and the hash of each. A member whose newest revision is lower than that of an
+/// earlier read fails: it has lost writes.
+async fn hashes(members: &[Client], name: &str) -> Result<(i64, Vec<u32>)> {
+    let members = Vec::from_iter(members.iter().map(|member| member.in_store(name)));
+    for _ in 0..ATTEMPTS_MAX {
+        let mut revision = 0;
+        // The second round makes each member catch up with the last read of the first.
+        for member in &members {
+            revision = revision.max(member.get("\0").await?.revision);
+        }
+        let mut found = Vec::new();
+        for member in &members {
+            let newest = member.get("\0").await?.revision;
+            ensure!(
+                newest >= revision,
+                "one member has the revision {revision}, but another only {newest}"
+            );
+            found.push(member.maintenance().hash(revision).await?);
+        }
+        if found.windows(2).all(
+            |pair| matches!(pair, [one, other] if one.compact_revision == other.compact_revision),
+        ) {
+            return Ok((revision, found.iter().map(|found| found.hash).collect()));
+        }
+    }
+    bail!("the members have different compact revisions")
+}

@@ -1,0 +1,123 @@
+//! `mainstay store restore`: uploads a backup into one store.
+
+use std::io::Read;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use bytes::Bytes;
+use clap::Args;
+use mainstay_client::stores::{RestoreOptions, Store, StoreSettings};
+
+use super::limits::Limits;
+use super::{Target, advise, check_clients};
+use crate::commands::backup_file;
+use crate::progress;
+
+/// The member accepts requests of at least this size, whatever its flags are.
+const UPLOAD_PART_BYTES: u64 = 256 << 10;
+
+#[derive(Debug, Args)]
+pub struct Restore {
+    #[command(flatten)]
+    target: Target,
+    /// The backup.
+    file: PathBuf,
+    /// If the store exists, replaces all its data. Settings without a flag stay, and it serves until the backup is loaded.
+    #[arg(long)]
+    replace: bool,
+    /// Does not raise the revision. Use this only if no client knew the store of the backup.
+    #[arg(long, conflicts_with = "replace")]
+    keep_revision: bool,
+    /// The store to take from the backup of a whole cluster, or `default`. By default it has the name of the new store.
+    #[arg(long, value_name = "NAME")]
+    from_store: Option<String>,
+    #[command(flatten)]
+    limits: Limits,
+}
+
+pub async fn run(arguments: Restore) -> Result<Store> {
+    let file = backup_file::open(&arguments.file)?;
+    let path = arguments.file.display();
+    progress::verify(&file).map_err(|error| match error.downcast_ref() {
+        Some(mainstay_snapshot::bbolt::Error::NoChecksum) => {
+            anyhow!("{path} has no checksum: it is cut off, or is no backup")
+        }
+        _ => error.context(format!(
+            "{path} must be a complete file of `snapshot save` or `store backup`"
+        )),
+    })?;
+    let (stores, name) = (arguments.target.stores()?, &arguments.target.name);
+    let existing = stores
+        .get(name)
+        .await?
+        .filter(|store| !store.loading)
+        .map(|store| store.settings);
+    ensure!(
+        arguments.replace || existing.is_none(),
+        "the store {name} exists; to replace its data, add --replace"
+    );
+    let base = match &existing {
+        Some(settings) => settings.clone(),
+        None => settings_in_backup(&arguments)?,
+    };
+    let settings = arguments.limits.over(base);
+    ensure!(
+        !arguments.replace || existing.is_some() || !settings.clients.is_empty(),
+        "there is no store {name:?} to replace; to create it, name its --client"
+    );
+    check_clients(&stores, &settings).await?;
+    let (bytes, file) = (file.metadata()?.len(), backup_file::open(&arguments.file)?);
+    let bar = progress::bytes("uploading", bytes);
+    let uploaded = bar.clone();
+    // After an error of this file, the member finds that the checksum is missing.
+    let parts = std::iter::from_fn(move || {
+        let mut part = Vec::new();
+        let read = (&file)
+            .take(UPLOAD_PART_BYTES)
+            .read_to_end(&mut part)
+            .ok()?;
+        uploaded.inc(read as u64);
+        (read > 0).then(|| Bytes::from(part))
+    });
+    let mut options = RestoreOptions::default();
+    (options.replace, options.keep_revision) = (arguments.replace, arguments.keep_revision);
+    options.from_store = arguments.from_store;
+    let show = |loaded| {
+        bar.set_message("loading");
+        bar.set_position(loaded);
+    };
+    let restored = stores
+        .restore(&settings, &options, futures::stream::iter(parts), show)
+        .await;
+    bar.finish_and_clear();
+    let store = restored.context(
+        "the restore has not reported success; `store list` shows the state, and you can repeat it",
+    )?;
+    match existing {
+        // The member keeps the settings of a replaced store.
+        Some(before) if before != settings => {
+            Ok(stores.update(&settings, Some(store.version)).await?)
+        }
+        Some(_) => Ok(store),
+        None => {
+            advise(&store.settings, &arguments.target.server);
+            Ok(store)
+        }
+    }
+}
+
+/// Only the backup of a cluster has settings. A copy under another name does not get the clients.
+fn settings_in_backup(arguments: &Restore) -> Result<StoreSettings> {
+    let name = &arguments.target.name;
+    let source = arguments.from_store.as_ref().unwrap_or(name);
+    let mut saved = mainstay_snapshot::stores(backup_file::open(&arguments.file)?)?.into_iter();
+    let mut settings = saved
+        .find(|saved| saved.name == *source)
+        .map(StoreSettings::from)
+        .unwrap_or_default();
+    if settings.name != *name {
+        settings.name.clone_from(name);
+        settings.clients.clear();
+    }
+    Ok(settings)
+}

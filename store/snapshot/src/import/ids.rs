@@ -1,0 +1,40 @@
+//! The ids of the stores in a restored cluster. A token names the id of its store, so no store may get the id of another.
+
+use std::collections::BTreeSet;
+
+use super::{find_bucket, meta::Meta};
+use crate::bbolt::{Bucket, Scan};
+use crate::stores::Buckets;
+use crate::{Error, schema};
+
+/// New ids begin this far above those of the file, because the lost cluster may have created stores after the backup.
+const GAP: u64 = 1 << 32;
+const ID_MAX: u64 = 1 << 62;
+
+/// Returns an id for each of the other stores, and the id after which the cluster continues. All members get the same.
+pub(super) fn choose(scan: &mut Scan<'_>, buckets: &Buckets) -> Result<(Vec<u64>, u64), Error> {
+    let mut read = |buckets: &[Bucket]| {
+        Ok::<_, Error>(Meta::read(scan, find_bucket(buckets, schema::META)?)?.store_id)
+    };
+    let last = read(&buckets.default)?;
+    let in_file: Vec<Option<u64>> = buckets
+        .others
+        .values()
+        .map(|store| read(store))
+        .collect::<Result<_, _>>()?;
+    let known: Vec<u64> = in_file.iter().flatten().copied().collect();
+    let mut next = known.iter().copied().chain(last).max().unwrap_or(0);
+    if next > ID_MAX || known.contains(&0) || BTreeSet::from_iter(&known).len() < known.len() {
+        return Err(Error::damaged("the ids of its stores are invalid"));
+    }
+    next += GAP;
+    let mut new_id = || {
+        next += 1;
+        next
+    };
+    let ids = in_file
+        .into_iter()
+        .map(|id| id.unwrap_or_else(&mut new_id))
+        .collect();
+    Ok((ids, next))
+}

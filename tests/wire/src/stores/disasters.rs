@@ -1,0 +1,112 @@
+//! The commands that a host uses after a disaster cover all stores.
+
+use anyhow::{Context, Result, ensure};
+
+use super::hosting::{self, Hosting, expect_content};
+use crate::cluster::{Cluster, NewMember};
+use crate::command;
+use crate::options::Options;
+
+pub async fn restored_cluster(options: &Options) -> Result<()> {
+    // A restore that numbered the stores by name would swap their ids.
+    let mut hosting = Hosting::start(&hosting::plan(options, 1), &["b", "a"]).await?;
+    hosting.store("update a --quota=1GiB").await?;
+    hosting.client("a")?.put("k", "a").await?;
+    let saved = hosting.root.stores().list().await?;
+    command::output(&mut hosting.command("snapshot save all.db")?).await?;
+    let status = command::output(&mut hosting.program("snapshot status all.db -w json")).await?;
+    ensure!(
+        status.contains(r#"{"name":"a","revision":2,"totalKey":1}"#),
+        "{status}"
+    );
+
+    hosting.refused("restore a all.db", "--replace").await?;
+    hosting.store("delete a --with-data").await?;
+    hosting.store("restore a all.db").await?;
+    let restored = hosting.root.stores().get("a").await?.context("no store")?;
+    ensure!(restored.settings == saved[0].settings, "{restored:?}");
+    ensure!(
+        hosting
+            .store("restore a all.db --replace --quota=2GiB")
+            .await?
+            .contains("2.00 GiB")
+    );
+    let seen = hosting.client("a")?.put("k", "later").await?.revision;
+    let last_id = hosting
+        .root
+        .stores()
+        .get("a")
+        .await?
+        .context("no store")?
+        .id;
+
+    let restore = async |member: &NewMember| {
+        let mut restore =
+            hosting.program("snapshot restore all.db --bump-revision=1000 --mark-compacted");
+        restore.arg("--data-dir").arg(&member.data_dir);
+        restore.args([
+            "--name",
+            &member.name,
+            "--initial-cluster",
+            &member.initial_cluster,
+        ]);
+        command::output(restore.args(["--initial-advertise-peer-urls", &member.peer_url]))
+            .await
+            .map(drop)
+    };
+    let mut after =
+        Hosting::of(Cluster::start_prepared(&hosting::plan(options, 1), restore).await?)?;
+    expect_content(&after.client("a")?, "k=a").await?;
+    after.store("create c").await?;
+    let stores = after.root.stores().list().await?;
+    ensure!(stores[0].revision > seen, "{stores:?}");
+    ensure!(
+        stores[0].id == saved[0].id && stores[1].id == saved[1].id && stores[2].id > last_id,
+        "{stores:?}"
+    );
+    Ok(())
+}
+
+pub async fn hashes(options: &Options) -> Result<()> {
+    let mut hosting = Hosting::start(&hosting::plan(options, 1), &["a", "b"]).await?;
+    for (name, value) in [("one", "1"), ("other", "2")] {
+        hosting.store("delete a --with-data").await?;
+        hosting.store("create a --client=a").await?;
+        hosting.client("a")?.put("k", value).await?;
+        command::output(&mut hosting.command(&format!("snapshot save {name}.db"))?).await?;
+    }
+    let mut mixed = Vec::new();
+    for files in [["one", "one"], ["one", "other"]] {
+        let restore = async |member: &NewMember| {
+            let file = files[usize::from(member.initial_cluster.starts_with(&member.name))];
+            let mut restore = hosting.program(&format!("snapshot restore {file}.db"));
+            restore.arg("--data-dir").arg(&member.data_dir);
+            restore.args([
+                "--name",
+                &member.name,
+                "--initial-cluster",
+                &member.initial_cluster,
+            ]);
+            command::output(restore.args(["--initial-advertise-peer-urls", &member.peer_url]))
+                .await
+                .map(drop)
+        };
+        let mut restored =
+            Hosting::of(Cluster::start_prepared(&hosting::plan(options, 2), restore).await?)?;
+        let mut compare = restored.program("store hashes");
+        compare.arg(format!("--endpoints={}", restored.cluster.endpoints()));
+        compare.args(restored.act_as(hosting::ROOT)?.command_flags());
+        mixed.push(command::run(&mut compare, "", command::LIMIT).await?);
+    }
+    ensure!(
+        mixed[0].success() && mixed[0].stdout.lines().count() == 3,
+        "{mixed:?}"
+    );
+    ensure!(
+        !mixed[1].success()
+            && mixed[1].stderr.contains("a: DIFFERENT")
+            && mixed[1].stderr.contains("b: equal"),
+        "{mixed:?}"
+    );
+    Ok(())
+}
