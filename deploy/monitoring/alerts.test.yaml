@@ -390,3 +390,18 @@ tests:
             exp_annotations:
               summary: The operator corrected 150 changes that others made to resources of kind MainstayKeySet within 15 minutes.
               runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaydriftsrepeat
+  - name: a store stays at a limit
+    interval: 1m
+    input_series:
+      - series: mainstay_store_limit_reached{job="mainstay", namespace="n", cluster="db", pod="db-0", store="a", limit="OVER-MEMORY"}
+        values: 1x5
+      - series: mainstay_store_limit_reached{job="mainstay", namespace="n", cluster="db", pod="db-0", store="b", limit="OVER-RATE"}
+        values: _ _ _ 1 stale
+    alert_rule_test:
+      - alertname: MainstayStoreAtLimit
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: n, cluster: db, store: a, limit: OVER-MEMORY}
+            exp_annotations:
+              summary: The store a of cluster n/db is in the state OVER-MEMORY.
+              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaystoreatlimit

@@ -37,6 +37,14 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.namespace }}/{{ $labels.cluster }} has raised the alarm {{ $labels.alarm_type }}."
           runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayalarm
+      - alert: MainstayStoreAtLimit
+        expr: max by (namespace, cluster, store, limit) (mainstay_store_limit_reached{job="mainstay"}) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The store {{ $labels.store }} of cluster {{ $labels.namespace }}/{{ $labels.cluster }} is in the state {{ $labels.limit }}."
+          runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstaystoreatlimit
       - alert: MainstaySpaceLow
         expr: etcd_mvcc_db_total_size_in_bytes{job="mainstay"} / etcd_server_quota_backend_bytes{job="mainstay"} > 0.85
         for: 10m
