@@ -45,6 +45,8 @@ spec:
   controlPlane:
     service:
       serviceType: ClusterIP
+  networkProfile:
+    port: 6443
   kubernetes:
     version: v1.33.0
     kubelet: {}

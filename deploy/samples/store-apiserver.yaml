@@ -32,6 +32,12 @@ spec:
                 secretKeyRef:
                   name: control-plane-etcd
                   key: endpoints
+          # The API server reads ca.crt only at its start. After a sudden change of the CA, this probe restarts it.
+          livenessProbe:
+            httpGet: {path: /livez, port: 6443, scheme: HTTPS}
+            initialDelaySeconds: 30
+            failureThreshold: 8
+            timeoutSeconds: 15
           volumeMounts:
             - {name: etcd, mountPath: /etcd, readOnly: true}
             - {name: keys, mountPath: /keys, readOnly: true}

@@ -28,7 +28,15 @@ pub const RECOVER_QUORUM: &str = "mainstay.dev/recover-quorum";
 /// Replaces all data of the cluster, or of the volumes of a former cluster, by the backup in `spec.bootstrap.restoreFrom`. The
 /// value is [`replace_data_of`].
 pub const REPLACE_DATA: &str = "mainstay.dev/replace-data";
+/// Gives namespaces the stores of earlier namespaces with the same names. The value is a time, such as
+/// `2027-01-31T12:00:00Z`, optionally followed by `/` and a list of namespaces. It covers the namespaces that existed then.
+pub const HAND_OVER_STORES: &str = "mainstay.dev/hand-over-stores";
+/// The operator writes these, with the UID of a `MainstayStore` at the end, for a store that it deletes when the cluster is
+/// available again.
+pub const DELETE_STORE_PREFIX: &str = "delete-store.mainstay.dev/";
 
+/// Annotation on a `MainstayStore` whose store has existed.
+pub const STORE_CREATED: &str = "mainstay.dev/store-created";
 /// Annotation on pods. A new value makes the kubelet update the mounted files immediately. The operator changes it when it must
 /// wait until members have loaded new certificates or intents.
 pub const POD_REFRESH: &str = "mainstay.dev/refresh";

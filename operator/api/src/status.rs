@@ -47,6 +47,9 @@ pub struct MainstayClusterStatus {
     /// The earliest date on which a certificate of the cluster expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificates_until: Option<String>,
+    /// While the CA for clients is being replaced: clients must load the new files of their Secrets before this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reload_clients_before: Option<Time>,
     /// The annotation `mainstay.dev/recover-quorum` takes effect only if it contains this number. The number increases with
     /// each recovery, and also if a recovery was requested while a quorum served.
     #[serde(default)]

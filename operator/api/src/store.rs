@@ -144,7 +144,7 @@ pub struct MainstayStoreStatus {
     /// Name of the store in the cluster: namespace and name of this resource, with a dot between them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The common name of the certificates that select this store.
+    /// The common name of the certificates that select this store. Missing until the store exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub common_name: Option<String>,
     /// The limits that the store has. Missing until the store exists.
@@ -153,10 +153,19 @@ pub struct MainstayStoreStatus {
     /// When the certificate expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_until: Option<Time>,
+    /// While the CA for clients is being replaced: clients must load the new files of their Secrets before this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reload_clients_before: Option<Time>,
+    /// The Secret with the certificate. The operator deletes it if `spec.certificate` names another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_name: Option<String>,
+    /// How much of its quota the store uses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota_used_percent: Option<u32>,
     /// How often the operator corrected a change that somebody made in the cluster.
     #[serde(default)]
     pub drifts: u32,
-    /// `Ready`: true if the store in the cluster matches the spec.
+    /// `Ready`: true if the store matches the spec, and its clients can write.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
 }
@@ -194,6 +203,7 @@ impl MainstayStore {
         format!("{namespace}.{name}")
     }
 
+    /// The common name of a store beside its cluster, or with another issuer. `status.common_name` is always right.
     pub fn common_name(&self) -> String {
         format!("store:{}", self.store_name())
     }

@@ -73,7 +73,8 @@ pub async fn run(
     tokio::join!(
         run_controller(roles, context.clone(), concurrency, stop.clone()),
         run_controller(users, context.clone(), concurrency, stop.clone()),
-        run_controller(stores, context, concurrency, stop),
+        run_controller(stores, context.clone(), concurrency, stop.clone()),
+        store::upkeep::run(context, scope, concurrency, stop),
     );
 }
 

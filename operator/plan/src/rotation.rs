@@ -115,8 +115,8 @@ fn min_duration(
     time_for_clients(&view.observed.spec.tls).min(half)
 }
 
-/// While the CA for clients is being replaced: a message with the deadline by which clients must load their new files.
-pub(crate) fn notice_for_clients(view: &ClusterView<'_>) -> Option<String> {
+/// While the CA for clients is being replaced: the time by which clients must load their new files.
+pub(crate) fn deadline_for_clients(view: &ClusterView<'_>) -> Option<jiff::Timestamp> {
     let record = view.record()?;
     let until = match view.observed.spec.tls.source {
         TlsSource::Operator => {
@@ -127,7 +127,11 @@ pub(crate) fn notice_for_clients(view: &ClusterView<'_>) -> Option<String> {
         }
         TlsSource::CertManager | TlsSource::Secrets => record.client_ca_change.as_ref()?.until,
     };
-    (until > view.now()).then(|| {
+    (until > view.now()).then_some(until)
+}
+
+pub(crate) fn notice_for_clients(view: &ClusterView<'_>) -> Option<String> {
+    deadline_for_clients(view).map(|until| {
         format!(
             "the CA for clients is being replaced: clients must load the new files of their Secrets before {}",
             until.strftime("%Y-%m-%d %H:%M UTC")

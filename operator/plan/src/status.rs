@@ -10,7 +10,7 @@ use crate::observed::TlsView;
 use crate::quorum::{self, Quorum};
 use crate::record::MemberRecord;
 use crate::view::ClusterView;
-use crate::{condition, deletion, volume};
+use crate::{condition, deletion, rotation, volume};
 
 pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> MainstayClusterStatus {
     let findings = finding::all(view);
@@ -44,6 +44,7 @@ pub(crate) fn build(view: &ClusterView<'_>, decision: Option<&Decision>) -> Main
         storage_size: volume::reached_size(view),
         certificates_until: first_expiry(&view.observed.tls)
             .map(|at| at.strftime("%Y-%m-%d").to_string()),
+        reload_clients_before: rotation::deadline_for_clients(view).map(Time),
         recoveries: match record {
             Some(record) => record.recoveries,
             None => old.map_or(0, |status| status.recoveries),

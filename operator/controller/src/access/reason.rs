@@ -28,6 +28,14 @@ pub const TOO_MANY_STORES: &str = "TooManyStores";
 pub const LIMIT_TOO_HIGH: &str = "LimitTooHigh";
 /// The cluster had the store before, and no longer has it.
 pub const STORE_MISSING: &str = "StoreMissing";
+/// The store belongs to an earlier namespace with the same name.
+pub const OTHER_OWNER: &str = "StoreOfOtherOwner";
+/// The store has reached its quota or its memory.
+pub const STORE_FULL: &str = "StoreFull";
+/// All stores together have reached the quota of the cluster.
+pub const CLUSTER_FULL: &str = "ClusterFull";
+/// The cluster has a CORRUPT alarm.
+pub const CLUSTER_CORRUPT: &str = "ClusterCorrupt";
 /// The store refuses a change.
 pub const REFUSED: &str = "StoreRefused";
 /// The store does not answer.
@@ -59,6 +67,10 @@ mod tests {
             TOO_MANY_STORES,
             LIMIT_TOO_HIGH,
             STORE_MISSING,
+            OTHER_OWNER,
+            STORE_FULL,
+            CLUSTER_FULL,
+            CLUSTER_CORRUPT,
             REFUSED,
             UNREACHABLE,
             API_SERVER,

@@ -53,6 +53,7 @@ pub trait AuthResource:
     const READ_FAILURE: &'static str;
     /// The label of the Secrets that the operator creates. Its value is the name of the resource.
     const SECRET_LABEL: &'static str;
+    const IS_READY_IN_HIBERNATION: bool = true;
     type Status: Serialize + PartialEq + Clone + Default + Send + Sync;
 
     fn cluster(&self) -> &str;
@@ -74,9 +75,13 @@ pub trait AuthResource:
     ) -> impl Future<Output = Result<Option<Duration>, Error>> + Send;
     /// Deletes the user or role in the store. Succeeds if it does not exist.
     fn delete_from_store(
-        &self,
+        reconciler: &Reconciler<'_, Self>,
         session: &Session,
     ) -> impl Future<Output = Result<(), Error>> + Send;
+    /// Called while the cluster is not available. True if the deletion is recorded elsewhere, so that the resource can go.
+    fn delete_later(_: &Reconciler<'_, Self>) -> impl Future<Output = Result<bool, Error>> + Send {
+        async { Ok(false) }
+    }
     /// Removes the owner reference from the resource's Secrets, so that Kubernetes does not delete them with the resource.
     fn retain_secrets(
         reconciler: &Reconciler<'_, Self>,
@@ -289,10 +294,11 @@ impl<K: AuthResource> Reconciler<'_, K> {
         mut status: K::Status,
         state: &ReadyState,
     ) -> Result<(), Error> {
-        let condition_status = match state.is_ready() {
-            true => "True",
-            false => "False",
-        };
+        let condition_status =
+            match state.is_reconciled() || state.is_ready() && K::IS_READY_IN_HIBERNATION {
+                true => "True",
+                false => "False",
+            };
         let old_conditions = self.object.status().map(K::conditions).unwrap_or_default();
         let new_condition = condition(
             old_conditions,
@@ -340,12 +346,13 @@ impl<K: AuthResource> Reconciler<'_, K> {
         if !stays && self.cluster_exists().await? {
             match self.session().await {
                 Ok(session) => {
-                    if let Err(error) = self.object.delete_from_store(&session).await {
+                    if let Err(error) = K::delete_from_store(self, &session).await {
                         let status = self.object.status().cloned().unwrap_or_default();
                         self.write_status(status, &error.ready_state()).await?;
                         return Err(error);
                     }
                 }
+                Err(_) if K::delete_later(self).await? => {}
                 Err(error) => {
                     let mut state = ReadyState::from(error);
                     state.message = format!(

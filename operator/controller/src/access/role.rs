@@ -106,8 +106,12 @@ impl AuthResource for MainstayRole {
         }
     }
 
-    async fn delete_from_store(&self, session: &Session) -> Result<(), Error> {
-        match session.client.access().delete_role(self.role_name()).await {
+    async fn delete_from_store(
+        reconciler: &Reconciler<'_, MainstayRole>,
+        session: &Session,
+    ) -> Result<(), Error> {
+        let name = reconciler.object.role_name();
+        match session.client.access().delete_role(name).await {
             Err(error) if error.refusal() == Some(Refusal::RoleMissing) => Ok(()),
             other => Ok(other?),
         }

@@ -6,7 +6,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
-use kube::api::PostParams;
+use kube::api::{DeleteParams, PostParams};
 use mainstay_operator_act::replace;
 use mainstay_operator_api::storage::Retention;
 
@@ -69,6 +69,22 @@ impl<K: AuthResource> Reconciler<'_, K> {
         }
         let data = found.data.clone().unwrap_or_default();
         self.write_secret(name, Some(&found), "Opaque", data).await
+    }
+
+    /// Leaves a Secret that the operator has not created for this resource.
+    pub async fn delete_own_secret(&self, name: &str) -> Result<(), Error> {
+        if self
+            .secret(name)
+            .await?
+            .is_some_and(|found| self.is_own(&found))
+        {
+            let deleted = self
+                .api::<Secret>()
+                .delete(name, &DeleteParams::default())
+                .await;
+            deleted.map_err(Error::api("a Secret cannot be deleted"))?;
+        }
+        Ok(())
     }
 
     /// Creates the Secret, or replaces the existing one. Fails if somebody else has changed it meanwhile.

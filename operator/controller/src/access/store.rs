@@ -1,18 +1,31 @@
 //! Reconciles a store.
 
+mod claim;
+mod listing;
+mod namespace;
 mod settings;
+mod state;
+mod tenancy;
+pub mod upkeep;
 
 use std::borrow::Cow;
+use std::fmt::Debug;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::ResourceExt;
-use mainstay_client::Client;
-use mainstay_client::stores::StoreSettings;
-use mainstay_operator_api::MainstayStore;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Resource, ResourceExt};
+use mainstay_client::stores::Store;
 use mainstay_operator_api::storage::Retention;
-use mainstay_operator_api::store::{MainstayStoreStatus, StoresSpec};
+use mainstay_operator_api::store::{MainstayStoreStatus, StoreLimits};
+use mainstay_operator_api::{MainstayCluster, MainstayStore, annotation};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 
+use self::claim::Claimant;
+use self::listing::{Listing, PendingDeletion, is_allowed};
+use self::namespace::Tenant;
 use super::certificate::{self, Wanted};
 use super::error::Error;
 use super::ready_state::ReadyState;
@@ -20,10 +33,13 @@ use super::reason;
 use super::reconciler::{AuthResource, CHECK_INTERVAL, RETRY_INTERVAL, Reconciler};
 use crate::reconciler::sessions::{self, Session};
 
+type StoreReconciler<'a> = Reconciler<'a, MainstayStore>;
+
 impl AuthResource for MainstayStore {
     const KIND: &'static str = "MainstayStore";
     const READ_FAILURE: &'static str = "the store cannot be read";
     const SECRET_LABEL: &'static str = "mainstay.dev/store";
+    const IS_READY_IN_HIBERNATION: bool = false;
     type Status = MainstayStoreStatus;
 
     fn cluster(&self) -> &str {
@@ -53,7 +69,6 @@ impl AuthResource for MainstayStore {
     fn fill_status(&self, status: &mut MainstayStoreStatus, condition: Condition) {
         status.observed_generation = self.metadata.generation;
         status.name = Some(self.store_name());
-        status.common_name = Some(self.common_name());
         status.conditions = vec![condition];
     }
 
@@ -75,20 +90,49 @@ impl AuthResource for MainstayStore {
             Err(error) => (error.ready_state(), Err(error)),
         };
         reconciler.write_status(status, &state).await?;
-        let wait = match state.is_reconciled() {
+        let wait = match state.is_reconciled() || state.reason == reason::CLUSTER_FULL {
             true => CHECK_INTERVAL,
             false => RETRY_INTERVAL,
         };
         outcome.map(|()| Some(wait))
     }
 
-    /// A namespace that is not allowed cannot delete a store.
-    async fn delete_from_store(&self, session: &Session) -> Result<(), Error> {
-        let stores = session.client.stores();
-        if is_allowed(self, session) && stores.get(&self.store_name()).await?.is_some() {
-            stores.delete(&self.store_name()).await?;
+    /// A namespace cannot delete a store if it is not allowed, or not the owner.
+    async fn delete_from_store(
+        reconciler: &StoreReconciler<'_>,
+        session: &Session,
+    ) -> Result<(), Error> {
+        if !is_allowed(&session.cluster, &reconciler.object_name.namespace) {
+            return Ok(());
         }
-        Ok(())
+        let tenant = tenant(reconciler).await?;
+        let Some(mut listing) = Listing::open(session).await? else {
+            return Ok(());
+        };
+        let claimant = claimant(reconciler, session, tenant.as_ref());
+        match claimant.claim(listing.all(), Timestamp::now()) {
+            Ok(_) => listing.delete(&reconciler.object.store_name()).await,
+            Err(_) => Ok(()),
+        }
+    }
+
+    /// A tenant's namespace must not wait for the host's cluster.
+    async fn delete_later(reconciler: &StoreReconciler<'_>) -> Result<bool, Error> {
+        let (resource, context) = (reconciler.object, &reconciler.controller.context);
+        let tenant = tenant(reconciler).await?;
+        let Some(tenant) = tenant.filter(|tenant| tenant.is_terminating) else {
+            return Ok(false);
+        };
+        let clusters = context.api::<MainstayCluster>(Some(reconciler.cluster_namespace()));
+        let cluster = clusters.get(resource.cluster()).await;
+        let cluster = cluster.map_err(Error::api("the cluster cannot be read"))?;
+        if is_allowed(&cluster, &tenant.name) {
+            let uid = resource.uid().unwrap_or_default();
+            let key = format!("{}{uid}", annotation::DELETE_STORE_PREFIX);
+            let value = PendingDeletion::value(&resource.store_name(), &tenant.owner);
+            annotate(&clusters, resource.cluster(), &key, Some(&value)).await?;
+        }
+        Ok(true)
     }
 
     async fn retain_secrets(reconciler: &Reconciler<'_, MainstayStore>) -> Result<(), Error> {
@@ -99,28 +143,16 @@ impl AuthResource for MainstayStore {
     }
 }
 
-fn is_beside_cluster(store: &MainstayStore, session: &Session) -> bool {
-    store.namespace() == session.cluster.namespace()
-}
-
-fn is_allowed(store: &MainstayStore, session: &Session) -> bool {
-    let (rules, namespace) = (
-        &session.cluster.spec.stores,
-        store.namespace().unwrap_or_default(),
-    );
-    is_beside_cluster(store, session)
-        || rules.as_ref().is_some_and(|rules| rules.allows(&namespace))
-}
-
 async fn run(
-    reconciler: &Reconciler<'_, MainstayStore>,
+    reconciler: &StoreReconciler<'_>,
     session: &Session,
     status: &mut MainstayStoreStatus,
 ) -> Result<ReadyState, Error> {
-    let (store, cluster) = (reconciler.object, &reconciler.object.spec.cluster);
-    if !is_allowed(store, session) {
-        if status.limits.is_some() && !reconciler.has_reason(reason::NOT_ALLOWED) {
-            remove_clients(&session.client, &store.store_name()).await?;
+    let (resource, cluster) = (reconciler.object, &reconciler.object.spec.cluster);
+    if !is_allowed(&session.cluster, &reconciler.object_name.namespace) {
+        // The resource says that its clients have no access only when that is true.
+        if session.auth.enabled {
+            Listing::open(session).await?;
         }
         let message = format!(
             "MainstayCluster {cluster} does not have this namespace in spec.stores.namespaces"
@@ -135,104 +167,120 @@ async fn run(
     }
     reconciler.set_finalizer(true).await?;
     let rules = session.cluster.spec.stores.clone().unwrap_or_default();
-    let (limits, excess) = settings::limits(&store.spec.limits, &rules.limits);
-    let is_unchanged = reconciler.was_reconciled() && status.limits.as_ref() == Some(&limits);
-    // Each comparison lists all stores of the cluster.
-    if !(is_unchanged && reconciler.is_still_in_sync(session)) {
-        let wanted = settings::of(store, &limits);
-        match apply(store, session, &rules, &wanted).await? {
-            Ok(true) if is_unchanged => {
-                reconciler
-                    .report_drift(status, "its settings were set again")
-                    .await
-            }
-            Ok(_) => {}
-            Err(problem) => return Ok(problem),
-        }
-        reconciler.record_in_sync(session);
-        status.limits = Some(limits);
-    }
-    status.certificate_until = None;
-    if let Some(spec) = &store.spec.certificate {
-        let wanted = Wanted {
-            secret_name: &spec.secret_name,
-            common_name: &store.common_name(),
-            endpoints: Some(sessions::endpoint(reconciler.cluster_namespace(), cluster)),
-        };
-        match certificate::issue_if_needed(reconciler, &session.cluster, &wanted).await? {
-            Ok(until) => status.certificate_until = Some(until),
-            Err(problem) => return Ok(problem),
-        }
-    }
-    Ok(match excess.is_empty() {
-        true => ReadyState::new(reason::RECONCILED, "the store matches its spec"),
-        false => {
-            let fields = excess.join(" and ");
-            let message = format!(
-                "the cluster allows less than spec.limits wants for {fields}; the store serves with status.limits"
-            );
-            ReadyState::new(reason::LIMIT_TOO_HIGH, message)
-        }
-    })
-}
-
-/// Creates the store or corrects its settings. Returns whether it has corrected them.
-async fn apply(
-    store: &MainstayStore,
-    session: &Session,
-    rules: &StoresSpec,
-    wanted: &StoreSettings,
-) -> Result<Result<bool, ReadyState>, Error> {
-    let (stores, name) = (session.client.stores(), &wanted.name);
-    let all = match stores.list().await {
-        Err(error) if error.is_unimplemented() => {
-            let message = "this version of the cluster has no stores: upgrade it";
-            return Ok(Err(ReadyState::new(reason::REFUSED, message)));
-        }
-        other => other?,
+    let (limits, excess) = settings::limits(&resource.spec.limits, &rules.limits);
+    let store = match apply(reconciler, session, limits, status).await? {
+        Ok(store) => store,
+        Err(problem) => return Ok(problem),
     };
-    let named = || all.iter().filter(|found| found.settings.name == *name);
-    if let Some(found) = named().find(|found| !found.loading) {
-        let differs = found.settings != *wanted;
-        if differs {
-            stores.update(wanted, Some(found.version)).await?;
-        }
-        return Ok(Ok(differs));
+    status.quota_used_percent = state::quota_used_percent(&store);
+    let (key, mark) = (annotation::STORE_CREATED, claim::created_mark(resource));
+    if resource.annotations().get(key) != Some(&mark) {
+        let api = reconciler.api::<MainstayStore>();
+        annotate(&api, &reconciler.object_name.name, key, Some(&mark)).await?;
     }
-    // An API server would take an empty store for a cluster without objects.
-    if named().next().is_some()
-        || store
-            .status
-            .as_ref()
-            .is_some_and(|status| status.limits.is_some())
-    {
-        let message = format!(
-            "the cluster no longer has the store {name}, or is restoring it. For an empty store, delete this resource and create it again"
-        );
-        return Ok(Err(ReadyState::new(reason::STORE_MISSING, message)));
-    }
-    let prefix = format!("{}.", store.namespace().unwrap_or_default());
-    let count = all
-        .iter()
-        .filter(|found| found.settings.name.starts_with(&prefix))
-        .count();
-    if !is_beside_cluster(store, session) && count >= rules.per_namespace as usize {
-        let message = format!(
-            "this namespace has {count} stores in the cluster, which is its spec.stores.perNamespace"
-        );
-        return Ok(Err(ReadyState::new(reason::TOO_MANY_STORES, message)));
-    }
-    stores.create(wanted).await?;
-    Ok(Ok(false))
+    let problem = issue_certificate(reconciler, session, status).await?;
+    Ok(problem.unwrap_or_else(|| state::of(&store, &excess)))
 }
 
-async fn remove_clients(client: &Client, name: &str) -> Result<(), Error> {
-    if let Some(mut found) = client.stores().get(name).await? {
-        found.settings.clients.clear();
-        client
-            .stores()
-            .update(&found.settings, Some(found.version))
-            .await?;
+/// Creates the store or corrects its settings.
+async fn apply(
+    reconciler: &StoreReconciler<'_>,
+    session: &Session,
+    limits: StoreLimits,
+    status: &mut MainstayStoreStatus,
+) -> Result<Result<Store, ReadyState>, Error> {
+    let tenant = tenant(reconciler).await?;
+    let Some(mut listing) = Listing::open(session).await? else {
+        let message = "this version of the cluster has no stores: upgrade it";
+        return Ok(Err(ReadyState::new(reason::REFUSED, message)));
+    };
+    let claimant = claimant(reconciler, session, tenant.as_ref());
+    let claim = match claimant.claim(listing.all(), Timestamp::now()) {
+        Ok(claim) => claim,
+        Err(problem) => return Ok(Err(problem)),
+    };
+    let wanted = settings::of(reconciler.object, &limits, &claim);
+    let store = match listing.get(&wanted.name).cloned() {
+        Some(found) if found.settings == wanted => found,
+        Some(found) => {
+            let updated = listing.update(&found, &wanted).await?;
+            let had_owner = tenancy::Owner::of(&found.settings) == claim.owner;
+            if had_owner && reconciler.was_reconciled() && status.limits.as_ref() == Some(&limits) {
+                let what = "its settings were set again";
+                reconciler.report_drift(status, what).await;
+            }
+            updated
+        }
+        None => listing.create(&wanted).await?,
+    };
+    (status.limits, status.common_name) = (Some(limits), Some(claim.common_name));
+    Ok(Ok(store))
+}
+
+/// Returns the reason if there is no certificate although the spec wants one.
+async fn issue_certificate(
+    reconciler: &StoreReconciler<'_>,
+    session: &Session,
+    status: &mut MainstayStoreStatus,
+) -> Result<Option<ReadyState>, Error> {
+    let (spec, of_cluster) = (&reconciler.object.spec, session.cluster.status.as_ref());
+    status.certificate_until = None;
+    status.reload_clients_before = of_cluster.and_then(|it| it.reload_clients_before.clone());
+    let Some((certificate, common_name)) =
+        spec.certificate.as_ref().zip(status.common_name.as_ref())
+    else {
+        return Ok(None);
+    };
+    let wanted = Wanted {
+        secret_name: &certificate.secret_name,
+        common_name,
+        endpoints: Some(sessions::endpoint(
+            reconciler.cluster_namespace(),
+            &spec.cluster,
+        )),
+    };
+    match certificate::issue_if_needed(reconciler, &session.cluster, &wanted).await? {
+        Ok(until) => status.certificate_until = Some(until),
+        Err(problem) => return Ok(Some(problem)),
     }
-    Ok(())
+    let earlier = status.secret_name.as_deref();
+    if let Some(earlier) = earlier.filter(|name| *name != certificate.secret_name) {
+        reconciler.delete_own_secret(earlier).await?;
+    }
+    status.secret_name = Some(certificate.secret_name.clone());
+    Ok(None)
+}
+
+/// `None` beside the cluster, where everything is the host's.
+async fn tenant(reconciler: &StoreReconciler<'_>) -> Result<Option<Tenant>, Error> {
+    let name = &reconciler.object_name.namespace;
+    if name == reconciler.cluster_namespace() {
+        return Ok(None);
+    }
+    let lookup = namespace::look_up(&reconciler.controller.context.client, name).await?;
+    Ok(lookup.found())
+}
+
+fn claimant<'a>(
+    reconciler: &StoreReconciler<'a>,
+    session: &'a Session,
+    tenant: Option<&'a Tenant>,
+) -> Claimant<'a> {
+    Claimant {
+        resource: reconciler.object,
+        cluster: &session.cluster,
+        tenant,
+    }
+}
+
+/// Sets or removes an annotation.
+async fn annotate<K>(api: &Api<K>, name: &str, key: &str, value: Option<&str>) -> Result<(), Error>
+where
+    K: Resource + Clone + DeserializeOwned + Debug,
+{
+    let patch = Patch::Merge(json!({"metadata": {"annotations": {key: value}}}));
+    let patched = api.patch(name, &PatchParams::default(), &patch).await;
+    patched
+        .map(drop)
+        .map_err(Error::api("an annotation cannot be written"))
 }

@@ -103,8 +103,12 @@ impl AuthResource for MainstayUser {
         outcome.map(|()| Some(wait))
     }
 
-    async fn delete_from_store(&self, session: &Session) -> Result<(), Error> {
-        match session.client.access().delete_user(self.user_name()).await {
+    async fn delete_from_store(
+        reconciler: &Reconciler<'_, MainstayUser>,
+        session: &Session,
+    ) -> Result<(), Error> {
+        let name = reconciler.object.user_name();
+        match session.client.access().delete_user(name).await {
             Err(error) if error.refusal() == Some(Refusal::UserMissing) => Ok(()),
             other => Ok(other?),
         }

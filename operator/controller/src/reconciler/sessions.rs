@@ -6,10 +6,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 use mainstay_client::access::AuthStatus;
+use mainstay_client::stores::Store;
 use mainstay_client::{Client, TlsPem};
 use mainstay_operator_act::labels::CLIENT_PORT;
 use mainstay_operator_act::render::ClusterInfo;
@@ -52,6 +54,15 @@ pub struct Session {
     pub cluster: Arc<MainstayCluster>,
     /// Changes when the client is replaced. Watches of the old client must then be started again.
     pub generation: u64,
+    /// Shared by the sessions with this client.
+    pub stores: Arc<tokio::sync::Mutex<StoreList>>,
+}
+
+/// The last list of the stores of a cluster.
+#[derive(Default)]
+pub struct StoreList {
+    pub stores: Vec<Store>,
+    pub read_at: Option<Instant>,
 }
 
 /// Why no client could be created. The reconcile is retried later.
@@ -85,11 +96,13 @@ pub struct Sessions {
     created_count: AtomicU64,
 }
 
+#[derive(Clone)]
 struct CachedClient {
     /// A copy of [`Credentials::versions`]. If one of them changes, the client is replaced.
     versions: Vec<String>,
     generation: u64,
     client: Client,
+    stores: Arc<tokio::sync::Mutex<StoreList>>,
 }
 
 /// The credentials of a client, and the versions of the objects from which they come.
@@ -129,7 +142,12 @@ impl Sessions {
             Identity::Operator => root,
             Identity::User(name) => reader.credentials(&cluster, name, root).await?,
         };
-        let (client, generation) = self.client(&reader, &cluster, identity, credentials)?;
+        let CachedClient {
+            client,
+            generation,
+            stores,
+            ..
+        } = self.client(&reader, &cluster, identity, credentials)?;
         // This request needs no authentication.
         let status = client.access().status().await;
         let status =
@@ -152,6 +170,7 @@ impl Sessions {
             auth: status,
             cluster,
             generation,
+            stores,
         })
     }
 
@@ -167,14 +186,14 @@ impl Sessions {
         cluster: &MainstayCluster,
         identity: &Identity,
         credentials: Credentials,
-    ) -> Result<(Client, u64), SessionError> {
+    ) -> Result<CachedClient, SessionError> {
         let name = cluster.name_any();
         let key = (reader.namespace.to_owned(), name.clone(), identity.clone());
         let mut clients = self.clients.lock();
         if let Some(cached) = clients.get(&key)
             && cached.versions == credentials.versions
         {
-            return Ok((cached.client.clone(), cached.generation));
+            return Ok(cached.clone());
         }
         let generation = self.created_count.fetch_add(1, Ordering::Relaxed);
         let builder = Client::builder()
@@ -191,10 +210,11 @@ impl Sessions {
         let new = CachedClient {
             versions: credentials.versions,
             generation,
-            client: client.clone(),
+            client,
+            stores: Arc::default(),
         };
-        clients.insert(key, new);
-        Ok((client, generation))
+        clients.insert(key, new.clone());
+        Ok(new)
     }
 }
 

@@ -59,6 +59,9 @@ impl Findings {
         self.notes.extend(kind.notes(object).into_iter().map(about));
         if let Some(why) = kind.why_unreadable(object) {
             self.problems.push((UNREADABLE.to_owned(), about(why)));
+        } else if let Some((reason, message)) = refusal_of_writes(object) {
+            self.problems
+                .push((reason.to_owned(), about(message.to_owned())));
         } else if named.is_none() && is_ignored(object) {
             let message = "no operator has written a status. Check that the operator runs, that it watches this namespace, and \
                            that its Role here exists. `helm upgrade` creates a missing Role again";
@@ -72,6 +75,13 @@ fn section(title: &str, rows: impl Iterator<Item = String>) -> String {
     let mut lines = Vec::new();
     super::section(&mut lines, title, rows);
     lines.iter().map(|line| format!("{line}\n")).collect()
+}
+
+/// The reason and message of a store that is full, or whose cluster is.
+fn refusal_of_writes(object: &DynamicObject) -> Option<(&str, &str)> {
+    let ready = object.data.pointer("/status/conditions/0")?;
+    let (reason, message) = (ready["reason"].as_str()?, ready["message"].as_str()?);
+    matches!(reason, "StoreFull" | "ClusterFull").then_some((reason, message))
 }
 
 fn is_ignored(object: &DynamicObject) -> bool {

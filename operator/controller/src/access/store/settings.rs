@@ -7,6 +7,8 @@ use mainstay_operator_api::MainstayStore;
 use mainstay_operator_api::quantity;
 use mainstay_operator_api::store::StoreLimits;
 
+use super::claim::Claim;
+
 /// The limits of a cluster that names none. They equal the defaults of the server, which a later release may change.
 const QUOTA: &str = "512Mi";
 const MEMORY: &str = "64Mi";
@@ -57,7 +59,7 @@ pub fn limits(wanted: &StoreLimits, highest: &StoreLimits) -> (StoreLimits, Vec<
 }
 
 /// The settings as the cluster returns them. `limits` is the result of [`limits`].
-pub fn of(store: &MainstayStore, limits: &StoreLimits) -> StoreSettings {
+pub fn of(store: &MainstayStore, limits: &StoreLimits, claim: &Claim) -> StoreSettings {
     let bytes = |size: &Option<String>| {
         let bytes = size.as_deref().and_then(quantity::bytes);
         bytes
@@ -65,7 +67,12 @@ pub fn of(store: &MainstayStore, limits: &StoreLimits) -> StoreSettings {
             .unwrap_or(0)
     };
     let mut settings = StoreSettings::named(store.store_name());
-    settings.clients = vec![store.common_name()];
+    settings.clients = vec![claim.common_name.clone()];
+    let owner = claim
+        .owner
+        .as_ref()
+        .map(|owner| owner.as_client(&settings.name));
+    settings.clients.extend(owner);
     if store.spec.cluster_namespace.is_none() {
         settings.clients.extend(store.spec.clients.iter().cloned());
     }
@@ -134,6 +141,10 @@ mod tests {
             of(
                 &store,
                 &limits(&store.spec.limits, &StoreLimits::default()).0,
+                &Claim {
+                    common_name: store.common_name(),
+                    owner: None,
+                },
             )
         };
         let near =

@@ -69,7 +69,39 @@ pub fn run(cluster: &Cluster) -> Result<()> {
     team.kubectl.wait_deleted(&format!("secret {SECRET}"))?;
     store.apply_and_wait(spec(cluster, "Delete"))?;
     connect()?.wait_value("k", None)?;
-    cluster
-        .kubectl
-        .run(&format!("delete namespace {TEAM} --timeout=120s"))
+    let delete_namespace = || {
+        cluster
+            .kubectl
+            .run(&format!("delete namespace {TEAM} --timeout=120s"))
+    };
+    let renew_namespace = || {
+        delete_namespace()?;
+        cluster.kubectl.run(&format!("create namespace {TEAM}"))
+    };
+
+    // A name gives an old owner no new data.
+    renew_namespace()?;
+    store.apply_and_wait(spec(cluster, "Retain"))?;
+    let second_owner = connect()?;
+    second_owner.put("k", "of the second")?;
+    etcdctl.expect_error(&["get", "k"], "permission denied")?;
+
+    // It gives a new owner the old data only if the host says so.
+    renew_namespace()?;
+    store.apply(spec(cluster, "Delete"))?;
+    store.wait_not_ready("StoreOfOtherOwner", "hand-over-stores")?;
+    store.delete()?;
+    let created = cluster.field("namespace", TEAM, ".metadata.creationTimestamp")?;
+    cluster.annotate("hand-over-stores", &created)?;
+    store.apply_and_wait(spec(cluster, "Retain"))?;
+    connect()?.expect_value("k", "of the second")?;
+    second_owner.expect_value("k", "of the second")?;
+
+    // Access ends although the resource that had it is gone.
+    store.delete()?;
+    allow(&[])?;
+    store.apply(spec(cluster, "Retain"))?;
+    store.wait_not_ready("NamespaceNotAllowed", "")?;
+    second_owner.expect_error(&["get", "k"], "permission denied")?;
+    delete_namespace()
 }

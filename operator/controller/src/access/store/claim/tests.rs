@@ -1,0 +1,91 @@
+use mainstay_client::stores::StoreSettings;
+use serde_json::{Value, from_value, json};
+
+use super::*;
+
+const NEW_NAME: &str = "store:team.a:22222222";
+const OLD_NAME: &str = "store:team.a:11111111";
+const OLD_OWNER: &str = "owner:11111111-1:team.a";
+
+fn store(name: &str, clients: &[&str]) -> Store {
+    let mut store = Store::default();
+    store.settings = StoreSettings::named(name);
+    store.settings.clients = clients.iter().map(ToString::to_string).collect();
+    store
+}
+
+/// The common name, or the reason for a refusal. `of_cluster` and `of_resource` are annotations.
+fn claim(stores: &[Store], of_cluster: Value, of_resource: Value) -> String {
+    let spec = json!({"cluster": "db", "clusterNamespace": "data"});
+    let mut resource = MainstayStore::new("a", from_value(spec).unwrap());
+    resource.metadata.namespace = Some("team".to_owned());
+    resource.metadata.annotations = from_value(of_resource).unwrap();
+    let mut cluster = MainstayCluster::new("db", Default::default());
+    cluster.metadata.namespace = Some("data".to_owned());
+    cluster.metadata.annotations = from_value(of_cluster).unwrap();
+    cluster.spec.stores = from_value(json!({"perNamespace": 2})).unwrap();
+    let tenant = Tenant {
+        name: "team".to_owned(),
+        owner: Owner("22222222-2".to_owned()),
+        created: Some(Timestamp::UNIX_EPOCH),
+        is_terminating: false,
+    };
+    let claimant = Claimant {
+        resource: &resource,
+        cluster: &cluster,
+        tenant: Some(&tenant),
+    };
+    match claimant.claim(stores, Timestamp::now()) {
+        Ok(claim) => {
+            assert_eq!(claim.owner, Some(tenant.owner));
+            claim.common_name
+        }
+        Err(state) => state.reason.to_owned(),
+    }
+}
+
+#[test]
+fn a_name_gives_no_owner_the_data_of_another() {
+    for (clients, expected) in [
+        (vec![OLD_OWNER, OLD_NAME], reason::OTHER_OWNER),
+        (
+            vec!["owner:gone:team.a", "store:team.a"],
+            reason::OTHER_OWNER,
+        ),
+        (
+            vec!["owner:22222222-2:team.a", "revoked:store:team.a"],
+            "store:team.a",
+        ),
+        (vec!["store:team.a"], "store:team.a"),
+        (vec![], NEW_NAME),
+    ] {
+        let stores = [store("team.a", &clients)];
+        assert_eq!(claim(&stores, Value::Null, Value::Null), expected);
+    }
+    assert_eq!(claim(&[], Value::Null, Value::Null), NEW_NAME);
+}
+
+#[test]
+fn a_hand_over_keeps_the_common_name() {
+    let stores = [store("team.a", &[OLD_OWNER, OLD_NAME])];
+    let hand_over = json!({annotation::HAND_OVER_STORES: "2020-01-01T00:00:00Z"});
+    assert_eq!(claim(&stores, hand_over.clone(), Value::Null), OLD_NAME);
+    assert_eq!(claim(&stores, Value::Null, hand_over), reason::OTHER_OWNER);
+}
+
+#[test]
+fn a_resource_that_returns_without_its_status_gets_no_empty_store() {
+    let marked = |value: &str| claim(&[], Value::Null, json!({annotation::STORE_CREATED: value}));
+    assert_eq!(marked("data/db/team.a"), reason::STORE_MISSING);
+    assert_eq!(marked("data/db/team.original"), NEW_NAME);
+}
+
+#[test]
+fn only_the_stores_of_its_namespace_count() {
+    let stores = ["team.b", "team-2.a", "team.c"].map(|name| store(name, &[]));
+    assert_eq!(claim(&stores[..2], Value::Null, Value::Null), NEW_NAME);
+    assert_eq!(
+        claim(&stores, Value::Null, Value::Null),
+        reason::TOO_MANY_STORES
+    );
+}

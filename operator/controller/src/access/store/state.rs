@@ -1,0 +1,62 @@
+//! A store is Ready only if its tenant can write.
+
+use mainstay_client::stores::Store;
+
+use crate::access::ready_state::ReadyState;
+use crate::access::reason;
+
+/// The states of `mainstay store list` that refuse writes.
+const REFUSALS: [(&str, &str, &str); 4] = [
+    (
+        "CLUSTER-CORRUPT",
+        reason::CLUSTER_CORRUPT,
+        "the cluster refuses writes, because its members have different data",
+    ),
+    (
+        "CLUSTER-FULL",
+        reason::CLUSTER_FULL,
+        "the cluster refuses writes, because all stores together have reached its spec.quota",
+    ),
+    (
+        "NOSPACE",
+        reason::STORE_FULL,
+        "the store refuses writes: raise spec.limits.quota, or delete, compact and disarm its alarm",
+    ),
+    (
+        "OVER-MEMORY",
+        reason::STORE_FULL,
+        "the store refuses new keys: raise spec.limits.memory, or delete and compact",
+    ),
+];
+
+/// `excess` has the fields of `spec.limits` that are too high.
+pub fn of(store: &Store, excess: &[&str]) -> ReadyState {
+    // Members of an earlier release report only alarms.
+    let has = |state: &str| {
+        store
+            .reached_limits
+            .iter()
+            .chain(&store.alarms)
+            .any(|it| it == state)
+    };
+    if let Some((_, reason, message)) = REFUSALS.into_iter().find(|(state, ..)| has(state)) {
+        return ReadyState::new(reason, message);
+    }
+    if excess.is_empty() {
+        return ReadyState::new(reason::RECONCILED, "the store matches its spec");
+    }
+    let fields = excess.join(" and ");
+    let message = format!(
+        "the cluster allows less than spec.limits wants for {fields}; the store serves with status.limits"
+    );
+    ReadyState::new(reason::LIMIT_TOO_HIGH, message)
+}
+
+/// In whole percent, so that not every write changes the status.
+pub fn quota_used_percent(store: &Store) -> Option<u32> {
+    let percent = store
+        .bytes
+        .saturating_mul(100)
+        .checked_div(store.settings.quota_bytes)?;
+    u32::try_from(percent).ok()
+}
