@@ -91,7 +91,7 @@ pub fn run(cluster: &Cluster) -> Result<()> {
     store.apply(spec(cluster, "Delete"))?;
     store.wait_not_ready("StoreOfOtherOwner", "hand-over-stores")?;
     store.delete()?;
-    let created = cluster.field("namespace", TEAM, ".metadata.creationTimestamp")?;
+    let created = cluster.field("namespace", TEAM, "{.metadata.creationTimestamp}")?;
     cluster.annotate("hand-over-stores", &created)?;
     store.apply_and_wait(spec(cluster, "Retain"))?;
     connect()?.expect_value("k", "of the second")?;
