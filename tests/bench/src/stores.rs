@@ -1,6 +1,8 @@
 //! `cargo xtask bench stores`: many tenants with light clients in three members, while one tenant floods. In Mainstay each
 //! tenant has a store, and in etcd a prefix.
 
+mod connections;
+
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -38,6 +40,9 @@ pub struct Options {
     /// The limit of each store on a member; 0 for the default, -1 for none
     #[arg(long, default_value_t = 0, allow_hyphen_values = true)]
     requests_per_second: i64,
+    /// Instead of the flood, measure this many connections to one member
+    #[arg(long)]
+    connections: Option<usize>,
 }
 
 struct Host {
@@ -49,6 +54,15 @@ struct Host {
 
 pub fn run(options: &Options, rounds: u32) -> Result<()> {
     ensure!(options.stores > 1, "--stores must be at least 2");
+    if let Some(count) = options.connections {
+        connections::allow_all_files()?;
+        let product = Product::mainstay()?;
+        let mut host = Host::start(&product)?;
+        block_on(host.create_stores(options))?;
+        block_on(connections::measure(&mut host, options, count))?;
+        host.cluster.stop(None)?;
+        return clear_folder(product.name).map(drop);
+    }
     let etcd = Product {
         name: "etcd",
         program: paths::peers()?.join("etcd"),

@@ -8,9 +8,12 @@ mod disasters;
 mod hosting;
 mod isolation;
 mod limits;
+mod mixed;
 mod neighbours;
 mod rows;
 mod search;
+
+use xtask::release;
 
 use crate::case::{Case, case};
 use crate::options::{Flags, Options};
@@ -48,5 +51,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         format!("search for costly requests, seed {seed}"),
         async move |options: &Options| search::run(options, seed).await,
     ));
+    let mixed = async move |options: &Options| mixed::run(options, seed).await;
+    cases.push(
+        case("members of the previous release", mixed)
+            .needs(release::NEED, release::is_available(release::PREVIOUS)),
+    );
     cases
 }

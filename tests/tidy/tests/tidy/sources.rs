@@ -212,3 +212,26 @@ fn no_test_is_in_a_target_whose_tests_are_turned_off() -> Result<()> {
     }
     Ok(())
 }
+
+/// One store could take all permits of a plain semaphore.
+#[test]
+fn what_stores_share_is_a_fair_pool() -> Result<()> {
+    let with_own_limit = [
+        // Its queues are served in turn.
+        "store/api/src/logins/hashing_queues.rs",
+        // Only peers and the host use these.
+        "store/raft/src/corruption/hasher.rs",
+        "store/raft/src/handler/appends.rs",
+        "store/raft/src/handler/requests.rs",
+        // A request has a permit of the pool for writes or for lease calls before it gets here.
+        "store/raft/src/requests/propose.rs",
+        "store/raft/src/start/consensus.rs",
+        "store/raft/src/storage/raft_budget.rs",
+    ];
+    let crates = ["store/api/src", "store/raft/src", "store/watch/src"];
+    forbid(&["Semaphore::"], "use mainstay_threads::FairPool", |path| {
+        crates.iter().any(|it| path.starts_with(it))
+            && !path.contains("/tests")
+            && !with_own_limit.contains(&path)
+    })
+}

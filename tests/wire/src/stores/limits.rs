@@ -12,10 +12,10 @@ use super::hosting::{self, Hosting, ROOT, expect_error};
 use crate::options::Options;
 use crate::plain_http;
 
-const NO_SPACE: &str = "database space exceeded";
+pub const NO_SPACE: &str = "database space exceeded";
 
 /// Writes until the store refuses with this text.
-async fn fill(client: &Client, value_bytes: usize, text: &str) -> Result<()> {
+pub async fn fill(client: &Client, value_bytes: usize, text: &str) -> Result<()> {
     for number in 0..2000 {
         let put = client
             .put(format!("{number:0>500}"), vec![7; value_bytes])

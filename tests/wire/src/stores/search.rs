@@ -1,9 +1,9 @@
 //! A tenant with the default limits sends seeded, costly requests of every RPC. After each, no member may have died, used
 //! more than its memory, or applied more than the allowance, and a neighbour and the host must be served.
 
-mod calls;
+pub mod calls;
 pub mod data;
-mod requests;
+pub mod requests;
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +30,7 @@ const ALLOWANCE: u64 = 16 << 20;
 const WORK_OF_KEY: u64 = 400;
 const CASES: usize = 40;
 const LONG_TIME: Duration = Duration::from_secs(600);
-const TENANT: &str = "tenant";
+pub const TENANT: &str = "tenant";
 
 struct Search {
     hosting: Hosting,

@@ -80,7 +80,7 @@ pub const SUITES: &[Suite] = &[
     suite("apiserver", 10, 80, "mainstay-wire apiserver --tls --objects 1000")
         .long("mainstay-wire apiserver && mainstay-wire apiserver --tls")
         .after("etcd api-server"),
-    suite("stores", 15, 80, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server"),
+    suite("stores", 15, 80, "mainstay-wire stores --seeds 2").long("mainstay-wire stores --seeds 30").after("etcd api-server old-servers"),
     suite("diff", 15, 50, "mainstay-wire diff --seeds 8")
         .long("mainstay-wire diff --seeds 100 && mainstay-wire diff --tls --seeds 20 --start-seed 101")
         .after("etcd"),
