@@ -80,14 +80,7 @@ fn store(dir: PathBuf, last: i64) -> Store {
 }
 
 fn hub(stores: &Stores) -> Hub {
-    let reasons = CancelReasons {
-        duplicate_id: String::new(),
-        empty_range: String::new(),
-        compacted: String::new(),
-        too_many: String::new(),
-        ..CancelReasons::default()
-    };
-    let options = Options::new(Arc::new(HeaderIds::default), reasons);
+    let options = Options::new(Arc::new(HeaderIds::default), CancelReasons::default());
     Hub::new(stores.empty.clone(), options)
 }
 

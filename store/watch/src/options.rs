@@ -131,14 +131,7 @@ mod tests {
 
     #[test]
     fn the_interval_has_a_minimum_and_at_most_a_tenth_of_jitter() {
-        let reasons = CancelReasons {
-            duplicate_id: String::new(),
-            empty_range: String::new(),
-            compacted: String::new(),
-            too_many: String::new(),
-            ..CancelReasons::default()
-        };
-        let mut options = Options::new(Arc::new(HeaderIds::default), reasons);
+        let mut options = Options::new(Arc::new(HeaderIds::default), CancelReasons::default());
         let mut seen = std::collections::HashSet::new();
         for stream in 0..200 {
             let interval = options.interval(stream);

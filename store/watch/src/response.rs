@@ -253,9 +253,17 @@ mod tests {
         frames
     }
 
+    fn encoder() -> Encoder {
+        let options = Options {
+            fragment_bytes_max: 1000,
+            ..Options::new(std::sync::Arc::new(HeaderIds::default), Default::default())
+        };
+        Encoder::new(&options, PendingBytes::default(), PendingBytes::default())
+    }
+
     #[test]
     fn fragments_stay_below_the_limit_and_all_but_the_last_are_marked() {
-        let mut encoder = Encoder::new(1000, PendingBytes::default());
+        let mut encoder = encoder();
         let sizes = [300, 300, 300, 300, 5000, 10];
         let sent = frames(&mut encoder, batch(&sizes, true));
         let counts: Vec<_> = sent.iter().map(|(r, _)| r.events.len()).collect();
@@ -276,10 +284,7 @@ mod tests {
 
     #[test]
     fn without_fragments_a_response_has_no_limit() {
-        let sent = frames(
-            &mut Encoder::new(1000, PendingBytes::default()),
-            batch(&[900, 900, 900], false),
-        );
+        let sent = frames(&mut encoder(), batch(&[900, 900, 900], false));
         assert_eq!(sent.len(), 1);
         assert_eq!(sent[0].0.events.len(), 3);
         assert!(!sent[0].0.fragment);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use futures::{StreamExt, TryStreamExt, stream};
-use mainstay_client::{Client, Watch, WatchUpdate};
+use mainstay_client::Client;
+use mainstay_client::watch::{Watch, WatchUpdate};
 use mainstay_harness::process;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::time::{Instant, timeout};
