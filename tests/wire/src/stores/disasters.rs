@@ -94,7 +94,6 @@ pub async fn hashes(options: &Options) -> Result<()> {
         let mut restored =
             Hosting::of(Cluster::start_prepared(&hosting::plan(options, 2), restore).await?)?;
         let mut compare = restored.program("store hashes");
-        compare.arg(format!("--endpoints={}", restored.cluster.endpoints()));
         compare.args(restored.act_as(hosting::ROOT)?.command_flags());
         mixed.push(command::run(&mut compare, "", command::LIMIT).await?);
     }

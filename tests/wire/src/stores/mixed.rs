@@ -79,7 +79,6 @@ async fn generate(hosting: &mut Hosting, random: &mut StdRng) -> Result<()> {
 
 async fn expect_equal(hosting: &mut Hosting) -> Result<()> {
     let mut compare = hosting.program("store hashes");
-    compare.arg(format!("--endpoints={}", hosting.cluster.endpoints()));
     compare.args(hosting.act_as(ROOT)?.command_flags());
     let lines = command::output(&mut compare).await?;
     ensure!(lines.matches(": equal at").count() == 4, "{lines}");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use mainstay_api::rights::RpcKind;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -110,7 +110,11 @@ async fn call(
     } else {
         stream::empty().right_stream()
     };
-    let messages = stream::iter(vec![case.message.clone(); count]).chain(end);
+    // hyper keeps a call open for as long as its request has not ended, even if nobody waits for the response.
+    let (_is_wanted, dropped) = oneshot::channel::<()>();
+    let messages = stream::iter(vec![case.message.clone(); count])
+        .chain(end)
+        .take_until(dropped);
     let path = format!("/{}/{}", case.rpc.service, case.rpc.name)
         .parse()
         .expect("a valid path");
