@@ -156,11 +156,11 @@ spec:
                 nullable: true
                 type: string
               commonName:
-                description: The common name of the certificates that select this store.
+                description: The common name of the certificates that select this store. Missing until the store exists.
                 nullable: true
                 type: string
               conditions:
-                description: '`Ready`: true if the store in the cluster matches the spec.'
+                description: '`Ready`: true if the store matches the spec, and its clients can write.'
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -242,6 +242,21 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              quotaUsedPercent:
+                description: How much of its quota the store uses.
+                format: int32
+                minimum: 0.0
+                nullable: true
+                type: integer
+              reloadClientsBefore:
+                description: 'While the CA for clients is being replaced: clients must load the new files of their Secrets before this time.'
+                format: date-time
+                nullable: true
+                type: string
+              secretName:
+                description: The Secret with the certificate. The operator deletes it if `spec.certificate` names another one.
+                nullable: true
+                type: string
             type: object
         required:
         - spec

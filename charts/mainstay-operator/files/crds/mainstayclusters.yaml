@@ -2383,6 +2383,11 @@ spec:
                 format: int32
                 minimum: 0.0
                 type: integer
+              reloadClientsBefore:
+                description: 'While the CA for clients is being replaced: clients must load the new files of their Secrets before this time.'
+                format: date-time
+                nullable: true
+                type: string
               replicas:
                 default: 0
                 description: Number of members, including learners.
