@@ -29,7 +29,8 @@ pub const RECOVER_QUORUM: &str = "mainstay.dev/recover-quorum";
 /// value is [`replace_data_of`].
 pub const REPLACE_DATA: &str = "mainstay.dev/replace-data";
 /// Gives namespaces the stores of earlier namespaces with the same names. The value is a time, such as
-/// `2027-01-31T12:00:00Z`, optionally followed by `/` and a list of namespaces. It covers the namespaces that existed then.
+/// `2027-01-31T12:00:00Z`, optionally followed by `/` and a list of namespaces or `*`. It covers the namespaces that existed
+/// then. Without a list, it covers only restored resources that have [`STORE_CREATED`].
 pub const HAND_OVER_STORES: &str = "mainstay.dev/hand-over-stores";
 /// The operator writes these, with the UID of a `MainstayStore` at the end, for a store that it deletes when the cluster is
 /// available again.

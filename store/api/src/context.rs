@@ -187,6 +187,10 @@ impl Context {
         if let Some(share) = &self.share {
             return Box::pin(self.propose_in_turn(share, caller, body)).await;
         }
+        let body = match mainstay_apply::may_write_much(&body) {
+            true => Box::pin(self.check_txn_fits(body)).await?,
+            false => body,
+        };
         let outcome = self
             .node
             .propose_for(self.tenant.id, caller, body, self.deadline());

@@ -131,6 +131,10 @@ errors! {
     ResponseTooLarge => ResourceExhausted, "mainstay: the response is too large; ask for fewer keys at a time";
     // The code must not invite a client to send the write again.
     ResponseLost => Unknown, "mainstay: the write has succeeded, but its response is too large";
+    ResponseTooCostly => Unknown, "mainstay: the write has succeeded, but its ranges visit more than its store allows";
+    ResponseTooLate => Unknown, "mainstay: the write has succeeded, but its response was not read in time";
+    TxnTooLarge => ResourceExhausted,
+        "mainstay: the txn deletes or rewrites more than fits into the memory of this member; split it, or delete outside a txn";
     // Not in etcd, which has no such call.
     InvalidUsageRequest => InvalidArgument,
         "mainstay: usage needs a separator of one byte, a depth of at most 16, a share from 0.1 to 100 percent and a sample of at most a minute";

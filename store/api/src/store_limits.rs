@@ -18,6 +18,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum StoreLimit {
     Quota,
+    Corrupt,
     ClusterFull,
     ClusterCorrupt,
     Memory,
@@ -33,6 +34,7 @@ impl StoreLimit {
     pub fn name(self) -> &'static str {
         match self {
             StoreLimit::Quota => "NOSPACE",
+            StoreLimit::Corrupt => "CORRUPT",
             StoreLimit::ClusterFull => "CLUSTER-FULL",
             StoreLimit::ClusterCorrupt => "CLUSTER-CORRUPT",
             StoreLimit::Memory => "OVER-MEMORY",
@@ -48,9 +50,9 @@ impl StoreLimit {
     /// For the limits that only their refusals show.
     fn of_error(error: Error) -> Option<StoreLimit> {
         match error {
-            Error::TooManyRequests => Some(StoreLimit::Rate),
+            Error::TooManyRequests | Error::ResponseTooLate => Some(StoreLimit::Rate),
             Error::TooManyCalls => Some(StoreLimit::OpenCalls),
-            Error::TooMuchWork => Some(StoreLimit::Work),
+            Error::TooMuchWork | Error::ResponseTooCostly => Some(StoreLimit::Work),
             Error::StoreMemoryExceeded => Some(StoreLimit::Memory),
             Error::ResponseTooLarge | Error::ResponseLost => Some(StoreLimit::ResponseSize),
             _ => None,
@@ -96,6 +98,10 @@ impl ReachedLimits<'_> {
         let is_costly = |hash| self.context.logins.is_too_costly_for_stores(hash);
         let states = [
             (StoreLimit::Quota, has(&tenant.alarms(), AlarmType::Nospace)),
+            (
+                StoreLimit::Corrupt,
+                has(&tenant.alarms(), AlarmType::Corrupt),
+            ),
             (StoreLimit::Memory, tenant.is_over_memory()),
             (
                 StoreLimit::Watchers,

@@ -3,6 +3,8 @@
 //! The estimate covers both branches of a txn, and assumes that no compare ends early. So it is too low only if the store
 //! grows before the command is applied.
 
+use std::collections::HashSet;
+
 use mainstay_mvcc::{RangeSize, Store, work};
 use mainstay_proto::{
     entry::command::Body,
@@ -21,6 +23,25 @@ enum Step<'a> {
     Delete(&'a [u8], &'a [u8]),
     Range,
     Revoke(i64),
+}
+
+impl Step<'_> {
+    fn writes_stored_data(&self) -> bool {
+        match self {
+            Step::Put(put) => put.ignore_value,
+            Step::Delete(_, range_end) => !range_end.is_empty(),
+            Step::Compare(_) | Step::Range | Step::Revoke(_) => false,
+        }
+    }
+}
+
+/// Whether this is a txn whose writes can be far larger than its text. [`Tenant::estimate_writes`] knows more.
+pub fn may_write_much(body: &Body) -> bool {
+    let mut found = false;
+    if let Body::Txn(txn) = body {
+        for_each_step_of_txn(txn, &mut |step| found |= step.writes_stored_data());
+    }
+    found
 }
 
 fn for_each_step<'a>(body: &'a Body, visit: &mut impl FnMut(Step<'a>)) {
@@ -95,6 +116,21 @@ impl Tenant {
         for_each_step(body, &mut |step| {
             if let Some(left) = enough.checked_sub(total) {
                 total += self.work_of(&store, step, checks_leases, left);
+            }
+        });
+        total
+    }
+
+    /// Like [`Tenant::estimate`], only for the writes. A range counts once, because a key dies only once.
+    pub fn estimate_writes(&self, body: &Body, enough: u64) -> u64 {
+        let (store, mut total, mut deleted) = (self.store(), 0, HashSet::new());
+        for_each_step(body, &mut |step| {
+            let is_repeated = matches!(step, Step::Delete(key, end) if !deleted.insert((key, end)));
+            if let Some(left) = enough
+                .checked_sub(total)
+                .filter(|_| step.writes_stored_data() && !is_repeated)
+            {
+                total += self.work_of(&store, step, false, left);
             }
         });
         total

@@ -57,7 +57,7 @@ pub use entry::{
     encode_for,
 };
 pub use error::{ApplyError, Error};
-pub use estimate::Shape;
+pub use estimate::{Shape, may_write_much};
 pub use long_delete::LONG_DELETE_KEYS;
 pub use outcome::{Outcome, Reply};
 pub use position::{AppliedPosition, LogPosition};

@@ -6,6 +6,7 @@ use crate::error::Error;
 pub const KEY_MEMORY: usize = 160;
 const VISIT: u64 = 16;
 const WRITE: u64 = 256;
+const RECORD: u64 = 64;
 
 /// The work to find this many keys in the index. `key_bytes` is the sum of their lengths.
 pub fn of_visits(keys: u64, key_bytes: u64) -> u64 {
@@ -17,11 +18,24 @@ pub fn of_writes(keys: u64, bytes: u64) -> u64 {
     keys * WRITE + bytes
 }
 
+/// The work to read a record with a value of this length.
+pub fn of_record(value_bytes: usize) -> u64 {
+    RECORD + value_bytes as u64
+}
+
 /// The memory of one response. A read asks before it allocates.
 pub trait ReadMemory {
     /// # Errors
     /// [`Error::NoMemory`], which ends the read.
     fn take(&self, bytes: usize) -> Result<(), Error>;
+
+    /// Reports keys and records that the read has visited, whether or not they are in the response.
+    ///
+    /// # Errors
+    /// [`Error::NoMemory`], which ends the read.
+    fn visit(&self, _work: u64) -> Result<(), Error> {
+        Ok(())
+    }
 
     fn taken(&self) -> usize;
 

@@ -33,6 +33,8 @@ pub struct ImportSummary {
     pub leases: usize,
     /// Number of other stores. The fields above describe the default store.
     pub stores: usize,
+    /// A hash of the ids and revisions of the other stores. It must be the same on all members.
+    pub stores_hash: u32,
 }
 
 /// The raft state of the member that wrote a file.
@@ -142,7 +144,9 @@ pub fn import_rows(
 ) -> Result<ImportSummary, Error> {
     let db = open(file)?;
     let mut scan = db.scan();
-    let buckets = Buckets::read(&mut scan)?.select(&store.source, &store.target)?;
+    let buckets = Buckets::read(&mut scan)?;
+    let has_had_stores = ids::read(&mut scan, &buckets.default)?.is_some();
+    let buckets = buckets.select(store, has_had_stores)?;
     let create = |compact| Ok(Loader::for_rows(compact, take));
     Filled::new(&mut scan, &buckets, create, raise_by, progress)?.finish(&[])
 }
@@ -171,6 +175,10 @@ pub(crate) fn load(
         ));
     }
     let (ids, last_id) = ids::choose(&mut scan, &buckets)?;
+    if let Some(last_id) = last_id {
+        default.loader.put_meta(rows::LAST_STORE, &last_id.to_be_bytes())?;
+    }
+    let mut stores_hash = 0;
     for (id, (name, buckets)) in ids.into_iter().zip(&buckets.others) {
         let settings = Some(stores::read_settings(&mut scan, buckets, name)?);
         // A large increase brings the default store to the clock (`store/intent/src/revision.rs`). A store that was
@@ -185,20 +193,24 @@ pub(crate) fn load(
             })
         };
         let create = |compact| default.loader.other(id, compact);
-        Filled::new(&mut scan, buckets, create, raise, progress)?.finish(&[])?;
+        let imported = Filled::new(&mut scan, buckets, create, raise, progress)?.finish(&[])?;
+        for number in [id.to_be_bytes(), imported.revision.to_be_bytes()] {
+            stores_hash = crc32c::crc32c_append(stores_hash, &number);
+        }
         let row = StoreRow {
             id,
             settings,
             version: 1,
             restored_by: 0,
         };
-        for (key, value) in rows::store(&row, last_id) {
+        for (key, value) in rows::store(&row, last_id.unwrap_or(id)) {
             default.loader.put_meta(&key, &value)?;
         }
     }
     let stores = buckets.others.len();
     Ok(ImportSummary {
         stores,
+        stores_hash,
         ..default.finish(&applied.encode())?
     })
 }
@@ -267,6 +279,7 @@ impl Filled {
             keys: loaded.keys - u64::from(self.has_new_marker),
             leases: self.leases,
             stores: 0,
+            stores_hash: 0,
         })
     }
 }

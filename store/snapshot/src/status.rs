@@ -78,7 +78,8 @@ pub fn status(file: File) -> Result<Status, Error> {
             Some(name) => status.stores.push(StoreStatus {
                 name: name.to_owned(),
                 revision,
-                total_key: existing.len(),
+                // Without the empty key, with which a restore raises the revision.
+                total_key: existing.iter().filter(|key| !key.is_empty()).count(),
             }),
         }
     }

@@ -8,7 +8,7 @@ use mainstay_proto::admin::StoreSettings;
 use prost::Message;
 
 use crate::bbolt::{Bucket, Scan};
-use crate::import::for_each_row;
+use crate::import::{RowsOf, for_each_row};
 use crate::{Error, schema};
 
 /// The buckets of a file by store, without their prefixes.
@@ -40,8 +40,10 @@ impl Buckets {
     }
 
     /// The buckets to restore into one store. In the backup of a cluster, `source` selects them, or else `target`.
-    pub fn select(mut self, source: &str, target: &str) -> Result<Vec<Bucket>, Error> {
-        if source == DEFAULT_STORE_NAME || (source.is_empty() && self.others.is_empty()) {
+    pub fn select(mut self, store: &RowsOf, has_had_stores: bool) -> Result<Vec<Bucket>, Error> {
+        let (source, target) = (store.source.as_str(), store.target.as_str());
+        let is_of_cluster = has_had_stores || !self.others.is_empty();
+        if source == DEFAULT_STORE_NAME || (source.is_empty() && !is_of_cluster) {
             return Ok(self.default);
         }
         let name = if source.is_empty() { target } else { source };

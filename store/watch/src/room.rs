@@ -21,14 +21,16 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Clones share the count.
 #[derive(Debug, Clone)]
 pub(crate) struct Room {
-    pub used: PendingBytes,
+    pub lists: PendingBytes,
+    pub frames: PendingBytes,
     bytes_max: Arc<AtomicUsize>,
 }
 
 impl Default for Room {
     fn default() -> Room {
         Room {
-            used: PendingBytes::default(),
+            lists: PendingBytes::default(),
+            frames: PendingBytes::default(),
             bytes_max: Arc::new(usize::MAX.into()),
         }
     }
@@ -41,7 +43,17 @@ impl Room {
     }
 
     pub(crate) async fn wait(&self) {
-        while self.used.bytes() > self.bytes_max.load(Relaxed) {
+        self.wait_while_above(|| self.lists.bytes() + self.frames.bytes())
+            .await;
+    }
+
+    /// Only frames count here, because a stream that waits still has its lists.
+    pub(crate) async fn wait_for_frame(&self) {
+        self.wait_while_above(|| self.frames.bytes()).await;
+    }
+
+    async fn wait_while_above(&self, used: impl Fn() -> usize) {
+        while used() > self.bytes_max.load(Relaxed) {
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }

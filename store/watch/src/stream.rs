@@ -82,8 +82,8 @@ impl Stream {
         let next_tick = Instant::now() + hub.options.interval(mailbox.stream);
         let byte_counter = hub.counters.pending_bytes.clone();
         let pending_bytes = byte_counter.reserve(0);
-        let encoder = Encoder::new(&hub.options, byte_counter, hub.history.room.used.clone());
-        let list_bytes = hub.history.room.used.reserve(0);
+        let encoder = Encoder::new(&hub.options, byte_counter, hub.history.room.frames.clone());
+        let list_bytes = hub.history.room.lists.reserve(0);
         Stream {
             hub,
             mailbox,
@@ -131,7 +131,6 @@ impl Stream {
                 }
                 continue;
             }
-            // Only here: a stream that waited with its lists could never free them.
             self.hub.history.room.wait().await;
             let has_more_live_work = self.drain_live();
             self.catch_up().await;
@@ -159,6 +158,7 @@ impl Stream {
         let (frame, events_sent, is_done) = match self.out.front_mut() {
             None => return Ok(None),
             Some(Outgoing::Events(events)) => {
+                hub.history.room.wait_for_frame().await;
                 let (frame, count) = self.encoder.encode_events(hub.ids(), events);
                 (frame, count, events.sent >= events.events.len())
             }

@@ -5,6 +5,7 @@ mod commands;
 mod comparison;
 mod control_planes;
 mod disasters;
+mod hidden_work;
 mod hosting;
 mod isolation;
 mod limits;
@@ -35,6 +36,15 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case(
             "a restored cluster keeps ids and settings",
             disasters::restored_cluster,
+        ),
+        case(
+            "members that were restored differently",
+            disasters::different_restores,
+        ),
+        case("work that no response shows", hidden_work::reads),
+        case(
+            "a txn that fits into no member",
+            hidden_work::txn_of_default_store,
         ),
         case("the hashes of all stores", disasters::hashes),
         case("backup of one store", backups::one_store),

@@ -36,6 +36,8 @@ pub const STORE_FULL: &str = "StoreFull";
 pub const CLUSTER_FULL: &str = "ClusterFull";
 /// The cluster has a CORRUPT alarm.
 pub const CLUSTER_CORRUPT: &str = "ClusterCorrupt";
+/// The store has a CORRUPT alarm of its own.
+pub const STORE_CORRUPT: &str = "StoreCorrupt";
 /// The store refuses a change.
 pub const REFUSED: &str = "StoreRefused";
 /// The store does not answer.
@@ -71,6 +73,7 @@ mod tests {
             STORE_FULL,
             CLUSTER_FULL,
             CLUSTER_CORRUPT,
+            STORE_CORRUPT,
             REFUSED,
             UNREACHABLE,
             API_SERVER,

@@ -294,11 +294,8 @@ impl<K: AuthResource> Reconciler<'_, K> {
         mut status: K::Status,
         state: &ReadyState,
     ) -> Result<(), Error> {
-        let condition_status =
-            match state.is_reconciled() || state.is_ready() && K::IS_READY_IN_HIBERNATION {
-                true => "True",
-                false => "False",
-            };
+        let is_ready = state.is_reconciled() || state.is_ready() && K::IS_READY_IN_HIBERNATION;
+        let condition_status = if is_ready { "True" } else { "False" };
         let old_conditions = self.object.status().map(K::conditions).unwrap_or_default();
         let new_condition = condition(
             old_conditions,
@@ -311,7 +308,7 @@ impl<K: AuthResource> Reconciler<'_, K> {
             .iter()
             .all(|old| old.status != new_condition.status || old.reason != new_condition.reason);
         self.controller
-            .set_ready_metric(self.object_name, Some(state.is_ready()));
+            .set_ready_metric(self.object_name, Some(is_ready));
         self.object.fill_status(&mut status, new_condition);
         if self.object.status() == Some(&status) {
             return Ok(());

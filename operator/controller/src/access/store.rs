@@ -1,6 +1,7 @@
 //! Reconciles a store.
 
 mod claim;
+mod hand_over;
 mod listing;
 mod namespace;
 mod settings;
@@ -129,7 +130,7 @@ impl AuthResource for MainstayStore {
         if is_allowed(&cluster, &tenant.name) {
             let uid = resource.uid().unwrap_or_default();
             let key = format!("{}{uid}", annotation::DELETE_STORE_PREFIX);
-            let value = PendingDeletion::value(&resource.store_name(), &tenant.owner);
+            let value = PendingDeletion::value(&resource.store_name(), &tenant.owner, Timestamp::now());
             annotate(&clusters, resource.cluster(), &key, Some(&value)).await?;
         }
         Ok(true)
@@ -173,7 +174,8 @@ async fn run(
         Err(problem) => return Ok(problem),
     };
     status.quota_used_percent = state::quota_used_percent(&store);
-    let (key, mark) = (annotation::STORE_CREATED, claim::created_mark(resource));
+    let owner = tenancy::Owner::of(&store.settings);
+    let (key, mark) = (annotation::STORE_CREATED, claim::created_mark(resource, owner.as_ref()));
     if resource.annotations().get(key) != Some(&mark) {
         let api = reconciler.api::<MainstayStore>();
         annotate(&api, &reconciler.object_name.name, key, Some(&mark)).await?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mainstay_apply::{Incomplete, Outcome};
 use mainstay_mvcc::{Store, work::ReadMemory};
-use mainstay_threads::run_in_own_task;
+use mainstay_threads::{Permit, run_in_own_task};
 use rustix::time::{ClockId, clock_gettime};
 use tonic::Status;
 
@@ -35,7 +35,7 @@ impl Context {
     {
         self.wait_for_work(0).await;
         self.budget.wait_for_unread_responses().await;
-        self.scan_for(Payer::Work, read).await
+        self.run_scan(Payer::Work, true, read).await
     }
 
     /// Like [`Context::scan`], but waits only for a thread.
@@ -44,9 +44,34 @@ impl Context {
         T: Send + 'static,
         F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
     {
+        self.run_scan(payer, false, read).await
+    }
+
+    async fn wait_for_thread(&self, waits_for_debt: bool) -> Permit {
+        loop {
+            let permit = self.pools.scans.take(self.budget.owner, 1).await;
+            // The scans that were ahead in the queue may have caused a debt.
+            if !waits_for_debt
+                || !self
+                    .share
+                    .as_ref()
+                    .is_some_and(|share| self.is_in_debt(share))
+            {
+                return permit;
+            }
+            drop(permit);
+            self.wait_for_work(0).await;
+        }
+    }
+
+    async fn run_scan<T, F>(&self, payer: Payer, waits_for_debt: bool, read: F) -> Result<T, Status>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
+    {
         let context = self.clone();
         let scan = run_in_own_task(async move {
-            let permit = context.pools.scans.take(context.budget.owner, 1).await;
+            let permit = context.wait_for_thread(waits_for_debt).await;
             if context.is_stopping.load(SeqCst) {
                 return Ok(Err(Error::Stopped.into()));
             }
@@ -83,6 +108,7 @@ impl Context {
         F: Fn(&Store, &dyn ReadMemory) -> Result<T, Status> + Send + Sync + 'static,
     {
         let (read, caller, mut permit) = (Arc::new(read), Arc::new(()), None);
+        let allowance = self.allowance() as usize;
         loop {
             let (read, caller, limits) = (
                 read.clone(),
@@ -90,7 +116,7 @@ impl Context {
                 self.response_limits.clone(),
             );
             let attempt = self.scan(move |store| {
-                let memory = limits.memory(permit).for_scan(store, caller);
+                let memory = limits.memory(permit).for_scan(store, allowance, caller);
                 let result = read(store, &memory);
                 Ok(memory.finish(result))
             });
@@ -117,14 +143,16 @@ impl Context {
             .share
             .as_ref()
             .map_or(Duration::MAX, |_| STORE_LATE_READ_TIME);
-        let is_limit = |status: &Status| {
-            [Error::ResponseTooLarge, Error::TooMuchWork]
-                .map(Error::text)
-                .contains(&status.message())
-        };
+        let has_failed = |status: &Status, error: Error| status.message() == error.text();
         match tokio::time::timeout(limit, read).await {
-            Ok(result) if !result.as_ref().is_err_and(is_limit) => result,
-            _ => Err(Error::ResponseLost.into()),
+            Ok(Err(status)) if has_failed(&status, Error::ResponseTooLarge) => {
+                Err(Error::ResponseLost.into())
+            }
+            Ok(Err(status)) if has_failed(&status, Error::TooMuchWork) => {
+                Err(Error::ResponseTooCostly.into())
+            }
+            Ok(result) => result,
+            Err(_) => Err(Error::ResponseTooLate.into()),
         }
     }
 }

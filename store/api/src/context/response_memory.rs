@@ -15,8 +15,8 @@ const COPIES: usize = 2;
 /// Up to this memory, a response needs nothing of the pool.
 const FREE_BYTES_OF_HOST: usize = 2 << 20;
 const FREE_BYTES_OF_STORE: usize = 32 << 10;
-/// The ranges of a store's request may read this much in addition to twice the store, including what they drop again.
-const READ_BYTES_OF_STORE: usize = 256 << 20;
+/// The ranges of a store's request may read this many allowances in addition to four times the store.
+const READ_ALLOWANCES: usize = 16;
 
 /// What the responses of one owner may take.
 #[derive(Clone)]
@@ -28,12 +28,25 @@ pub struct ResponseLimits {
     copies: usize,
 }
 
+/// Half of the part that the stores share. So what one store holds leaves room for the largest response of another.
+fn store_max(pool_bytes: usize) -> usize {
+    pool_bytes / 8 * 3
+}
+
 impl ResponseLimits {
+    pub fn new_pool(bytes: usize) -> FairPool {
+        FairPool::with_store_max(bytes, store_max(bytes))
+    }
+
+    /// The most memory of one request.
+    pub fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
     pub fn new(pool: FairPool, owner: Owner) -> ResponseLimits {
         let (free_bytes, bytes_max) = match owner {
             Owner::Host => (FREE_BYTES_OF_HOST, pool.size().saturating_mul(2)),
-            // Half of the part that the stores share.
-            Owner::Store(_) => (FREE_BYTES_OF_STORE, pool.size() / 8 * 3),
+            Owner::Store(_) => (FREE_BYTES_OF_STORE, store_max(pool.size())),
         };
         ResponseLimits {
             pool,
@@ -111,10 +124,16 @@ pub enum Attempt<T> {
 
 impl ResponseMemory<'_> {
     /// The read ends when `caller` is gone.
-    pub fn for_scan(mut self, store: &Store, caller: Weak<()>) -> Self {
+    pub fn for_scan(mut self, store: &Store, allowance: usize, caller: Weak<()>) -> Self {
         if self.limits.owner != Owner::Host {
-            self.read_bytes_left
-                .set(READ_BYTES_OF_STORE + 2 * store.list_bytes());
+            let of_store = store
+                .list_bytes()
+                .max(store.logical_bytes().unsigned_abs() as usize);
+            self.read_bytes_left.set(
+                allowance
+                    .saturating_mul(READ_ALLOWANCES)
+                    .saturating_add(4 * of_store),
+            );
         }
         self.caller = Some(caller);
         self
@@ -140,7 +159,7 @@ impl ResponseMemory<'_> {
         }
     }
 
-    fn try_take(&self, bytes: usize) -> Result<(), Shortage> {
+    fn try_visit(&self, bytes: usize) -> Result<(), Shortage> {
         if self
             .caller
             .as_ref()
@@ -151,6 +170,16 @@ impl ResponseMemory<'_> {
         let left = self.read_bytes_left.get().checked_sub(bytes);
         self.read_bytes_left
             .set(left.ok_or(Shortage::Final(Error::TooMuchWork))?);
+        Ok(())
+    }
+
+    fn end_with(&self, shortage: Shortage) -> StoreError {
+        self.shortage.set(Some(shortage));
+        StoreError::NoMemory
+    }
+
+    fn try_take(&self, bytes: usize) -> Result<(), Shortage> {
+        self.try_visit(bytes)?;
         self.taken.set(self.taken.get() + bytes);
         let (needed, limits) = (self.taken.get() * self.limits.copies, self.limits);
         if needed <= self.covered.get() {
@@ -175,10 +204,13 @@ impl ResponseMemory<'_> {
 
 impl ReadMemory for ResponseMemory<'_> {
     fn take(&self, bytes: usize) -> Result<(), StoreError> {
-        self.try_take(bytes).map_err(|shortage| {
-            self.shortage.set(Some(shortage));
-            StoreError::NoMemory
-        })
+        self.try_take(bytes)
+            .map_err(|shortage| self.end_with(shortage))
+    }
+
+    fn visit(&self, work: u64) -> Result<(), StoreError> {
+        self.try_visit(work as usize)
+            .map_err(|shortage| self.end_with(shortage))
     }
 
     fn taken(&self) -> usize {
@@ -279,7 +311,7 @@ mod tests {
 
     #[test]
     fn unread_responses_delay_only_their_own_store() {
-        let pool = FairPool::new(80 * MIB);
+        let pool = ResponseLimits::new_pool(80 * MIB);
         let [a, b, host] = [Owner::Store(1), Owner::Store(2), Owner::Host]
             .map(|owner| ResponseLimits::new(pool.clone(), owner));
         assert_eq!(
@@ -293,7 +325,7 @@ mod tests {
         let unread = Vec::from_iter(std::iter::from_fn(|| sent(read(&a, 5 * MIB)).ok()));
         assert_eq!(pool.used(), unread.len() * 5 * MIB);
         assert!(matches!(read(&a, 5 * MIB), Attempt::Needs(_)));
-        for (limits, bytes) in [(&a, 1000), (&b, 10 * MIB), (&host, 60 * MIB)] {
+        for (limits, bytes) in [(&a, 1000), (&b, 15 * MIB), (&host, 60 * MIB)] {
             assert!(sent(read(limits, bytes)).is_ok());
         }
         drop(unread);

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::STORAGE_VERSION;
+use super::response_memory::ResponseLimits;
 use crate::fairness::Share;
 use crate::http::member::feed::MemberFeed;
 use crate::http::page_cache::PageCache;
@@ -131,7 +132,7 @@ impl Shared {
     pub(super) fn new(parts: ContextParts) -> io::Result<Arc<Shared>> {
         let scan_threads = cores().clamp(SCAN_THREADS_MIN, SCAN_THREADS_MAX);
         let pools = Pools {
-            responses: FairPool::new(parts.limits.response_bytes),
+            responses: ResponseLimits::new_pool(parts.limits.response_bytes),
             scans: FairPool::new(scan_threads),
             backups: FairPool::with_store_max(CONCURRENT_BACKUPS, 1),
             writes: FairPool::with_store_max(WRITE_PERMITS, STORE_WRITE_PERMITS),

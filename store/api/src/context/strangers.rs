@@ -5,7 +5,7 @@
 
 use mainstay_auth::Caller;
 
-use super::Context;
+use super::{Context, Permit};
 use crate::error::Error;
 use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
@@ -28,6 +28,14 @@ impl Context {
             && credentials
                 .certificate_name()
                 .is_some_and(|name| self.is_stranger(name))
+    }
+
+    /// For calls that any user may make. As in etcd, any certificate is enough in a cluster without stores.
+    pub async fn permit_user(&self, metadata: &RequestMetadata) -> Result<Permit, tonic::Status> {
+        if self.has_only_strange_certificate(&metadata.credentials) {
+            Box::pin(self.identify_writer(metadata)).await?;
+        }
+        self.permit(metadata, |check| check.authenticated()).await
     }
 
     /// Like [`Context::identify`], for a write.

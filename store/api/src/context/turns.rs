@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use futures::StreamExt;
 use mainstay_apply::limit;
@@ -20,6 +21,8 @@ use crate::wire::grpc::MessageStream;
 
 /// A longer request or response waits for all earlier ones of its store.
 const SHORT_BYTES: usize = INLINE_RESPONSE_BYTES;
+/// After a longer wait, the store has the state of a refusal.
+const LONG_DELAY: Duration = Duration::from_secs(5);
 
 /// Counts a call or a watch of a store until it is dropped.
 #[derive(Default)]
@@ -98,8 +101,26 @@ impl Context {
     }
 
     async fn pay(&self, bucket: &Bucket, bytes: usize) {
-        let rate = || self.bytes_per_second();
-        bucket.ticket(bytes, rate()).wait(rate).await;
+        self.wait_in(bucket, bytes, || self.bytes_per_second())
+            .await;
+    }
+
+    /// These waits refuse nothing, so the host must see them in another way.
+    async fn wait_in(&self, bucket: &Bucket, amount: usize, rate: impl Fn() -> usize) {
+        let ticket = bucket.ticket(amount, rate());
+        let delay = ticket.delay(rate());
+        if let Some(share) = self.share.as_ref().filter(|_| !delay.is_zero()) {
+            share.delayed.fetch_add(1, Relaxed);
+        }
+        if delay > LONG_DELAY {
+            self.record_refusal(Error::TooManyRequests);
+        }
+        ticket.wait(rate).await;
+    }
+
+    /// Old versions and values can be megabytes that are not in the response. Only the scan threads charge for these.
+    pub fn may_read_hidden_values_inline(&self) -> bool {
+        self.share.is_none()
     }
 
     /// Sends the messages of a stream at the rate of its store, and counts the call until the stream ends.
@@ -182,8 +203,8 @@ impl Context {
     pub async fn wait_for_work(&self, work: usize) {
         if let Some(share) = &self.share {
             self.charge_apply_work(share);
-            let rate = || self.work_per_second();
-            share.work.ticket(work, rate()).wait(rate).await;
+            self.wait_in(&share.work, work, || self.work_per_second())
+                .await;
         }
     }
 

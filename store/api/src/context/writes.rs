@@ -27,12 +27,14 @@ use crate::limits::{STORE_ALLOWANCE_MIN, STORE_WRITE_PERMIT_BYTES, STORE_WRITE_P
 const COSTLY_STEPS_BESIDE_OTHERS: usize = 16;
 /// kube-apiserver puts this key before each compaction.
 const COMPACTION_KEY: &[u8] = b"compact_rev_key";
+/// The bytes that apply needs for each unit of work of a write.
+const MEMORY_PER_WORK: u64 = 3;
 /// No real hash of a password is longer.
 const PASSWORD_HASH_BYTES: usize = 256;
 
 impl Context {
     /// The most work of one request.
-    fn allowance(&self) -> u64 {
+    pub(super) fn allowance(&self) -> u64 {
         (limit(self.tenant.settings().memory_bytes) as u64 / 4).max(STORE_ALLOWANCE_MIN)
     }
 
@@ -120,7 +122,9 @@ impl Context {
         let (tenant, allowance) = (self.tenant.clone(), self.allowance());
         let is_exempt = matches!(*body, Body::DeleteRange(_) | Body::LeaseRevoke(_));
         // Other members can add keys after the estimate, and each costly step would multiply them.
-        if shape.costly_steps > 2 * self.limits.txn_ops && self.tenant.settings().memory_bytes > 0 {
+        let steps_max =
+            (2 * self.limits.txn_ops).saturating_mul((allowance / STORE_ALLOWANCE_MIN) as usize);
+        if shape.costly_steps > steps_max {
             return Err(Error::TooMuchWork.into());
         }
         let estimate = move |_: &_| Ok(tenant.estimate(&body, checks_leases, allowance));
@@ -128,6 +132,19 @@ impl Context {
             work if work > allowance && !is_exempt => Err(Error::TooMuchWork.into()),
             work => Ok(work),
         }
+    }
+
+    /// The default store has no allowance. But apply keeps all writes of a txn in memory, on every member and at every replay.
+    pub(super) async fn check_txn_fits(&self, body: Body) -> Result<Body, Status> {
+        let (tenant, work_max) = (
+            self.tenant.clone(),
+            self.response_limits.bytes_max() as u64 / MEMORY_PER_WORK,
+        );
+        let check = move |_: &_| match tenant.estimate_writes(&body, work_max) > work_max {
+            true => Err(Error::TxnTooLarge.into()),
+            false => Ok(body),
+        };
+        self.scan_for(Payer::Work, check).await
     }
 
     /// Applies the allowance to the compares of a txn that only reads.

@@ -31,7 +31,7 @@ const DENIALS: [(Error, &str); 4] = [
 ];
 
 /// The errors with which a handler reports a limit, and the names of these limits.
-const LIMITS: [(Error, &str); 12] = [
+const LIMITS: [(Error, &str); 13] = [
     (Error::RequestTooLarge, names::MAX_REQUEST_BYTES),
     (Error::TooManyOps, "max-txn-ops"),
     (Error::NoSpace, "quota-backend-bytes"),
@@ -42,6 +42,7 @@ const LIMITS: [(Error, &str); 12] = [
     (Error::PasswordTooCostly, "max-store-password-cost"),
     (Error::ResponseTooLarge, "response_bytes"),
     (Error::ResponseLost, "response_bytes"),
+    (Error::TxnTooLarge, "txn_memory"),
     (Error::TooManyAlarms, "alarms"),
     (Error::PasswordTooLong, "password_bytes"),
 ];

@@ -130,9 +130,7 @@ pub async fn time_to_live(
     metadata: RequestMetadata,
     request: LeaseTimeToLiveRequest,
 ) -> Result<Reserved<LeaseTimeToLiveResponse>, Status> {
-    let _ = context
-        .permit(&metadata, |check| check.authenticated())
-        .await?;
+    let _ = context.permit_user(&metadata).await?;
     let turn = context.wait_for_lease_call(false).await;
     let deadline = context.deadline();
     let (ttl, granted_ttl) = context
@@ -179,6 +177,7 @@ pub async fn leases(
     metadata: RequestMetadata,
     _: LeaseLeasesRequest,
 ) -> Result<Reserved<LeaseLeasesResponse>, Status> {
+    let _ = context.permit_user(&metadata).await?;
     let bytes = context.tenant.leases.count() * LISTED_LEASE_BYTES;
     context.wait_for_work(bytes).await;
     let memory = context.response_limits.reserve(bytes).await;
@@ -205,9 +204,7 @@ async fn permit_keys_of_leases(
     access: Access,
     ids: Vec<i64>,
 ) -> Result<Permit, Status> {
-    let permit = context
-        .permit(metadata, |check| check.authenticated())
-        .await?;
+    let permit = context.permit_user(metadata).await?;
     if !context.logins.registry().is_enabled() {
         return Ok(permit);
     }

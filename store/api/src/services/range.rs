@@ -22,6 +22,7 @@ pub async fn read_and_encode(
 ) -> Result<Bytes, Status> {
     let ids = header::at(&context.node, 0);
     if is_short(&request)
+        && (request.revision <= 0 || context.may_read_hidden_values_inline())
         && let Some(response) = read_inline(context, |memory| {
             read(&context.store(), &request, ids, memory)
         })

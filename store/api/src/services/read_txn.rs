@@ -2,7 +2,9 @@
 
 use mainstay_mvcc::{Store, work::ReadMemory};
 use mainstay_proto::entry::command::Body;
-use mainstay_proto::etcdserverpb::{RangeRequest, TxnRequest, TxnResponse, request_op::Request};
+use mainstay_proto::etcdserverpb::{
+    Compare, RangeRequest, TxnRequest, TxnResponse, compare::CompareTarget, request_op::Request,
+};
 use tonic::Status;
 
 use super::range::{is_short, max_keys, read_inline};
@@ -28,7 +30,9 @@ pub async fn run(
         Ok(mainstay_apply::read_txn(store, request, memory).map_err(Error::from)?)
     };
     let inline = || read_inline(context, |memory| read(&context.store(), &request, memory));
-    let mut response = match is_short_txn(&request).then(inline).flatten() {
+    let is_inline = is_short_txn(&request)
+        && (context.may_read_hidden_values_inline() || !reads_hidden_values(&request));
+    let mut response = match is_inline.then(inline).flatten() {
         Some(response) => response?,
         None => {
             Box::pin(context.check_allowance(|| Body::Txn(request.clone()))).await?;
@@ -57,6 +61,11 @@ fn is_short_txn(request: &TxnRequest) -> bool {
             .all(|compare| compare.range_end.is_empty())
 }
 
+fn reads_hidden_values(request: &TxnRequest) -> bool {
+    let is_of_value = |compare: &Compare| compare.target() == CompareTarget::Value;
+    request.compare.iter().any(is_of_value) || ranges(request).any(|range| range.revision > 0)
+}
+
 fn ranges(request: &TxnRequest) -> impl Iterator<Item = &RangeRequest> {
     let ops = request.success.iter().chain(&request.failure);
     ops.filter_map(|op| match &op.request {
@@ -67,7 +76,7 @@ fn ranges(request: &TxnRequest) -> impl Iterator<Item = &RangeRequest> {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_proto::etcdserverpb::{Compare, RequestOp};
+    use mainstay_proto::etcdserverpb::RequestOp;
 
     use super::*;
 

@@ -45,23 +45,19 @@ pub async fn update(
         ..request
     });
     let row = propose(&context, &metadata, change).await?;
-    disarm_if_it_has_space(&context, row.id).await?;
+    disarm_alarms(&context, row.id).await?;
     respond(&context, row)
 }
 
-/// Clients such as kube-apiserver never disarm an alarm, so a higher quota alone would not help them.
-async fn disarm_if_it_has_space(context: &Context, id: u64) -> Result<(), Error> {
-    let has_space = |tenant: &Arc<Tenant>| {
-        Quota::new(tenant.settings().quota_bytes).allows(tenant.store().logical_bytes())
+/// Clients such as kube-apiserver never disarm an alarm, so a higher quota alone would not help them. The members raise CORRUPT
+/// only in the default store, so that of another store comes from its client or from a backup.
+async fn disarm_alarms(context: &Context, id: u64) -> Result<(), Error> {
+    let Some(tenant) = context.applied_state.tenants().get(id).cloned() else {
+        return Ok(());
     };
-    let tenant = context
-        .applied_state
-        .tenants()
-        .get(id)
-        .cloned()
-        .filter(has_space);
-    let alarms = tenant.into_iter().flat_map(|tenant| tenant.alarms());
-    for alarm in Vec::from_iter(alarms.filter(|alarm| alarm.alarm() == AlarmType::Nospace)) {
+    let has_space = Quota::new(tenant.settings().quota_bytes).allows(tenant.store().logical_bytes());
+    let alarms = tenant.alarms().into_iter();
+    for alarm in alarms.filter(|alarm| has_space || alarm.alarm() != AlarmType::Nospace) {
         let disarm = Body::Alarm(AlarmRequest {
             action: AlarmAction::Deactivate.into(),
             member_id: alarm.member_id,

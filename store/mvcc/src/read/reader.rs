@@ -251,7 +251,9 @@ impl<'a> Reader<'a> {
             let keys_max = CHUNK_KEYS.min(limit - taken);
             let found = self.find(&bounds, upto, keys_max);
             let key_bytes = found.iter().map(|entry| entry.key.len() as u64);
-            self.count_work(work::of_visits(found.len() as u64, key_bytes.sum()));
+            let work = work::of_visits(found.len() as u64, key_bytes.sum());
+            self.count_work(work);
+            self.memory.visit(work)?;
             let last = found.last().map(|f| f.key.clone());
             let may_have_more = found.len() == keys_max && matches!(bounds, Bounds::Span { .. });
             for key in found {
@@ -405,6 +407,7 @@ impl<'a> Reader<'a> {
             upto,
         )?;
         self.count_work(record.value.len() as u64);
+        self.memory.visit(work::of_record(record.value.len()))?;
         Ok(record)
     }
 

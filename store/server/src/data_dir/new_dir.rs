@@ -68,6 +68,11 @@ impl NewDir {
         self.identity
     }
 
+    /// Only members that were given the same hash accept each other.
+    pub fn add_to_cluster_id(&mut self, hash: u32) {
+        self.identity.cluster ^= u64::from(hash);
+    }
+
     /// Imports a backup into the store.
     pub fn import(&self, file: File, bump_revision: u64) -> Result<ImportSummary> {
         self.import_with_stores(file, bump_revision, 0)

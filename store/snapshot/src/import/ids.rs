@@ -11,17 +11,21 @@ use crate::{Error, schema};
 const GAP: u64 = 1 << 32;
 const ID_MAX: u64 = 1 << 62;
 
-/// Returns an id for each of the other stores, and the id after which the cluster continues. All members get the same.
-pub(super) fn choose(scan: &mut Scan<'_>, buckets: &Buckets) -> Result<(Vec<u64>, u64), Error> {
-    let mut read = |buckets: &[Bucket]| {
-        Ok::<_, Error>(Meta::read(scan, find_bucket(buckets, schema::META)?)?.store_id)
-    };
-    let last = read(&buckets.default)?;
+/// The id of a store. For the default store, the last id that the cluster has given out.
+pub(super) fn read(scan: &mut Scan<'_>, buckets: &[Bucket]) -> Result<Option<u64>, Error> {
+    Ok(Meta::read(scan, find_bucket(buckets, schema::META)?)?.store_id)
+}
+
+/// Returns an id for each of the other stores, and the id after which the cluster continues if it has ever had stores. All
+/// members get the same.
+pub(super) fn choose(scan: &mut Scan<'_>, buckets: &Buckets) -> Result<(Vec<u64>, Option<u64>), Error> {
+    let last = read(scan, &buckets.default)?;
     let in_file: Vec<Option<u64>> = buckets
         .others
         .values()
-        .map(|store| read(store))
+        .map(|store| read(scan, store))
         .collect::<Result<_, _>>()?;
+    let has_had_stores = last.is_some() || !in_file.is_empty();
     let known: Vec<u64> = in_file.iter().flatten().copied().collect();
     let mut next = known.iter().copied().chain(last).max().unwrap_or(0);
     if next > ID_MAX || known.contains(&0) || BTreeSet::from_iter(&known).len() < known.len() {
@@ -36,5 +40,5 @@ pub(super) fn choose(scan: &mut Scan<'_>, buckets: &Buckets) -> Result<(Vec<u64>
         .into_iter()
         .map(|id| id.unwrap_or_else(&mut new_id))
         .collect();
-    Ok((ids, next))
+    Ok((ids, has_had_stores.then_some(next)))
 }

@@ -31,6 +31,13 @@ pub async fn restored_cluster(options: &Options) -> Result<()> {
             .await?
             .contains("2.00 GiB")
     );
+    hosting.store("update a --client=successor").await?;
+    hosting
+        .refused("restore a all.db --replace", "earlier owner")
+        .await?;
+    hosting
+        .store("restore a all.db --replace --client=a")
+        .await?;
     let seen = hosting.client("a")?.put("k", "later").await?.revision;
     let last_id = hosting
         .root
@@ -65,6 +72,32 @@ pub async fn restored_cluster(options: &Options) -> Result<()> {
         "{stores:?}"
     );
     Ok(())
+}
+
+pub async fn different_restores(options: &Options) -> Result<()> {
+    let mut hosting = Hosting::start(&hosting::plan(options, 1), &["a"]).await?;
+    command::output(&mut hosting.command("snapshot save all.db")?).await?;
+    let mut ids = Vec::new();
+    for (number, revision) in [5000, 5000, 5001].into_iter().enumerate() {
+        let line = format!(
+            "snapshot restore all.db --data-dir=d{number} --bump-revision=9 --mark-compacted --raise-stores-to={revision} \
+             --initial-cluster=default=http://localhost:2380,other=http://localhost:2381"
+        );
+        let report = command::output(&mut hosting.program(&line)).await?;
+        ids.extend(
+            report
+                .split_once(" of cluster ")
+                .map(|(_, id)| id.to_owned()),
+        );
+    }
+    ensure!(ids[0] == ids[1] && ids[1] != ids[2], "{ids:?}");
+
+    // The backup of a cluster whose stores are deleted is not that of a store.
+    hosting.store("delete a").await?;
+    command::output(&mut hosting.command("snapshot save none.db")?).await?;
+    hosting
+        .refused("restore a none.db", "it has no store")
+        .await
 }
 
 pub async fn hashes(options: &Options) -> Result<()> {

@@ -22,7 +22,7 @@ fn all_keys() -> pb::RangeRequest {
     }
 }
 
-fn put(key: &str, ignore_value: bool) -> pb::RequestOp {
+pub fn put(key: &str, ignore_value: bool) -> pb::RequestOp {
     op(Request::RequestPut(pb::PutRequest {
         key: key.to_owned().into(),
         ignore_value,
@@ -30,7 +30,7 @@ fn put(key: &str, ignore_value: bool) -> pb::RequestOp {
     }))
 }
 
-fn txn(compare: Vec<pb::Compare>, success: Vec<pb::RequestOp>) -> pb::TxnRequest {
+pub fn txn(compare: Vec<pb::Compare>, success: Vec<pb::RequestOp>) -> pb::TxnRequest {
     pb::TxnRequest {
         compare,
         success,
@@ -38,7 +38,7 @@ fn txn(compare: Vec<pb::Compare>, success: Vec<pb::RequestOp>) -> pb::TxnRequest
     }
 }
 
-fn expect_status<T>(result: Result<T, tonic::Status>, text: &str) -> Result<()> {
+pub fn expect_status<T>(result: Result<T, tonic::Status>, text: &str) -> Result<()> {
     let status = result
         .err()
         .with_context(|| format!("a success instead of {text:?}"))?;
@@ -251,6 +251,11 @@ pub async fn cut_off(options: &Options) -> Result<()> {
     }
     expect_error(a.delete("").prefix().await, "permission denied")?;
     ensure!(a.maintenance().alarms().await?.is_empty());
+    let mut leases = hosting.act_as("a")?.connect(0).await?.lease;
+    expect_status(
+        leases.lease_leases(pb::LeaseLeasesRequest {}).await,
+        "permission denied",
+    )?;
     ensure!(
         status().await?.raft_index == before.raft_index,
         "the log has grown"

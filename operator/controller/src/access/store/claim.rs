@@ -2,10 +2,11 @@
 
 use jiff::Timestamp;
 use kube::ResourceExt;
-use mainstay_client::stores::Store;
+use mainstay_client::stores::{Store, StoreSettings};
 use mainstay_operator_api::tls::TlsSource;
 use mainstay_operator_api::{MainstayCluster, MainstayStore, annotation};
 
+use super::hand_over::{Evidence, HandOver};
 use super::namespace::Tenant;
 use super::tenancy::{self, Owner};
 use crate::access::ready_state::ReadyState;
@@ -26,17 +27,23 @@ pub struct Claimant<'a> {
 }
 
 /// The value of [`annotation::STORE_CREATED`]. A copy of the resource with another name or cluster has another value.
-pub fn created_mark(resource: &MainstayStore) -> String {
+pub fn created_mark(resource: &MainstayStore, owner: Option<&Owner>) -> String {
     let spec = &resource.spec;
     let namespace = spec.cluster_namespace.as_deref().unwrap_or_default();
-    format!("{namespace}/{}/{}", spec.cluster, resource.store_name())
+    let owner = owner.map_or("", |owner| &owner.0);
+    format!("{namespace}/{}/{}/{owner}", spec.cluster, resource.store_name())
+}
+
+/// Unlike an annotation, a tenant cannot write the status.
+fn had_store_by_status(resource: &MainstayStore) -> bool {
+    let status = resource.status.as_ref();
+    status.is_some_and(|status| status.limits.is_some())
 }
 
 /// Backup tools restore the annotation, but not the status.
 pub fn had_store(resource: &MainstayStore) -> bool {
-    let status = resource.status.as_ref();
-    status.is_some_and(|status| status.limits.is_some())
-        || resource.annotations().get(annotation::STORE_CREATED) == Some(&created_mark(resource))
+    let mark = resource.annotations().get(annotation::STORE_CREATED);
+    had_store_by_status(resource) || mark.is_some_and(|mark| mark.starts_with(&created_mark(resource, None)))
 }
 
 impl Claimant<'_> {
@@ -62,32 +69,52 @@ impl Claimant<'_> {
     }
 
     fn existing(&self, store: &Store, now: Timestamp) -> Result<Claim, ReadyState> {
-        let recorded = Owner::of(&store.settings);
-        let status = self.resource.status.as_ref();
+        let (settings, had_store) = (&store.settings, had_store_by_status(self.resource));
+        let (recorded, is_in_use) = (Owner::of(settings), tenancy::is_in_use(settings));
         let owner = match self.tenant {
             _ if self.is_beside_cluster() => None,
             Some(tenant) => {
-                let is_foreign = recorded.is_some_and(|owner| owner != tenant.owner);
-                if is_foreign && !tenant.may_take_over(self.cluster, now) {
-                    let message = format!(
-                        "the store {} belongs to an earlier namespace with this name. The owner of the cluster can delete it, \
-                         or hand it over with the annotation {}",
-                        store.settings.name,
-                        annotation::HAND_OVER_STORES
-                    );
-                    return Err(ReadyState::new(reason::OTHER_OWNER, message));
+                let is_own = recorded.as_ref().map_or(is_in_use || had_store, |it| *it == tenant.owner);
+                if !is_own {
+                    return self.take_over(tenant, settings, now);
                 }
                 Some(tenant.owner.clone())
             }
-            None if status.is_some_and(|status| status.limits.is_some()) => recorded,
+            None if had_store => recorded,
             None => return Err(unknown_owner()),
         };
         // A store of an earlier release has lost its name when it was revoked, and a restored one may have none.
-        let common_name = tenancy::common_name(&store.settings)
+        let status = self.resource.status.as_ref().filter(|_| had_store);
+        let common_name = tenancy::common_name(settings)
             .map(str::to_owned)
-            .or_else(|| status.filter(|it| it.limits.is_some())?.common_name.clone())
+            .or_else(|| status?.common_name.clone())
             .unwrap_or_else(|| self.new_common_name(owner.as_ref()));
         Ok(Claim { common_name, owner })
+    }
+
+    fn take_over(&self, tenant: &Tenant, store: &StoreSettings, now: Timestamp) -> Result<Claim, ReadyState> {
+        let mark = created_mark(self.resource, Owner::of(store).as_ref());
+        let has_mark = self.resource.annotations().get(annotation::STORE_CREATED) == Some(&mark);
+        let evidence = match (tenancy::is_in_use(store), has_mark) {
+            (false, _) => Evidence::None,
+            (true, false) => Evidence::Name,
+            (true, true) => Evidence::Resource,
+        };
+        if !HandOver::of(self.cluster, now).is_some_and(|it| it.covers(tenant, evidence)) {
+            let message = format!(
+                "the store {} belongs to an earlier namespace with this name. The owner of the cluster can delete it, \
+                 or hand it over with the annotation {}",
+                store.name,
+                annotation::HAND_OVER_STORES
+            );
+            return Err(ReadyState::new(reason::OTHER_OWNER, message));
+        }
+        // Certificates that have lost their access do not get it back.
+        let kept = tenancy::common_name(store).filter(|_| evidence != Evidence::None);
+        Ok(Claim {
+            common_name: kept.map_or_else(|| self.new_common_name(Some(&tenant.owner)), str::to_owned),
+            owner: Some(tenant.owner.clone()),
+        })
     }
 
     fn new_store(&self, stores: &[Store]) -> Result<Claim, ReadyState> {

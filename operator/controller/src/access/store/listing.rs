@@ -3,11 +3,13 @@
 
 use std::time::{Duration, Instant};
 
+use jiff::Timestamp;
 use kube::ResourceExt;
 use mainstay_client::stores::{Store, StoreSettings};
 use mainstay_operator_api::{MainstayCluster, annotation};
 use tokio::sync::MutexGuard;
 
+use super::hand_over::HandOver;
 use super::tenancy::{self, Owner};
 use crate::access::error::Error;
 use crate::reconciler::sessions::{Session, StoreList};
@@ -26,24 +28,36 @@ pub struct PendingDeletion {
     pub annotation: String,
     store: String,
     owner: Owner,
+    noted: Timestamp,
 }
 
 impl PendingDeletion {
-    pub fn value(store: &str, owner: &Owner) -> String {
-        format!("{store}/{}", owner.0)
+    pub fn value(store: &str, owner: &Owner, now: Timestamp) -> String {
+        format!("{store}/{}/{now:.0}", owner.0)
     }
 
     pub fn all(cluster: &MainstayCluster) -> Vec<PendingDeletion> {
         let parse = |(key, value): (&String, &String)| {
             key.strip_prefix(annotation::DELETE_STORE_PREFIX)?;
-            let (store, owner) = value.split_once('/')?;
+            let (store, rest) = value.split_once('/')?;
+            let (owner, noted) = rest.split_once('/')?;
             Some(PendingDeletion {
                 annotation: key.clone(),
                 store: store.to_owned(),
                 owner: Owner(owner.to_owned()),
+                noted: noted.parse().ok()?,
             })
         };
         cluster.annotations().iter().filter_map(parse).collect()
+    }
+
+    /// The store must still be that of the deleted namespace, and the host must not have decided otherwise since.
+    fn applies_to(&self, store: &StoreSettings, cluster: &MainstayCluster) -> bool {
+        let hand_over = HandOver::of(cluster, Timestamp::now());
+        let may_delete = |namespace: &str| {
+            is_allowed(cluster, namespace) && !hand_over.is_some_and(|it| it.follows(namespace, self.noted))
+        };
+        Owner::of(store).as_ref() == Some(&self.owner) && tenancy::namespace(store).is_some_and(may_delete)
     }
 }
 
@@ -69,8 +83,7 @@ impl<'a> Listing<'a> {
         listing.revoke().await?;
         for pending in PendingDeletion::all(&session.cluster) {
             let store = listing.get(&pending.store);
-            let owner = store.and_then(|store| Owner::of(&store.settings));
-            if owner.is_none_or(|owner| owner == pending.owner) {
+            if store.is_some_and(|store| pending.applies_to(&store.settings, &session.cluster)) {
                 listing.delete(&pending.store).await?;
             }
         }
@@ -138,5 +151,40 @@ impl<'a> Listing<'a> {
         stores.retain(|store| store.loading || store.settings.name != name);
         stores.extend(changed.cloned());
         self.list.read_at = read_at;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_pending_deletion_takes_only_the_store_that_its_namespace_could_delete() {
+        for (client, allowed, hand_over, expected) in [
+            ("owner:1:team.a", "team", "", true),
+            ("owner:2:team.a", "team", "", false),
+            ("store:team.a", "team", "", false),
+            ("owner:1:team.a", "other", "", false),
+            ("owner:1:team.a", "team", "2020-01-02T00:00:00Z", false),
+            ("owner:1:team.a", "team", "2020-01-02T00:00:00Z/other", true),
+            ("owner:1:team.a", "team", "2019-01-01T00:00:00Z", true),
+        ] {
+            let noted = "2020-01-01T00:00:00Z".parse().unwrap();
+            let mut cluster = MainstayCluster::new("db", Default::default());
+            cluster.spec.stores = from_value(json!({"namespaces": [allowed]})).unwrap();
+            cluster.annotations_mut().extend([
+                (annotation::HAND_OVER_STORES.to_owned(), hand_over.to_owned()),
+                (
+                    format!("{}x", annotation::DELETE_STORE_PREFIX),
+                    PendingDeletion::value("team.a", &Owner("1".to_owned()), noted),
+                ),
+            ]);
+            let mut store = StoreSettings::named("team.a");
+            store.clients = vec![client.to_owned()];
+            let applies = PendingDeletion::all(&cluster)[0].applies_to(&store, &cluster);
+            assert_eq!(applies, expected, "{client} {allowed} {hand_over}");
+        }
     }
 }

@@ -3,7 +3,6 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Client, ResourceExt};
-use mainstay_operator_api::{MainstayCluster, annotation};
 
 use super::tenancy::Owner;
 use crate::access::error::Error;
@@ -46,52 +45,6 @@ impl Lookup {
         match self {
             Lookup::Found(tenant) => Some(tenant),
             Lookup::Missing | Lookup::Forbidden => None,
-        }
-    }
-}
-
-impl Tenant {
-    /// Whether the host gives this namespace the stores of an earlier one with its name.
-    pub fn may_take_over(&self, cluster: &MainstayCluster, now: Timestamp) -> bool {
-        let Some(value) = cluster.annotations().get(annotation::HAND_OVER_STORES) else {
-            return false;
-        };
-        let (time, names) = match value.split_once('/') {
-            Some((time, names)) => (time, Some(names)),
-            None => (value.as_str(), None),
-        };
-        let covers = |time: Timestamp| time <= now && self.created.is_some_and(|it| it <= time);
-        time.trim().parse().is_ok_and(covers)
-            && names.is_none_or(|names| names.split(',').any(|name| name.trim() == self.name))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_hand_over_covers_only_the_namespaces_that_existed() {
-        let tenant = Tenant {
-            name: "team".to_owned(),
-            owner: Owner("1".to_owned()),
-            created: "2027-01-01T10:00:00Z".parse().ok(),
-            is_terminating: false,
-        };
-        let now = "2027-01-02T00:00:00Z".parse().unwrap();
-        for (value, expected) in [
-            ("2027-01-01T10:00:00Z", true),
-            ("2027-01-01T12:30:00+02:00/other, team", true),
-            ("2027-01-01T09:59:59Z", false),
-            ("2027-01-01T11:00:00Z/team-b", false),
-            ("2027-01-01T11:00:00Z/", false),
-            ("2099-01-01T00:00:00Z", false),
-            ("true", false),
-        ] {
-            let mut cluster = MainstayCluster::new("db", Default::default());
-            let key = annotation::HAND_OVER_STORES.to_owned();
-            cluster.annotations_mut().insert(key, value.to_owned());
-            assert_eq!(tenant.may_take_over(&cluster, now), expected, "{value}");
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::access::ready_state::ReadyState;
 use crate::access::reason;
 
 /// The states of `mainstay store list` that refuse writes.
-const REFUSALS: [(&str, &str, &str); 4] = [
+const REFUSALS: [(&str, &str, &str); 5] = [
     (
         "CLUSTER-CORRUPT",
         reason::CLUSTER_CORRUPT,
@@ -16,6 +16,11 @@ const REFUSALS: [(&str, &str, &str); 4] = [
         "CLUSTER-FULL",
         reason::CLUSTER_FULL,
         "the cluster refuses writes, because all stores together have reached its spec.quota",
+    ),
+    (
+        "CORRUPT",
+        reason::STORE_CORRUPT,
+        "the store refuses writes, because a client or a backup has raised its CORRUPT alarm: disarm it",
     ),
     (
         "NOSPACE",

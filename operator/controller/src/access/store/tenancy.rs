@@ -56,6 +56,12 @@ pub fn namespace(store: &StoreSettings) -> Option<&str> {
     Some(namespace)
 }
 
+/// False if the store is revoked, or its namespace was gone before stores had owners.
+pub fn is_in_use(store: &StoreSettings) -> bool {
+    let has_client = |name: &str| store.clients.iter().any(|client| client == name);
+    common_name(store).is_some_and(has_client) && Owner::of(store) != Some(Owner::gone())
+}
+
 /// The settings with which no certificate selects the store.
 pub fn revoked(store: &StoreSettings) -> StoreSettings {
     let mut revoked = store.clone();

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use super::{ReadRevision, Reader};
-use crate::{error::Error, format::revision::Revision, index::bounds::Bounds};
+use crate::{error::Error, format::revision::Revision, index::bounds::Bounds, work};
 
 impl Reader<'_> {
     /// Number of existing keys in the bounds.
@@ -62,6 +62,7 @@ impl Reader<'_> {
         let mut count = count as i64;
         for record in self.inner.db.records(upto.next(), newest) {
             let record = record?;
+            self.memory.visit(work::of_record(record.value.len()))?;
             if bounds.contains(&record.key) {
                 let (existed, exists) = (record.follows_value(), !record.tombstone);
                 count += i64::from(existed) - i64::from(exists);

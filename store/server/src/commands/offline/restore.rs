@@ -43,23 +43,22 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     if !arguments.skip_hash_check {
         progress::verify(&file).with_context(|| arguments.file.display().to_string())?;
     }
-    let dir = arguments.cluster.begin()?;
+    let (mut dir, is_alone) = (arguments.cluster.begin()?, arguments.cluster.has_one_member()?);
     // `store restore` raises a store to the clock, perhaps after this backup. Only a single member may read its own clock.
     let clock = revision_after_restore(0, SystemTime::now());
-    let stores_min = arguments
-        .raise_stores_to
-        .or(arguments.cluster.has_one_member()?.then_some(clock));
+    let stores_min = arguments.raise_stores_to.or(is_alone.then_some(clock));
     let imported = dir.import_with_stores(file, arguments.bump_revision, stores_min.unwrap_or(0));
     let imported = imported.with_context(|| arguments.file.display().to_string())?;
+    if !is_alone {
+        // Another release or another `--raise-stores-to` gives the stores other ids or revisions.
+        dir.add_to_cluster_id(imported.stores_hash);
+    }
     report(&dir, &imported);
-    if imported.stores > 0
-        && arguments.mark_compacted
-        && stores_min.is_none()
-        && imported.revision < clock / 2
-    {
+    if imported.stores > 0 && arguments.mark_compacted && stores_min.is_none() {
         eprintln!(
             "warning: a store that `store restore` has filled since this backup now has a lower revision than its clients \
-             know; to prevent that, restore every member with --raise-stores-to={clock}"
+             know; if there is one, delete the new directory, and restore all members with one number: \
+             --raise-stores-to={clock}"
         );
     }
     dir.finish()

@@ -92,7 +92,7 @@ pub fn run(cluster: &Cluster) -> Result<()> {
     store.wait_not_ready("StoreOfOtherOwner", "hand-over-stores")?;
     store.delete()?;
     let created = cluster.field("namespace", TEAM, "{.metadata.creationTimestamp}")?;
-    cluster.annotate("hand-over-stores", &created)?;
+    cluster.annotate("hand-over-stores", &format!("{created}/*"))?;
     store.apply_and_wait(spec(cluster, "Retain"))?;
     connect()?.expect_value("k", "of the second")?;
     second_owner.expect_value("k", "of the second")?;

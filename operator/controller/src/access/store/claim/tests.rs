@@ -1,4 +1,3 @@
-use mainstay_client::stores::StoreSettings;
 use serde_json::{Value, from_value, json};
 
 use super::*;
@@ -57,7 +56,7 @@ fn a_name_gives_no_owner_the_data_of_another() {
             "store:team.a",
         ),
         (vec!["store:team.a"], "store:team.a"),
-        (vec![], NEW_NAME),
+        (vec![], reason::OTHER_OWNER),
     ] {
         let stores = [store("team.a", &clients)];
         assert_eq!(claim(&stores, Value::Null, Value::Null), expected);
@@ -66,18 +65,31 @@ fn a_name_gives_no_owner_the_data_of_another() {
 }
 
 #[test]
-fn a_hand_over_keeps_the_common_name() {
-    let stores = [store("team.a", &[OLD_OWNER, OLD_NAME])];
-    let hand_over = json!({annotation::HAND_OVER_STORES: "2020-01-01T00:00:00Z"});
-    assert_eq!(claim(&stores, hand_over.clone(), Value::Null), OLD_NAME);
-    assert_eq!(claim(&stores, Value::Null, hand_over), reason::OTHER_OWNER);
+fn a_hand_over_gives_the_store_of_a_former_customer_only_to_a_named_namespace() {
+    let (in_use, revoked) = ([OLD_OWNER, OLD_NAME], [OLD_OWNER, "revoked:store:team.a:11111111"]);
+    for (clients, names, marked_owner, expected) in [
+        (&in_use[..], "", "11111111-1", OLD_NAME),
+        (&in_use[..], "", "33333333-3", reason::OTHER_OWNER),
+        (&in_use[..], "", "", reason::OTHER_OWNER),
+        (&in_use[..], "/*", "", OLD_NAME),
+        (&revoked[..], "/*", "11111111-1", reason::OTHER_OWNER),
+        (&revoked[..], "/team", "", NEW_NAME),
+        (&[][..], "/*", "", reason::OTHER_OWNER),
+        (&[][..], "/team", "", NEW_NAME),
+    ] {
+        let hand_over = json!({annotation::HAND_OVER_STORES: format!("2020-01-01T00:00:00Z{names}")});
+        let mark = json!({annotation::STORE_CREATED: format!("data/db/team.a/{marked_owner}")});
+        let stores = [store("team.a", clients)];
+        assert_eq!(claim(&stores, hand_over.clone(), mark), expected, "{clients:?} {names}");
+        assert_eq!(claim(&stores, Value::Null, hand_over), reason::OTHER_OWNER);
+    }
 }
 
 #[test]
 fn a_resource_that_returns_without_its_status_gets_no_empty_store() {
     let marked = |value: &str| claim(&[], Value::Null, json!({annotation::STORE_CREATED: value}));
-    assert_eq!(marked("data/db/team.a"), reason::STORE_MISSING);
-    assert_eq!(marked("data/db/team.original"), NEW_NAME);
+    assert_eq!(marked("data/db/team.a/1"), reason::STORE_MISSING);
+    assert_eq!(marked("data/db/team.ab/1"), NEW_NAME);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! `mainstay store hashes`. `etcdctl endpoint hashkv` compares only the default store.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -20,6 +21,7 @@ pub async fn compare(server: &Server, stores: &[Store]) -> Result<String> {
         members.len() > 1,
         "name at least two members in --endpoints"
     );
+    compare_ids(&members).await?;
     let others = stores
         .iter()
         .filter(|store| !store.loading)
@@ -36,6 +38,17 @@ pub async fn compare(server: &Server, stores: &[Store]) -> Result<String> {
     }
     ensure!(all_agree, "the members have different data:\n{text}");
     Ok(text)
+}
+
+/// The log names a store by its id, so equal data under other ids would not stay equal.
+async fn compare_ids(members: &[Client]) -> Result<()> {
+    let mut lists = BTreeSet::new();
+    for member in members {
+        let stores = member.stores().list().await?.into_iter();
+        lists.insert(BTreeSet::from_iter(stores.map(|store| (store.settings.name, store.id))));
+    }
+    ensure!(lists.len() == 1, "the members have different stores, or one has just changed: {lists:?}");
+    Ok(())
 }
 
 /// Returns a revision that all members have, and the hash of each. A member whose newest revision is lower than that of an

@@ -39,9 +39,9 @@ pub struct Limits {
 
 impl Limits {
     /// `settings`, with the values of the flags that were given.
-    pub fn over(self, mut settings: StoreSettings) -> StoreSettings {
+    pub fn over(&self, mut settings: StoreSettings) -> StoreSettings {
         if self.no_clients || !self.clients.is_empty() {
-            settings.clients = self.clients;
+            settings.clients.clone_from(&self.clients);
         }
         for (setting, flag) in [
             (&mut settings.quota_bytes, self.quota),

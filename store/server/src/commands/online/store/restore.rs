@@ -47,25 +47,32 @@ pub async fn run(arguments: Restore) -> Result<Store> {
         )),
     })?;
     let (stores, name) = (arguments.target.stores()?, &arguments.target.name);
-    let existing = stores
-        .get(name)
-        .await?
-        .filter(|store| !store.loading)
-        .map(|store| store.settings);
+    let existing = stores.get(name).await?.filter(|store| !store.loading);
     ensure!(
         arguments.replace || existing.is_none(),
         "the store {name} exists; to replace its data, add --replace"
     );
-    let base = match &existing {
-        Some(settings) => settings.clone(),
-        None => settings_in_backup(&arguments)?,
-    };
-    let settings = arguments.limits.over(base);
+    let saved = settings_in_backup(&arguments)?;
+    let settings = arguments.limits.over(existing.as_ref().map_or(&saved, |store| &store.settings).clone());
     ensure!(
         !arguments.replace || existing.is_some() || !settings.clients.is_empty(),
         "there is no store {name:?} to replace; to create it, name its --client"
     );
     check_clients(&stores, &settings).await?;
+    if let Some(store) = &existing {
+        ensure!(
+            arguments.from_store.is_some() || may_have_one_owner(&saved, &settings),
+            "the store {name} in {path} had the clients {:?}, so it may be that of an earlier owner; to restore it \
+             anyway, add --from-store {name}",
+            saved.clients
+        );
+        // Clients that leave must not see the new data.
+        let mut staying = store.settings.clone();
+        staying.clients.retain(|client| settings.clients.contains(client));
+        if staying != store.settings {
+            stores.update(&staying, Some(store.version)).await?;
+        }
+    }
     let (bytes, file) = (file.metadata()?.len(), backup_file::open(&arguments.file)?);
     let bar = progress::bytes("uploading", bytes);
     let uploaded = bar.clone();
@@ -93,17 +100,20 @@ pub async fn run(arguments: Restore) -> Result<Store> {
     let store = restored.context(
         "the restore has not reported success; `store list` shows the state, and you can repeat it",
     )?;
-    match existing {
-        // The member keeps the settings of a replaced store.
-        Some(before) if before != settings => {
-            Ok(stores.update(&settings, Some(store.version)).await?)
-        }
-        Some(_) => Ok(store),
-        None => {
-            advise(&store.settings, &arguments.target.server);
-            Ok(store)
-        }
+    if existing.is_none() {
+        advise(&store.settings, &arguments.target.server);
+        return Ok(store);
     }
+    // The member keeps the settings of a replaced store, which somebody may have changed meanwhile.
+    let wanted = arguments.limits.over(store.settings.clone());
+    match wanted == store.settings {
+        true => Ok(store),
+        false => Ok(stores.update(&wanted, Some(store.version)).await?),
+    }
+}
+
+fn may_have_one_owner(one: &StoreSettings, other: &StoreSettings) -> bool {
+    one.clients.is_empty() || other.clients.is_empty() || one.clients.iter().any(|client| other.clients.contains(client))
 }
 
 /// Only the backup of a cluster has settings. A copy under another name does not get the clients.
