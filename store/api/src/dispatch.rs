@@ -239,7 +239,12 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::HealthWatch => request.stream(health::watch).await,
         Method::Reflection | Method::ReflectionAlpha => {
             let mut call = request.call;
-            let response = reflection::respond(request.rpc.method, request.request).await;
+            let response = reflection::respond(
+                request.context.budget.owner,
+                request.rpc.method,
+                request.request,
+            )
+            .await;
             call.end(Code::Ok);
             response
         }

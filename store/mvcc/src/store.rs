@@ -101,6 +101,11 @@ impl Store {
         self.inner().database().removal_backlog.get()
     }
 
+    /// Like [`Store::removal_backlog`], only for this store.
+    pub fn own_removal_backlog(&self) -> RemovalBacklog {
+        self.inner().compactor.backlog.get()
+    }
+
     /// Whether RocksDB slows down or stops writes, because the disk does not keep up.
     pub fn is_stalled(&self) -> bool {
         self.inner().db.is_stalled()

@@ -5,6 +5,7 @@
 
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -14,7 +15,7 @@ use mainstay_mvcc::work;
 use mainstay_proto::entry::command::Body;
 use mainstay_raft::ProposeError;
 use mainstay_threads::{Permit, client_task};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::Context;
@@ -29,6 +30,7 @@ const COSTLY_STEPS_BESIDE_OTHERS: usize = 16;
 const COMPACTION_KEY: &[u8] = b"compact_rev_key";
 /// The bytes that apply needs for each unit of work of a write.
 const MEMORY_PER_WORK: u64 = 3;
+const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// No real hash of a password is longer.
 const PASSWORD_HASH_BYTES: usize = 256;
 
@@ -73,6 +75,10 @@ impl Context {
                 .until(share, deadline, self.pools.compactions.take(owner, 1))
                 .await?);
         }
+        if matches!(**body, Body::Put(_) | Body::Txn(_)) && self.is_removal_behind() {
+            let _waiting = self.count_waiting(share, body.encoded_len())?;
+            self.until(share, deadline, self.wait_for_removal()).await?;
+        }
         let checks_leases = self.logins.registry().check_root(caller).is_err();
         let (shape, bytes) = (Shape::of(body, checks_leases), body.encoded_len());
         let of_text =
@@ -108,6 +114,18 @@ impl Context {
             if permit.try_resize(count) {
                 return Ok(permit);
             }
+        }
+    }
+
+    /// At the quota of the cluster, the compacted records of one store would stop the writes of all.
+    fn is_removal_behind(&self) -> bool {
+        let backlog = self.store().own_removal_backlog();
+        backlog.compactions > 1 && backlog.bytes > limit(self.tenant.settings().quota_bytes) as u64
+    }
+
+    async fn wait_for_removal(&self) {
+        while self.is_removal_behind() {
+            sleep(REMOVAL_CHECK_INTERVAL).await;
         }
     }
 

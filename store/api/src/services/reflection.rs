@@ -1,5 +1,6 @@
 //! gRPC reflection for generic tools. It uses the service of tonic.
 
+use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -8,6 +9,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Frame;
+use mainstay_threads::Owner;
 use mainstay_transport::RemoteAddress;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, oneshot};
@@ -32,9 +34,9 @@ type Reflection = Box<dyn Fn(Request<TonicBody>) -> ReflectionResponse + Send + 
 static SERVICES: OnceCell<Option<Services>> = OnceCell::const_new();
 /// The senders that end the open streams, oldest first. The number of streams is limited, because
 /// every client can open them, and responses are much longer than requests. At the limit, a new
-/// stream replaces the oldest one. Tools send their requests immediately, so the oldest stream has
+/// stream replaces the oldest one of the store that has the most. Tools send their requests immediately, so the oldest stream has
 /// probably got its responses.
-static OPEN_STREAMS: Mutex<VecDeque<oneshot::Sender<()>>> = Mutex::new(VecDeque::new());
+static OPEN_STREAMS: Mutex<VecDeque<(Owner, oneshot::Sender<()>)>> = Mutex::new(VecDeque::new());
 
 struct Services {
     v1: Reflection,
@@ -42,8 +44,12 @@ struct Services {
 }
 
 /// Answers a reflection stream.
-pub async fn respond<B: IncomingBody>(method: Method, request: Request<B>) -> Response<Body> {
-    let eviction = register_stream();
+pub async fn respond<B: IncomingBody>(
+    owner: Owner,
+    method: Method,
+    request: Request<B>,
+) -> Response<Body> {
+    let eviction = register_stream(owner);
     let remote = Credentials::from_request(request.headers(), request.extensions()).remote();
     let services = SERVICES.get_or_init(|| async {
         // Decoding all descriptors takes too long for the client thread.
@@ -76,16 +82,21 @@ pub async fn respond<B: IncomingBody>(method: Method, request: Request<B>) -> Re
 
 /// Registers a new stream, and ends the oldest stream if there are too many. The returned receiver
 /// becomes ready when the new stream must end.
-fn register_stream() -> oneshot::Receiver<()> {
+fn register_stream(owner: Owner) -> oneshot::Receiver<()> {
     let (evict, eviction) = oneshot::channel();
     let mut open = OPEN_STREAMS.lock();
-    open.retain(|stream| !stream.is_closed());
-    if open.len() >= CONCURRENT_REFLECTION_STREAMS
-        && let Some(oldest) = open.pop_front()
-    {
-        let _ = oldest.send(());
+    open.retain(|(_, stream)| !stream.is_closed());
+    open.push_back((owner, evict));
+    if open.len() > CONCURRENT_REFLECTION_STREAMS {
+        let count = |owner: &Owner| open.iter().filter(|(other, _)| other == owner).count();
+        let oldest = open
+            .iter()
+            .enumerate()
+            .min_by_key(|(_, (owner, _))| Reverse(count(owner)));
+        if let Some((_, oldest)) = oldest.map(|(at, _)| at).and_then(|at| open.remove(at)) {
+            let _ = oldest.send(());
+        }
     }
-    open.push_back(evict);
     eviction
 }
 
@@ -169,18 +180,18 @@ mod tests {
             .header("content-type", "application/grpc")
             .body(Full::new(message))
             .unwrap();
-        respond(Method::Reflection, request).await
+        respond(Owner::Store(1), Method::Reflection, request).await
     }
 
     /// All cases are in one test, because the streams are counted per process.
     #[tokio::test]
     async fn streams_and_requests_are_limited() {
         ask(0).await;
-        let mut open = VecDeque::new();
-        for _ in 0..=CONCURRENT_REFLECTION_STREAMS {
+        let (mut of_neighbour, mut open) = (register_stream(Owner::Store(2)), VecDeque::new());
+        for _ in 0..CONCURRENT_REFLECTION_STREAMS {
             open.push_back(ask(0).await);
         }
-        assert!(SERVICES.initialized());
+        assert!(SERVICES.initialized() && of_neighbour.try_recv().is_err());
         let oldest = open.pop_front().unwrap().into_body().collect().await;
         assert_eq!(oldest.unwrap().trailers().unwrap()["grpc-status"], "8");
         assert_lists_services(open.pop_front().unwrap()).await;

@@ -145,6 +145,8 @@ pub(crate) struct Compactor {
     /// The store may have only a part of its last revision, so it must not get a checkpoint.
     pub is_loading: AtomicBool,
     work: Mutex<Work>,
+    /// This store's part of the backlog of the database.
+    pub backlog: SharedBacklog,
     changed: Condvar,
     /// No record is removed while a thread holds this lock for reading.
     pub removal_lock: RwLock<()>,
@@ -174,6 +176,7 @@ impl Compactor {
         };
         Compactor {
             work: Mutex::new(work),
+            backlog: SharedBacklog::default(),
             database,
             checkpoint_revision: AtomicI64::new(checkpoint_revision.unwrap_or(NO_CHECKPOINT)),
             checkpoint_schedule: CheckpointSchedule::of_store(store),
@@ -212,7 +215,7 @@ impl Compactor {
             return;
         }
         let full = work.jobs.len() >= JOBS_MAX;
-        self.backlog().add(u64::from(!full), freed_bytes);
+        self.add_to_backlog(u64::from(!full), freed_bytes);
         match work.jobs.back_mut() {
             Some(last) if full => {
                 last.revision = revision;
@@ -231,7 +234,7 @@ impl Compactor {
     /// Continues a compaction that was not finished when the last process ended.
     pub fn resume(&self, revision: i64, previous_compact: i64) {
         let mut work = self.work.lock();
-        self.backlog().add(1, 0);
+        self.add_to_backlog(1, 0);
         work.jobs.push_back(Job {
             revision,
             previous_compact,
@@ -246,7 +249,7 @@ impl Compactor {
             let mut work = self.work.lock();
             work.stop = true;
             for job in work.jobs.drain(..) {
-                self.backlog().remove_compaction(job.freed_bytes);
+                self.remove_from_backlog(job.freed_bytes);
             }
             (
                 std::mem::take(&mut work.waiters),
@@ -257,8 +260,20 @@ impl Compactor {
         self.changed.notify_all();
     }
 
-    fn backlog(&self) -> &SharedBacklog {
-        &self.doorbell.database.removal_backlog
+    fn add_to_backlog(&self, compactions: u64, bytes: u64) {
+        self.backlog.add(compactions, bytes);
+        self.doorbell
+            .database
+            .removal_backlog
+            .add(compactions, bytes);
+    }
+
+    fn remove_from_backlog(&self, bytes: u64) {
+        self.backlog.remove_compaction(bytes);
+        self.doorbell
+            .database
+            .removal_backlog
+            .remove_compaction(bytes);
     }
 
     pub fn failed(&self) -> bool {
@@ -339,7 +354,7 @@ impl Compactor {
         work.removed.records += removed_records;
         if let Task::Compact(job) = &task {
             work.removed.bytes += job.freed_bytes;
-            self.backlog().remove_compaction(job.freed_bytes);
+            self.remove_from_backlog(job.freed_bytes);
         }
         match (result, task) {
             (Ok(true), Task::Compact(job)) => {

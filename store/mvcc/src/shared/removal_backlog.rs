@@ -1,4 +1,4 @@
-//! The compactions of all stores of a database whose records are not removed yet.
+//! The compactions of a store, or of all stores of a database, whose records are not removed yet.
 
 use parking_lot::Mutex;
 

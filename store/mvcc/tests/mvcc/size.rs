@@ -222,6 +222,7 @@ fn deleted_keys_leave_the_index_although_a_compaction_always_waits() {
         let mut batch = writer.begin();
         batch.compact(store.revision()).unwrap();
         batch.commit(Bytes::new()).unwrap();
+        assert_eq!(store.own_removal_backlog(), store.removal_backlog());
         while store.removal_backlog().compactions > 1 {
             store.work_in_background();
         }
