@@ -33,6 +33,7 @@ spec:
                   name: control-plane-etcd
                   key: endpoints
           # The API server reads ca.crt only at its start. After a sudden change of the CA, this probe restarts it.
+          # It needs anonymous access to /livez.
           livenessProbe:
             httpGet: {path: /livez, port: 6443, scheme: HTTPS}
             initialDelaySeconds: 30

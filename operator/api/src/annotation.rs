@@ -35,6 +35,9 @@ pub const HAND_OVER_STORES: &str = "mainstay.dev/hand-over-stores";
 /// The operator writes these, with the UID of a `MainstayStore` at the end, for a store that it deletes when the cluster is
 /// available again.
 pub const DELETE_STORE_PREFIX: &str = "delete-store.mainstay.dev/";
+/// The operator writes this time when it first sees a cluster with stores. A namespace that is created later gets no store
+/// without an owner.
+pub const STORE_OWNERS_SINCE: &str = "mainstay.dev/store-owners-since";
 
 /// Annotation on a `MainstayStore` whose store has existed.
 pub const STORE_CREATED: &str = "mainstay.dev/store-created";

@@ -226,7 +226,7 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::Unlock => request.unary_with_metadata(lock::unlock).await,
         Method::Campaign => request.unary_with_metadata(election::campaign).await,
         Method::Proclaim => request.unary_with_metadata(election::proclaim).await,
-        Method::Leader => request.unary_with_metadata(election::leader).await,
+        Method::Leader => request.unary_large(election::leader).await,
         Method::Observe => request.stream(election::observe).await,
         Method::Resign => request.unary_with_metadata(election::resign).await,
         Method::Usage => request.unary(usage::usage).await,

@@ -23,6 +23,7 @@ pub enum StoreLimit {
     ClusterCorrupt,
     Memory,
     Watchers,
+    UnsentEvents,
     CostlyPassword,
     Rate,
     OpenCalls,
@@ -39,6 +40,7 @@ impl StoreLimit {
             StoreLimit::ClusterCorrupt => "CLUSTER-CORRUPT",
             StoreLimit::Memory => "OVER-MEMORY",
             StoreLimit::Watchers => "MAX-WATCHERS",
+            StoreLimit::UnsentEvents => "UNSENT-EVENTS",
             StoreLimit::CostlyPassword => "COSTLY-PASSWORD",
             StoreLimit::Rate => "OVER-RATE",
             StoreLimit::OpenCalls => "MAX-CALLS",
@@ -103,6 +105,7 @@ impl ReachedLimits<'_> {
                 has(&tenant.alarms(), AlarmType::Corrupt),
             ),
             (StoreLimit::Memory, tenant.is_over_memory()),
+            (StoreLimit::UnsentEvents, tenant.hub.is_full()),
             (
                 StoreLimit::Watchers,
                 tenant.hub.stats().watchers >= limit(settings.watchers) as u64,

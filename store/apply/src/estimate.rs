@@ -8,7 +8,9 @@ use std::collections::HashSet;
 use mainstay_mvcc::{RangeSize, Store, work};
 use mainstay_proto::{
     entry::command::Body,
-    etcdserverpb::{Compare, PutRequest, TxnRequest, compare::CompareTarget, request_op::Request},
+    etcdserverpb::{
+        Compare, PutRequest, RangeRequest, TxnRequest, compare::CompareTarget, request_op::Request,
+    },
 };
 
 use crate::Tenant;
@@ -21,7 +23,7 @@ enum Step<'a> {
     Compare(&'a Compare),
     Put(&'a PutRequest),
     Delete(&'a [u8], &'a [u8]),
-    Range,
+    Range(Option<&'a RangeRequest>),
     Revoke(i64),
 }
 
@@ -30,7 +32,7 @@ impl Step<'_> {
         match self {
             Step::Put(put) => put.ignore_value,
             Step::Delete(_, range_end) => !range_end.is_empty(),
-            Step::Compare(_) | Step::Range | Step::Revoke(_) => false,
+            Step::Compare(_) | Step::Range(_) | Step::Revoke(_) => false,
         }
     }
 }
@@ -65,7 +67,8 @@ fn for_each_step_of_txn<'a>(txn: &'a TxnRequest, visit: &mut impl FnMut(Step<'a>
                 visit(Step::Delete(&delete.key, &delete.range_end))
             }
             Some(Request::RequestTxn(inner)) => for_each_step_of_txn(inner, visit),
-            Some(Request::RequestRange(_)) | None => visit(Step::Range),
+            Some(Request::RequestRange(range)) => visit(Step::Range(Some(range))),
+            None => visit(Step::Range(None)),
         }
     }
 }
@@ -81,12 +84,15 @@ pub struct Shape {
     pub steps: usize,
     /// Those whose work grows with the data in the store. [`Tenant::estimate`] knows more.
     pub costly_steps: usize,
+    /// Whether a step can read much more than the response shows.
+    pub has_hidden_reads: bool,
 }
 
 impl Shape {
     /// `checks_leases` is true if the caller needs a permission for each key of a lease.
     pub fn of(body: &Body, checks_leases: bool) -> Shape {
         let (mut steps, mut value_compares, mut costly_steps) = (0, 0, 0);
+        let mut has_long_range = false;
         for_each_step(body, &mut |step| {
             steps += 1;
             let is_costly = match step {
@@ -97,13 +103,18 @@ impl Shape {
                 Step::Put(put) => put.ignore_value || (checks_leases && put.lease != 0),
                 Step::Delete(_, range_end) => !range_end.is_empty(),
                 Step::Revoke(_) => checks_leases,
-                Step::Range => false,
+                Step::Range(range) => {
+                    has_long_range |=
+                        range.is_some_and(|it| !it.range_end.is_empty() || it.revision > 0);
+                    false
+                }
             };
             costly_steps += usize::from(is_costly);
         });
         Shape {
             steps,
             costly_steps,
+            has_hidden_reads: has_long_range || value_compares > 0,
         }
     }
 }
@@ -167,7 +178,7 @@ impl Tenant {
                 work::of_writes(size.keys, size.key_bytes)
             }),
             Step::Revoke(id) => of_lease(id),
-            Step::Range => 0,
+            Step::Range(_) => 0,
         }
     }
 

@@ -11,16 +11,17 @@ use mainstay_proto::etcdserverpb::{RangeRequest, ResponseOp, response_op::Respon
 
 use crate::{ApplyError, Outcome, Tenant, error::Failure, read::check_size};
 
-/// What apply reads for one response. This covers the requests of Kubernetes.
+/// What apply reads for one response. This covers the requests of Kubernetes. Such a response has no reserved memory, so it
+/// must be too short to wait for the rate of its store.
 const KEYS_MAX: usize = 8;
-const VALUE_BYTES_MAX: u64 = 256 << 10;
+const BYTES_MAX: u64 = 192 << 10;
 
 /// Call one of the methods for each range, put and delete, in their order.
 pub(crate) struct ResponseReads {
     is_awaited: bool,
     operations: usize,
     keys: usize,
-    value_bytes: u64,
+    bytes: u64,
     late: Reads,
 }
 
@@ -33,7 +34,7 @@ impl ResponseReads {
             is_awaited,
             operations: 0,
             keys: 0,
-            value_bytes: 0,
+            bytes: 0,
             late: Reads::new(),
         }
     }
@@ -60,9 +61,10 @@ impl ResponseReads {
         }
         if request.range_end.is_empty() && request.revision <= 0 && self.keys < KEYS_MAX {
             let meta = mutation.key_meta(&request.key);
-            let bytes = self.value_bytes + meta.map_or(0, |meta| meta.value_bytes);
-            if bytes <= VALUE_BYTES_MAX {
-                (self.keys, self.value_bytes) = (self.keys + 1, bytes);
+            let bytes =
+                self.bytes + meta.map_or(0, |meta| request.key.len() as u64 + meta.value_bytes);
+            if bytes <= BYTES_MAX {
+                (self.keys, self.bytes) = (self.keys + 1, bytes);
                 return true;
             }
         }

@@ -75,9 +75,11 @@ impl Store {
         self.inner().shared.read().index.bytes()
     }
 
-    /// An upper bound for the memory of a list of all keys. A key needs up to three times as much there as in the index.
+    /// An upper bound for the memory of a list of all keys, also for a [`crate::Hold`], which sees compacted records. A key
+    /// needs up to three times as much there as in the index.
     pub fn list_bytes(&self) -> usize {
-        (self.inner().logical_bytes() + 3 * self.index_bytes()) as usize
+        let records = self.inner().logical_bytes() + self.own_removal_backlog().bytes;
+        (records + 3 * self.index_bytes()) as usize
     }
 
     /// The part of [`Store::index_bytes`] that counts against a limit. Deleted keys that only a further write and

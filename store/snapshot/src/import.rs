@@ -176,20 +176,21 @@ pub(crate) fn load(
     }
     let (ids, last_id) = ids::choose(&mut scan, &buckets)?;
     if let Some(last_id) = last_id {
-        default.loader.put_meta(rows::LAST_STORE, &last_id.to_be_bytes())?;
+        default
+            .loader
+            .put_meta(rows::LAST_STORE, &last_id.to_be_bytes())?;
     }
-    let mut stores_hash = 0;
+    let mut stores_hash = last_id.map_or(0, |id| crc32c::crc32c(&id.to_be_bytes()));
     for (id, (name, buckets)) in ids.into_iter().zip(&buckets.others) {
         let settings = Some(stores::read_settings(&mut scan, buckets, name)?);
         // A large increase brings the default store to the clock (`store/intent/src/revision.rs`). A store that was
         // restored before is there already, and must not get ahead of it.
         let raise = |own: i64| {
-            raise_by.map(|by| {
-                by.min(RAISE_OF_STORES_MAX).max(
-                    (default.loader.revision().max(stores_min) - own)
-                        .max(0)
-                        .unsigned_abs(),
-                )
+            let distance = |to: i64| (to - own).max(0).unsigned_abs();
+            raise_by.map(|by| match (CLOCK_REVISION_MIN..stores_min).contains(&own) {
+                true => distance(stores_min),
+                false => distance(default.loader.revision().max(stores_min))
+                    .max(by.min(RAISE_OF_STORES_MAX)),
             })
         };
         let create = |compact| default.loader.other(id, compact);
@@ -290,6 +291,8 @@ fn open(file: File) -> Result<Db, Error> {
 }
 
 const RAISE_OF_STORES_MAX: u64 = 1_000_000_000;
+/// Only a restore gives a store such a revision.
+const CLOCK_REVISION_MIN: i64 = 1_000_000_000_000;
 
 const KNOWN_BUCKETS: &[&[u8]] = &[
     schema::ALARM,

@@ -83,6 +83,10 @@ impl Group {
         self.ranges -= usize::from(is_range(watcher));
     }
 
+    pub(crate) fn ranges(&self) -> usize {
+        self.ranges
+    }
+
     /// Whether all watches can get this revision together.
     pub(crate) fn can_collect(&self, revision: &Revision) -> bool {
         self.ranges <= ranges_max(revision)

@@ -76,6 +76,8 @@ pub(crate) struct History {
     cache: Mutex<VecDeque<Arc<Window>>>,
     cache_bytes_max: usize,
     read_lock: tokio::sync::Mutex<()>,
+    /// Only one stream at a time waits for the room to read a large revision.
+    selected_lock: tokio::sync::Mutex<()>,
     pub positions: Arc<Positions>,
     pub room: Room,
     /// The bytes of all windows that were read.
@@ -123,6 +125,8 @@ impl History {
         main: i64,
         scopes: Vec<Scope>,
     ) -> Result<Vec<Arc<Revision>>, Error> {
+        let _turn = self.selected_lock.lock().await;
+        self.room.wait().await;
         self.in_turn(move || load_selected(&store, main, &scopes))
             .await
     }
@@ -135,7 +139,7 @@ impl History {
         let history = self.clone();
         let read = run_in_own_task(async move {
             let _guard = history.read_lock.lock().await;
-            history.room.wait().await;
+            history.room.wait_for_frame().await;
             spawn_blocking(read).await?
         });
         read.await?

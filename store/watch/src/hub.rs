@@ -89,14 +89,22 @@ impl Hub {
     }
 
     /// Limits the watches of all streams together, and this hub's part of [`Options::pending_bytes_max`]. Existing
-    /// watches continue.
-    pub fn set_limits(&self, watchers: usize, pending_bytes: usize) {
+    /// watches continue. The caller sends the frames at `bytes_per_second`.
+    pub fn set_limits(&self, watchers: usize, pending_bytes: usize, bytes_per_second: usize) {
         self.0.limits.watchers.store(watchers, Ordering::Relaxed);
         self.0
             .limits
             .pending_bytes
             .store(pending_bytes, Ordering::Relaxed);
-        self.0.history.room.set_limit(pending_bytes);
+        self.0
+            .history
+            .room
+            .set_limits(pending_bytes, bytes_per_second);
+    }
+
+    /// Whether long responses wait, because unsent events use the memory of [`Hub::set_limits`].
+    pub fn is_full(&self) -> bool {
+        self.0.history.room.is_full()
     }
 
     /// Publishes the changes of a commit, in order, with the new revision of the store. Call it

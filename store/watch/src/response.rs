@@ -7,6 +7,7 @@ use prost::Message;
 use crate::{
     HeaderIds, Options,
     event::Collected,
+    room::SHORT_BYTES,
     stats::{PendingBytes, PendingBytesGuard},
     unread_prev::{ResponseBody, UnreadEvents},
 };
@@ -52,6 +53,17 @@ pub(crate) struct WatchEvents {
     /// Number of events that were sent in earlier fragments.
     pub sent: usize,
     pub fragment: bool,
+}
+
+impl WatchEvents {
+    pub(crate) fn is_short(&self) -> bool {
+        let mut sizes = self
+            .events
+            .iter()
+            .skip(self.sent)
+            .map(|event| event.encoded.len());
+        sizes.try_fold(SHORT_BYTES, usize::checked_sub).is_some()
+    }
 }
 
 /// A response without events; the ids in its header are added later.

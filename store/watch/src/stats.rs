@@ -100,6 +100,10 @@ impl PendingBytes {
 }
 
 impl PendingBytesGuard {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// Adds more bytes.
     pub(crate) fn grow(&mut self, by: usize) {
         self.counter.add(by);

@@ -1,6 +1,7 @@
 //! One watch stream. The client's connection pulls responses from the stream.
 
 mod live;
+mod memory;
 mod requests;
 mod slow;
 
@@ -59,8 +60,13 @@ pub struct Stream {
     out: VecDeque<Outgoing>,
     /// The bytes of `out`, counted as pending.
     pending_bytes: PendingBytesGuard,
-    /// The lists of events in `out`.
+    /// What `out` keeps in memory.
     list_bytes: PendingBytesGuard,
+    unsent_events: i64,
+    /// Whether the room has `out`.
+    is_parked: bool,
+    /// Set when the next events are too large for a full room.
+    needs_room: bool,
     encoder: Encoder,
     /// Set while a progress request waits. The request gets its response when all events up to this
     /// revision are sent.
@@ -68,7 +74,7 @@ pub struct Stream {
     /// Number of watches with progress notifications.
     progress_watches: usize,
     next_tick: Instant,
-    /// Set when the history cannot be read; the stream then ends.
+    /// Set when the history cannot be read, or `out` was dropped; the stream then ends.
     failed: bool,
 }
 
@@ -100,6 +106,9 @@ impl Stream {
             out: VecDeque::new(),
             pending_bytes,
             list_bytes,
+            unsent_events: 0,
+            is_parked: false,
+            needs_room: false,
             encoder,
             progress_revision: None,
             progress_watches: 0,
@@ -109,13 +118,17 @@ impl Stream {
     }
 
     /// Returns the next response. Waits for an event, a request or the next progress notification.
-    /// Returns `None` when the hub is closed or the history of the store cannot be read. The future
-    /// may be dropped while it waits.
+    /// Returns `None` when the hub is closed, the history of the store cannot be read, or others have needed the memory
+    /// of its unread events. The future may be dropped while it waits.
     pub async fn next(&mut self) -> Option<Frame> {
+        self.take_back();
         loop {
             match self.pop().await {
                 Ok(None) => {}
-                Ok(frame) => return frame,
+                Ok(frame) => {
+                    self.park();
+                    return frame;
+                }
                 Err(error) => {
                     error!(%error, "ending a watch stream: previous values cannot be read");
                     return None;
@@ -131,9 +144,12 @@ impl Stream {
                 }
                 continue;
             }
-            self.hub.history.room.wait().await;
-            let has_more_live_work = self.drain_live();
+            if std::mem::take(&mut self.needs_room) && self.out.is_empty() {
+                self.hub.history.room.wait().await;
+            }
+            // This comes first, because it can wait for the room.
             self.catch_up().await;
+            let has_more_live_work = self.drain_live();
             if self.answer_progress()
                 || has_more_live_work
                 || !self.out.is_empty()
@@ -158,7 +174,9 @@ impl Stream {
         let (frame, events_sent, is_done) = match self.out.front_mut() {
             None => return Ok(None),
             Some(Outgoing::Events(events)) => {
-                hub.history.room.wait_for_frame().await;
+                if hub.history.room.has_most_frames() && !events.is_short() {
+                    hub.history.room.wait_for_frame().await;
+                }
                 let (frame, count) = self.encoder.encode_events(hub.ids(), events);
                 (frame, count, events.sent >= events.events.len())
             }
@@ -166,8 +184,6 @@ impl Stream {
                 let (events, store) = (unread.clone(), hub.store());
                 let (bytes_max, options) = (hub.collect_bytes_max(), &hub.options);
                 let limits = (options.fragment_bytes_max, options.response_bytes_max);
-                // The lists of waiting streams must not use the room that these reads wait for.
-                self.list_bytes.release();
                 let read = move || events.read(&store, bytes_max, limits);
                 let Some(body) = hub.history.in_turn(read).await? else {
                     let watch_id = unread.batch.watch_id;
@@ -183,11 +199,10 @@ impl Stream {
                 (self.encoder.encode_response(hub.ids(), response), 0, true)
             }
         };
-        let counters = &hub.counters;
-        add(&counters.pending_events, -(events_sent as i64));
-        counters
+        hub.counters
             .events_total
             .fetch_add(events_sent as u64, Ordering::Relaxed);
+        self.count_events(-(events_sent as i64));
         if is_done {
             self.out.pop_front();
         }
@@ -201,16 +216,16 @@ impl Stream {
     fn cancel_too_large(&mut self, watch_id: i64) -> Frame {
         tracing::warn!(limit = "response_bytes", "a client exceeded a limit");
         self.end_watch(watch_id);
+        let mut dropped = 0;
         self.out.retain(|out| {
             let unsent = out.unsent_events().filter(|(id, _)| *id == watch_id);
-            add(
-                &self.hub.counters.pending_events,
-                -(unsent.map_or(0, |(_, count)| count) as i64),
-            );
+            dropped += unsent.map_or(0, |(_, count)| count);
             unsent.is_none()
         });
+        self.count_events(-(dropped as i64));
         if self.out.is_empty() {
             self.pending_bytes.release();
+            self.list_bytes.release();
         }
         let mut response = empty_response(watch_id, self.hub.published());
         response.canceled = true;
@@ -281,12 +296,9 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        let pending = self
-            .out
-            .iter()
-            .filter_map(|out| Some(out.unsent_events()?.1));
+        self.take_back();
         let counters = &self.hub.counters;
-        add(&counters.pending_events, -(pending.sum::<usize>() as i64));
+        add(&counters.pending_events, -self.unsent_events);
         add(&counters.watchers, -(self.watchers.len() as i64));
         let slow_watches: usize = self
             .slow_groups

@@ -13,6 +13,7 @@ mod mixed;
 mod neighbours;
 mod rows;
 mod search;
+mod waiting;
 
 use xtask::release;
 
@@ -42,6 +43,9 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
             disasters::different_restores,
         ),
         case("work that no response shows", hidden_work::reads),
+        case("events that wait for their rate", waiting::frames),
+        case("watchers that do not read", waiting::paused_watchers),
+        case("many calls for one leader", waiting::elections),
         case(
             "a txn that fits into no member",
             hidden_work::txn_of_default_store,

@@ -127,10 +127,11 @@ impl AuthResource for MainstayStore {
         let clusters = context.api::<MainstayCluster>(Some(reconciler.cluster_namespace()));
         let cluster = clusters.get(resource.cluster()).await;
         let cluster = cluster.map_err(Error::api("the cluster cannot be read"))?;
-        if is_allowed(&cluster, &tenant.name) {
+        if is_allowed(&cluster, &tenant.name) && claim::had_store_by_status(resource) {
             let uid = resource.uid().unwrap_or_default();
             let key = format!("{}{uid}", annotation::DELETE_STORE_PREFIX);
-            let value = PendingDeletion::value(&resource.store_name(), &tenant.owner, Timestamp::now());
+            let value =
+                PendingDeletion::value(&resource.store_name(), &tenant.owner, Timestamp::now());
             annotate(&clusters, resource.cluster(), &key, Some(&value)).await?;
         }
         Ok(true)
@@ -175,7 +176,10 @@ async fn run(
     };
     status.quota_used_percent = state::quota_used_percent(&store);
     let owner = tenancy::Owner::of(&store.settings);
-    let (key, mark) = (annotation::STORE_CREATED, claim::created_mark(resource, owner.as_ref()));
+    let (key, mark) = (
+        annotation::STORE_CREATED,
+        claim::created_mark(resource, owner.as_ref()),
+    );
     if resource.annotations().get(key) != Some(&mark) {
         let api = reconciler.api::<MainstayStore>();
         annotate(&api, &reconciler.object_name.name, key, Some(&mark)).await?;

@@ -41,6 +41,7 @@ impl CachedResource for MainstayCluster {
         self.spec = MainstayClusterSpec {
             tls: std::mem::take(&mut self.spec.tls),
             auth: self.spec.auth.take(),
+            stores: self.spec.stores.as_ref().map(|_| Default::default()),
             deletion_protection: self.spec.deletion_protection,
             ..MainstayClusterSpec::default()
         };

@@ -1,5 +1,6 @@
 //! Runs large reads on the scan threads, within the memory for responses.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use tonic::Status;
 
 use super::Context;
 use super::response_memory::{Attempt, Reserved};
+use super::turns::LONG_DELAY;
 use crate::error::Error;
 use crate::limits::{STORE_LATE_READ_TIME, WORK_PER_SECOND_OF_CPU};
 
@@ -33,9 +35,19 @@ impl Context {
         T: Send + 'static,
         F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
     {
-        self.wait_for_work(0).await;
+        self.scan_response(true, read).await
+    }
+
+    async fn scan_response<T, F>(&self, waits_for_debt: bool, read: F) -> Result<T, Status>
+    where
+        T: Send + 'static,
+        F: FnOnce(&Store) -> Result<T, Status> + Send + 'static,
+    {
+        if waits_for_debt {
+            self.wait_for_work(0).await;
+        }
         self.budget.wait_for_unread_responses().await;
-        self.run_scan(Payer::Work, true, read).await
+        self.run_scan(Payer::Work, waits_for_debt, read).await
     }
 
     /// Like [`Context::scan`], but waits only for a thread.
@@ -107,6 +119,18 @@ impl Context {
         T: Send + 'static,
         F: Fn(&Store, &dyn ReadMemory) -> Result<T, Status> + Send + Sync + 'static,
     {
+        self.read_in_attempts(true, read).await
+    }
+
+    async fn read_in_attempts<T, F>(
+        &self,
+        waits_for_debt: bool,
+        read: F,
+    ) -> Result<Reserved<T>, Status>
+    where
+        T: Send + 'static,
+        F: Fn(&Store, &dyn ReadMemory) -> Result<T, Status> + Send + Sync + 'static,
+    {
         let (read, caller, mut permit) = (Arc::new(read), Arc::new(()), None);
         let allowance = self.allowance() as usize;
         loop {
@@ -115,14 +139,24 @@ impl Context {
                 Arc::downgrade(&caller),
                 self.response_limits.clone(),
             );
-            let attempt = self.scan(move |store| {
+            let attempt = self.scan_response(waits_for_debt, move |store| {
                 let memory = limits.memory(permit).for_scan(store, allowance, caller);
                 let result = read(store, &memory);
                 Ok(memory.finish(result))
             });
             match attempt.await? {
                 Attempt::Done(result) => return result,
-                Attempt::Needs(bytes) => permit = Some(self.response_limits.wait_for(bytes).await),
+                Attempt::Needs(bytes) => permit = Some(self.wait_for_memory(bytes).await),
+            }
+        }
+    }
+
+    async fn wait_for_memory(&self, bytes: usize) -> Permit {
+        let mut permit = pin!(self.response_limits.wait_for(bytes));
+        loop {
+            match tokio::time::timeout(LONG_DELAY, &mut permit).await {
+                Ok(permit) => return permit,
+                Err(_) => self.record_refusal(Error::ResponseTooLarge),
             }
         }
     }
@@ -136,8 +170,10 @@ impl Context {
     }
 
     async fn read_late(&self, incomplete: Incomplete) -> Result<Reserved<Outcome>, Status> {
-        let read =
-            self.read(move |_, memory| Ok(incomplete.complete(memory).map_err(Error::from)?));
+        // The write has waited for the debt before it was proposed.
+        let read = self.read_in_attempts(false, move |_, memory| {
+            Ok(incomplete.complete(memory).map_err(Error::from)?)
+        });
         // No compacted record of the store is removed meanwhile, and too many of these would stop the writes of all.
         let limit = self
             .share

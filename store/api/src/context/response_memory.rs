@@ -76,11 +76,12 @@ impl ResponseLimits {
         }
     }
 
-    /// Takes twice as much as an attempt has needed, so that few attempts are enough.
+    /// Waits for a little more than an attempt has needed. Takes twice as much if it can, so that few attempts are enough.
     pub async fn wait_for(&self, bytes: usize) -> Permit {
-        self.pool
-            .take(self.owner, bytes.saturating_mul(2).min(self.bytes_max))
-            .await
+        let least = bytes.saturating_add(bytes / 8).min(self.bytes_max);
+        let mut permit = self.pool.take(self.owner, least).await;
+        permit.try_resize(bytes.saturating_mul(2).min(self.bytes_max));
+        permit
     }
 
     /// For a response whose size is known to be at most `bytes`.

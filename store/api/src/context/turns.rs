@@ -22,7 +22,7 @@ use crate::wire::grpc::MessageStream;
 /// A longer request or response waits for all earlier ones of its store.
 const SHORT_BYTES: usize = INLINE_RESPONSE_BYTES;
 /// After a longer wait, the store has the state of a refusal.
-const LONG_DELAY: Duration = Duration::from_secs(5);
+pub(super) const LONG_DELAY: Duration = Duration::from_secs(5);
 
 /// Counts a call or a watch of a store until it is dropped.
 #[derive(Default)]

@@ -84,25 +84,23 @@ impl Context {
         let of_text =
             1 + work::of_writes(shape.steps as u64, bytes as u64) / STORE_WRITE_PERMIT_BYTES;
         let is_costly = shape.costly_steps > 0 || changes_users(body);
-        let is_alone = changes_users(body)
-            || shape.costly_steps > COSTLY_STEPS_BESIDE_OTHERS
-            || self.is_in_debt(share);
+        let waits_for_debt = is_costly || shape.has_hidden_reads;
+        let is_in_debt = self.is_in_debt(share);
+        let is_alone =
+            changes_users(body) || shape.costly_steps > COSTLY_STEPS_BESIDE_OTHERS || is_in_debt;
         let mut count = if is_alone {
             STORE_WRITE_PERMITS
         } else {
             permits(of_text)
         };
-        if !is_costly && let Some(permit) = self.pools.writes.take(owner, count).now_or_never() {
+        let must_wait = is_costly || (waits_for_debt && is_in_debt);
+        if !must_wait && let Some(permit) = self.pools.writes.take(owner, count).now_or_never() {
             return Ok(permit);
         }
         let _waiting = self.count_waiting(share, bytes)?;
-        if is_costly {
-            self.until(share, deadline, self.wait_for_work(0)).await?;
-        }
         loop {
-            let mut permit = self
-                .until(share, deadline, self.pools.writes.take(owner, count))
-                .await?;
+            let turn = self.take_writes(share, count, waits_for_debt);
+            let mut permit = self.until(share, deadline, turn).await?;
             if shape.costly_steps == 0 {
                 return Ok(permit);
             }
@@ -113,6 +111,23 @@ impl Context {
             ));
             if permit.try_resize(count) {
                 return Ok(permit);
+            }
+        }
+    }
+
+    async fn take_writes(&self, share: &Share, count: usize, waits_for_debt: bool) -> Permit {
+        let take = || self.pools.writes.take(self.budget.owner, count);
+        loop {
+            if waits_for_debt {
+                self.wait_for_work(0).await;
+            }
+            if let Some(permit) = take().now_or_never() {
+                return permit;
+            }
+            let permit = take().await;
+            // The writes that were ahead in the queue may have caused a debt.
+            if !(waits_for_debt && self.is_in_debt(share)) {
+                return permit;
             }
         }
     }

@@ -16,10 +16,9 @@ use mainstay_proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest, ResponseHeader,
     TxnRequest, TxnResponse, range_request::SortOrder, request_op::Request,
 };
-use mainstay_proto::mvccpb::KeyValue;
 use tonic::{Code, Status};
 
-pub use keys::{first_key_request, prefix, read};
+pub use keys::{first_key_request, prefix, read_leader};
 
 use super::auth_monitor::AuthMonitor;
 use super::key_watch::KeyWatch;
@@ -27,7 +26,7 @@ use super::{kv, lease};
 use crate::context::Context;
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
-use keys::{created_at, key, key_request, lists, op, put};
+use keys::{created_at, key, key_request, lists, op, put, read};
 
 /// The TTL of the lease that is created for a contender without a lease, as in etcd.
 const SESSION_SECONDS: i64 = 60;
@@ -78,8 +77,8 @@ pub struct Contender {
 /// The state when a contender joined.
 pub struct JoinResult {
     pub header: Option<ResponseHeader>,
-    /// The key of the contender, if it existed already.
-    pub existing_key: Option<KeyValue>,
+    /// Whether the key of the contender existed already, with another value.
+    pub has_other_value: bool,
     /// Whether the key of the contender was the oldest with the prefix, so that the contender has won.
     pub is_first: bool,
 }
@@ -113,7 +112,7 @@ impl Contender {
         let request = TxnRequest {
             compare: vec![created_at(&self.key, 0)],
             success: vec![
-                put(&self.key, value, self.session.lease),
+                put(&self.key, value.clone(), self.session.lease),
                 read_first_key.clone(),
             ],
             failure: vec![
@@ -135,7 +134,7 @@ impl Contender {
         let is_first = first_key.is_none_or(|first| first.create_revision == self.revision);
         Ok(JoinResult {
             header,
-            existing_key,
+            has_other_value: existing_key.is_some_and(|existing| existing.value != value),
             is_first,
         })
     }
@@ -176,8 +175,10 @@ impl Contender {
             ..first_key_request(&self.prefix)
         };
         loop {
-            let (header, found) = read(&self.context, &self.metadata, request.clone()).await?;
-            let Some(previous) = found.into_iter().next() else {
+            let (header, found) = read(&self.context, &self.metadata, request.clone())
+                .await?
+                .value;
+            let Some(previous) = found else {
                 return Ok(());
             };
             // The key existed at the revision of the read, so its deletion has a later revision.
@@ -191,10 +192,10 @@ impl Contender {
 
     /// Returns whether the key still has the same create revision, with the header of the read.
     async fn still_has_key(&self) -> Result<(Option<ResponseHeader>, bool), Status> {
-        let (header, found) = read(&self.context, &self.metadata, key_request(&self.key)).await?;
-        let still_has_key = found
-            .first()
-            .is_some_and(|found| found.create_revision == self.revision);
+        let (header, found) = read(&self.context, &self.metadata, key_request(&self.key))
+            .await?
+            .value;
+        let still_has_key = found.is_some_and(|found| found.create_revision == self.revision);
         Ok((header, still_has_key))
     }
 

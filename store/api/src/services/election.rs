@@ -14,7 +14,7 @@ use tonic::Status;
 pub use observe::observe;
 
 use super::contest::{self, Contender, Session, with_code_unknown};
-use crate::context::Context;
+use crate::context::{Context, Reserved};
 use crate::error::Error;
 use crate::metadata::RequestMetadata;
 
@@ -41,11 +41,7 @@ async fn campaign_and_wait(
         Contender::join(context, metadata, &request.name, session, value).await?;
     let (key, rev, lease) = (contender.key.clone(), contender.revision, session.lease);
     // A contender that campaigns again replaces its value.
-    if joined
-        .existing_key
-        .as_ref()
-        .is_some_and(|existing| existing.value != request.value)
-    {
+    if joined.has_other_value {
         replace_value(context, metadata, &key, rev, request.value, lease).await?;
     }
     let header = contender.wait_until_first(&joined).await?;
@@ -112,16 +108,11 @@ pub async fn leader(
     context: Arc<Context>,
     metadata: RequestMetadata,
     request: LeaderRequest,
-) -> Result<LeaderResponse, Status> {
-    let first = contest::first_key_request(&contest::prefix(&request.name));
-    let (header, found) = contest::read(&context, &metadata, first)
-        .await
-        .map_err(with_code_unknown)?;
-    let kv = found.into_iter().next().ok_or(Error::ElectionNoLeader)?;
-    Ok(LeaderResponse {
-        header,
-        kv: Some(kv),
-    })
+) -> Result<Reserved<LeaderResponse>, Status> {
+    let found = contest::read_leader(&context, &metadata, &contest::prefix(&request.name)).await;
+    let ((header, kv), memory) = found.map_err(with_code_unknown)?.split();
+    let kv = Some(kv.ok_or(Error::ElectionNoLeader)?);
+    Ok(memory.with(LeaderResponse { header, kv }))
 }
 
 /// Resigns as the leader. Has no effect if another contender leads.

@@ -6,6 +6,7 @@ use mainstay_proto::etcdserverpb::{
     TxnResponse, response_op::Response,
 };
 use mainstay_proto::mvccpb::KeyValue;
+use mainstay_proto::v3electionpb::LeaderResponse;
 use prost::Message;
 use tonic::Status;
 
@@ -66,6 +67,12 @@ impl LargeResponse for RangeResponse {
 impl LargeResponse for PutResponse {
     fn subtract_size(&self, budget: usize) -> Option<usize> {
         subtract_records(self.prev_kv.as_slice(), budget)
+    }
+}
+
+impl LargeResponse for LeaderResponse {
+    fn subtract_size(&self, budget: usize) -> Option<usize> {
+        subtract_records(self.kv.as_slice(), budget)
     }
 }
 

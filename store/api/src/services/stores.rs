@@ -55,7 +55,8 @@ async fn disarm_alarms(context: &Context, id: u64) -> Result<(), Error> {
     let Some(tenant) = context.applied_state.tenants().get(id).cloned() else {
         return Ok(());
     };
-    let has_space = Quota::new(tenant.settings().quota_bytes).allows(tenant.store().logical_bytes());
+    let has_space =
+        Quota::new(tenant.settings().quota_bytes).allows(tenant.store().logical_bytes());
     let alarms = tenant.alarms().into_iter();
     for alarm in alarms.filter(|alarm| has_space || alarm.alarm() != AlarmType::Nospace) {
         let disarm = Body::Alarm(AlarmRequest {

@@ -57,6 +57,19 @@ fn compact(store: &Store, writer: &mut Writer) {
     wait.recv().unwrap().unwrap();
 }
 
+#[test]
+fn the_bound_of_a_list_covers_what_a_hold_sees_after_a_compaction() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, mut writer) = Store::open(Options::new(dir.path())).unwrap();
+    put(&mut writer, 0..10, |number| noise(number, 100_000));
+    let _hold = store.hold(mainstay_mvcc::Position::after(store.revision()));
+    delete(&mut writer, 0, 10);
+    let mut batch = writer.begin();
+    batch.compact(store.revision()).unwrap();
+    batch.commit(Bytes::new()).unwrap();
+    assert!(store.logical_bytes() < 100_000 && store.list_bytes() > 1_000_000);
+}
+
 fn tables(dir: &Path) -> Vec<std::path::PathBuf> {
     let paths = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
     paths

@@ -18,7 +18,10 @@ pub(super) fn read(scan: &mut Scan<'_>, buckets: &[Bucket]) -> Result<Option<u64
 
 /// Returns an id for each of the other stores, and the id after which the cluster continues if it has ever had stores. All
 /// members get the same.
-pub(super) fn choose(scan: &mut Scan<'_>, buckets: &Buckets) -> Result<(Vec<u64>, Option<u64>), Error> {
+pub(super) fn choose(
+    scan: &mut Scan<'_>,
+    buckets: &Buckets,
+) -> Result<(Vec<u64>, Option<u64>), Error> {
     let last = read(scan, &buckets.default)?;
     let in_file: Vec<Option<u64>> = buckets
         .others

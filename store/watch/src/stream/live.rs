@@ -1,13 +1,8 @@
 //! Events for live watches. A live watch gets each event as soon as it is published. The hub keeps the latest
 //! revisions in a ring, and puts the numbers of matching revisions ("matches") into the mailbox of the stream.
 
-use super::Stream;
-use crate::{
-    event::Collected,
-    group::{CollectSummary, Group},
-    stats::add,
-    watcher::LIVE,
-};
+use super::{Stream, memory::is_short};
+use crate::{group::Group, stats::add, watcher::LIVE};
 
 impl Stream {
     /// Collects one batch of events from the ring for the live watches. Returns true if there is
@@ -33,10 +28,20 @@ impl Stream {
             return true;
         }
         let bytes_max = self.hub.collect_bytes_max();
-        let revisions = self.hub.with_ring(|ring| match ring.serves(first) {
+        let mut revisions = self.hub.with_ring(|ring| match ring.serves(first) {
             true => self.pending_revisions.revisions(ring, bytes_max),
             false => Vec::new(),
         });
+        if self.hub.history.room.is_full() {
+            revisions.truncate(1);
+            if revisions
+                .iter()
+                .any(|revision| !is_short(&self.live_group, revision))
+            {
+                self.needs_room = true;
+                return true;
+            }
+        }
         let collected = self.live_group.collect(
             &mut self.watchers,
             &revisions,
@@ -44,7 +49,7 @@ impl Stream {
             i64::MIN,
             &mut self.out,
         );
-        self.count_pending(&collected);
+        self.count_pending(&collected, &revisions);
         let Some(last) = collected.last else {
             self.fall_behind(first);
             return true;
@@ -56,16 +61,6 @@ impl Stream {
             last
         };
         true
-    }
-
-    /// Counts collected events as pending until the client receives them.
-    pub(super) fn count_pending(&mut self, collected: &CollectSummary) {
-        if collected.events > 0 {
-            add(&self.hub.counters.pending_events, collected.events as i64);
-            self.pending_bytes.grow(collected.bytes);
-            self.list_bytes
-                .grow(collected.events * size_of::<Collected>());
-        }
     }
 
     /// Turns the live watches into slow ones, because the ring no longer has what they need, or they cannot get it together. They

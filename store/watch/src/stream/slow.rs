@@ -5,7 +5,7 @@ use std::{collections::btree_map::Entry, sync::Arc};
 
 use tracing::error;
 
-use super::Stream;
+use super::{Stream, memory::is_short};
 use crate::{
     event::Revision,
     group::Group,
@@ -21,6 +21,8 @@ use crate::{
 struct ReadRevisions {
     revisions: Vec<Arc<Revision>>,
     to: i64,
+    /// Whether the stream has waited for the room before the read.
+    has_room: bool,
 }
 
 impl Stream {
@@ -41,7 +43,10 @@ impl Stream {
             // The stream is paused, and the pause may have begun before these revisions were published.
             // So drop them; the stream reads them again after the pause.
             Ok(_) if self.is_paused() => {}
-            Ok(read) => self.deliver(next, &read),
+            Ok(mut read) => match self.shorten_to_room(next, &mut read) {
+                true => self.deliver(next, &read),
+                false => self.needs_room = true,
+            },
             // The next call sees that the compact revision has passed `next`, and cancels these
             // watches.
             Err(Error::Compacted) => {}
@@ -61,7 +66,11 @@ impl Stream {
         });
         if let Some(last) = revisions.last() {
             let to = last.main;
-            return Ok(ReadRevisions { revisions, to });
+            return Ok(ReadRevisions {
+                revisions,
+                to,
+                has_room: false,
+            });
         }
         let history = &self.hub.history;
         let begin = || Position::new(history.positions.clone(), self.mailbox.stream);
@@ -79,6 +88,7 @@ impl Stream {
             return Ok(ReadRevisions {
                 revisions,
                 to: next,
+                has_room: true,
             });
         }
         let begin = window
@@ -96,7 +106,26 @@ impl Stream {
             Some(last) if revisions.len() < rest.len() => last.main,
             _ => window.too_large.map_or(window.to, |main| main - 1),
         };
-        Ok(ReadRevisions { revisions, to })
+        Ok(ReadRevisions {
+            revisions,
+            to,
+            has_room: false,
+        })
+    }
+
+    /// False if not even the first revision fits.
+    fn shorten_to_room(&self, next: i64, read: &mut ReadRevisions) -> bool {
+        let first = read
+            .revisions
+            .first()
+            .filter(|_| !read.has_room && self.hub.history.room.is_full());
+        let Some((first, group)) = first.zip(self.slow_groups.get(&next)) else {
+            return true;
+        };
+        let fits = is_short(group, first);
+        read.to = first.main;
+        read.revisions.truncate(1);
+        fits
     }
 
     /// The keys and ranges of the group whose next revision is `next`.
@@ -130,7 +159,7 @@ impl Stream {
             compact_revision,
             &mut self.out,
         );
-        self.count_pending(&collected);
+        self.count_pending(&collected, &read.revisions);
         let to = match collected.last {
             Some(last) if !collected.processed_all => last,
             _ => read.to,

@@ -31,10 +31,19 @@ pub async fn restored_cluster(options: &Options) -> Result<()> {
             .await?
             .contains("2.00 GiB")
     );
-    hosting.store("update a --client=successor").await?;
+    for clients in ["--no-clients", "--client=successor"] {
+        hosting.store(&format!("update a {clients}")).await?;
+        hosting
+            .refused("restore a all.db --replace", "earlier owner")
+            .await?;
+    }
     hosting
-        .refused("restore a all.db --replace", "earlier owner")
+        .refused(
+            "restore a all.db --replace --client=a --from-store=typo",
+            "has no store",
+        )
         .await?;
+    hosting.client("successor")?.get("k").await?;
     hosting
         .store("restore a all.db --replace --client=a")
         .await?;
@@ -77,10 +86,22 @@ pub async fn restored_cluster(options: &Options) -> Result<()> {
 pub async fn different_restores(options: &Options) -> Result<()> {
     let mut hosting = Hosting::start(&hosting::plan(options, 1), &["a"]).await?;
     command::output(&mut hosting.command("snapshot save all.db")?).await?;
+    hosting.store("delete a").await?;
+    command::output(&mut hosting.command("snapshot save none.db")?).await?;
+    hosting.store("create a").await?;
+    hosting.store("delete a").await?;
+    command::output(&mut hosting.command("snapshot save later.db")?).await?;
     let mut ids = Vec::new();
-    for (number, revision) in [5000, 5000, 5001].into_iter().enumerate() {
+    let restores = [
+        ("all", 5000),
+        ("all", 5000),
+        ("all", 5001),
+        ("none", 1),
+        ("later", 1),
+    ];
+    for (number, (file, revision)) in restores.into_iter().enumerate() {
         let line = format!(
-            "snapshot restore all.db --data-dir=d{number} --bump-revision=9 --mark-compacted --raise-stores-to={revision} \
+            "snapshot restore {file}.db --data-dir=d{number} --bump-revision=9 --mark-compacted --raise-stores-to={revision} \
              --initial-cluster=default=http://localhost:2380,other=http://localhost:2381"
         );
         let report = command::output(&mut hosting.program(&line)).await?;
@@ -90,29 +111,31 @@ pub async fn different_restores(options: &Options) -> Result<()> {
                 .map(|(_, id)| id.to_owned()),
         );
     }
-    ensure!(ids[0] == ids[1] && ids[1] != ids[2], "{ids:?}");
+    ensure!(
+        ids[0] == ids[1] && ids[1] != ids[2] && ids[3] != ids[4],
+        "{ids:?}"
+    );
 
     // The backup of a cluster whose stores are deleted is not that of a store.
-    hosting.store("delete a").await?;
-    command::output(&mut hosting.command("snapshot save none.db")?).await?;
     hosting
         .refused("restore a none.db", "it has no store")
         .await
 }
 
 pub async fn hashes(options: &Options) -> Result<()> {
-    let mut hosting = Hosting::start(&hosting::plan(options, 1), &["a", "b"]).await?;
-    for (name, value) in [("one", "1"), ("other", "2")] {
-        hosting.store("delete a --with-data").await?;
-        hosting.store("create a --client=a").await?;
+    // These clusters have the same ids and revisions, so only the hashes show their difference.
+    let mut sources = Vec::new();
+    for value in ["1", "2"] {
+        let mut hosting = Hosting::start(&hosting::plan(options, 1), &["a", "b"]).await?;
         hosting.client("a")?.put("k", value).await?;
-        command::output(&mut hosting.command(&format!("snapshot save {name}.db"))?).await?;
+        command::output(&mut hosting.command("snapshot save all.db")?).await?;
+        sources.push(hosting);
     }
     let mut mixed = Vec::new();
-    for files in [["one", "one"], ["one", "other"]] {
+    for numbers in [[0, 0], [0, 1]] {
         let restore = async |member: &NewMember| {
-            let file = files[usize::from(member.initial_cluster.starts_with(&member.name))];
-            let mut restore = hosting.program(&format!("snapshot restore {file}.db"));
+            let number = numbers[usize::from(member.initial_cluster.starts_with(&member.name))];
+            let mut restore = sources[number].program("snapshot restore all.db");
             restore.arg("--data-dir").arg(&member.data_dir);
             restore.args([
                 "--name",

@@ -31,11 +31,15 @@ pub fn created_mark(resource: &MainstayStore, owner: Option<&Owner>) -> String {
     let spec = &resource.spec;
     let namespace = spec.cluster_namespace.as_deref().unwrap_or_default();
     let owner = owner.map_or("", |owner| &owner.0);
-    format!("{namespace}/{}/{}/{owner}", spec.cluster, resource.store_name())
+    format!(
+        "{namespace}/{}/{}/{owner}",
+        spec.cluster,
+        resource.store_name()
+    )
 }
 
 /// Unlike an annotation, a tenant cannot write the status.
-fn had_store_by_status(resource: &MainstayStore) -> bool {
+pub fn had_store_by_status(resource: &MainstayStore) -> bool {
     let status = resource.status.as_ref();
     status.is_some_and(|status| status.limits.is_some())
 }
@@ -43,7 +47,8 @@ fn had_store_by_status(resource: &MainstayStore) -> bool {
 /// Backup tools restore the annotation, but not the status.
 pub fn had_store(resource: &MainstayStore) -> bool {
     let mark = resource.annotations().get(annotation::STORE_CREATED);
-    had_store_by_status(resource) || mark.is_some_and(|mark| mark.starts_with(&created_mark(resource, None)))
+    had_store_by_status(resource)
+        || mark.is_some_and(|mark| mark.starts_with(&created_mark(resource, None)))
 }
 
 impl Claimant<'_> {
@@ -74,7 +79,10 @@ impl Claimant<'_> {
         let owner = match self.tenant {
             _ if self.is_beside_cluster() => None,
             Some(tenant) => {
-                let is_own = recorded.as_ref().map_or(is_in_use || had_store, |it| *it == tenant.owner);
+                let is_own = match &recorded {
+                    Some(owner) => *owner == tenant.owner,
+                    None => (is_in_use || had_store) && tenant.is_older_than_owners(self.cluster),
+                };
                 if !is_own {
                     return self.take_over(tenant, settings, now);
                 }
@@ -92,27 +100,45 @@ impl Claimant<'_> {
         Ok(Claim { common_name, owner })
     }
 
-    fn take_over(&self, tenant: &Tenant, store: &StoreSettings, now: Timestamp) -> Result<Claim, ReadyState> {
-        let mark = created_mark(self.resource, Owner::of(store).as_ref());
-        let has_mark = self.resource.annotations().get(annotation::STORE_CREATED) == Some(&mark);
-        let evidence = match (tenancy::is_in_use(store), has_mark) {
-            (false, _) => Evidence::None,
-            (true, false) => Evidence::Name,
-            (true, true) => Evidence::Resource,
+    fn evidence(&self, store: &StoreSettings) -> Evidence {
+        let (owner, status) = (Owner::of(store), self.resource.status.as_ref());
+        let has_mark = |owner: &Owner| {
+            self.resource.annotations().get(annotation::STORE_CREATED)
+                == Some(&created_mark(self.resource, Some(owner)))
         };
+        // A hand-over changes the mark, but keeps the common name. A restore can bring back the owner from before it.
+        let has_name = |owner: &Owner| {
+            status.is_some_and(|it| it.common_name == Some(owner.common_name(&store.name)))
+        };
+        match owner {
+            Some(owner) if has_mark(&owner) || has_name(&owner) => Evidence::Resource,
+            _ if tenancy::is_in_use(store) => Evidence::Name,
+            _ => Evidence::None,
+        }
+    }
+
+    fn take_over(
+        &self,
+        tenant: &Tenant,
+        store: &StoreSettings,
+        now: Timestamp,
+    ) -> Result<Claim, ReadyState> {
+        let evidence = self.evidence(store);
         if !HandOver::of(self.cluster, now).is_some_and(|it| it.covers(tenant, evidence)) {
             let message = format!(
                 "the store {} belongs to an earlier namespace with this name. The owner of the cluster can delete it, \
-                 or hand it over with the annotation {}",
+                 or hand it over with the annotation {}={}",
                 store.name,
-                annotation::HAND_OVER_STORES
+                annotation::HAND_OVER_STORES,
+                HandOver::example(&tenant.name, evidence)
             );
             return Err(ReadyState::new(reason::OTHER_OWNER, message));
         }
-        // Certificates that have lost their access do not get it back.
+        // The certificates of a former customer do not get their access back.
         let kept = tenancy::common_name(store).filter(|_| evidence != Evidence::None);
         Ok(Claim {
-            common_name: kept.map_or_else(|| self.new_common_name(Some(&tenant.owner)), str::to_owned),
+            common_name: kept
+                .map_or_else(|| self.new_common_name(Some(&tenant.owner)), str::to_owned),
             owner: Some(tenant.owner.clone()),
         })
     }

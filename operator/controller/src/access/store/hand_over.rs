@@ -16,7 +16,7 @@ pub struct HandOver<'a> {
 /// What speaks for giving a store to a namespace. Each kind needs less of the host than the one before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Evidence {
-    /// The store is revoked or has no owner, so it is probably that of a former customer.
+    /// The store is revoked or has no client of the operator, so it is probably that of a former customer.
     None,
     /// The store was in use under this name.
     Name,
@@ -36,6 +36,14 @@ impl HandOver<'_> {
         Some(HandOver { time, names })
     }
 
+    /// The narrowest value that covers a store with this evidence.
+    pub fn example(namespace: &str, evidence: Evidence) -> String {
+        match evidence {
+            Evidence::Resource => "<current time>".to_owned(),
+            Evidence::Name | Evidence::None => format!("<current time>/{namespace}"),
+        }
+    }
+
     /// `None` if the hand-over is not for this namespace.
     fn needs(&self, namespace: &str) -> Option<Evidence> {
         let Some(names) = self.names else {
@@ -48,7 +56,9 @@ impl HandOver<'_> {
 
     pub fn covers(&self, tenant: &Tenant, evidence: Evidence) -> bool {
         tenant.created.is_some_and(|created| created <= self.time)
-            && self.needs(&tenant.name).is_some_and(|needed| evidence >= needed)
+            && self
+                .needs(&tenant.name)
+                .is_some_and(|needed| evidence >= needed)
     }
 
     /// Whether the host may want a store back whose namespace was deleted at this time.
@@ -84,7 +94,9 @@ mod tests {
             let mut cluster = MainstayCluster::new("db", Default::default());
             let key = annotation::HAND_OVER_STORES.to_owned();
             cluster.annotations_mut().insert(key, value.to_owned());
-            let covers = |evidence| HandOver::of(&cluster, now).is_some_and(|it| it.covers(&tenant, evidence));
+            let covers = |evidence| {
+                HandOver::of(&cluster, now).is_some_and(|it| it.covers(&tenant, evidence))
+            };
             let covered = [Evidence::None, Evidence::Name, Evidence::Resource].map(covers);
             assert_eq!(covered, expected, "{value}");
         }

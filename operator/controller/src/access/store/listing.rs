@@ -55,9 +55,12 @@ impl PendingDeletion {
     fn applies_to(&self, store: &StoreSettings, cluster: &MainstayCluster) -> bool {
         let hand_over = HandOver::of(cluster, Timestamp::now());
         let may_delete = |namespace: &str| {
-            is_allowed(cluster, namespace) && !hand_over.is_some_and(|it| it.follows(namespace, self.noted))
+            is_allowed(cluster, namespace)
+                && !hand_over.is_some_and(|it| it.follows(namespace, self.noted))
         };
-        Owner::of(store).as_ref() == Some(&self.owner) && tenancy::namespace(store).is_some_and(may_delete)
+        // A store of an earlier release has no owner yet.
+        Owner::of(store).is_none_or(|owner| owner == self.owner)
+            && tenancy::namespace(store).is_some_and(may_delete)
     }
 }
 
@@ -165,7 +168,8 @@ mod tests {
         for (client, allowed, hand_over, expected) in [
             ("owner:1:team.a", "team", "", true),
             ("owner:2:team.a", "team", "", false),
-            ("store:team.a", "team", "", false),
+            ("store:team.a", "team", "", true),
+            ("by-hand", "team", "", false),
             ("owner:1:team.a", "other", "", false),
             ("owner:1:team.a", "team", "2020-01-02T00:00:00Z", false),
             ("owner:1:team.a", "team", "2020-01-02T00:00:00Z/other", true),
@@ -175,7 +179,10 @@ mod tests {
             let mut cluster = MainstayCluster::new("db", Default::default());
             cluster.spec.stores = from_value(json!({"namespaces": [allowed]})).unwrap();
             cluster.annotations_mut().extend([
-                (annotation::HAND_OVER_STORES.to_owned(), hand_over.to_owned()),
+                (
+                    annotation::HAND_OVER_STORES.to_owned(),
+                    hand_over.to_owned(),
+                ),
                 (
                     format!("{}x", annotation::DELETE_STORE_PREFIX),
                     PendingDeletion::value("team.a", &Owner("1".to_owned()), noted),

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Client, ResourceExt};
+use mainstay_operator_api::{MainstayCluster, annotation};
 
 use super::tenancy::Owner;
 use crate::access::error::Error;
@@ -15,6 +16,17 @@ pub struct Tenant {
     pub owner: Owner,
     pub created: Option<Timestamp>,
     pub is_terminating: bool,
+}
+
+impl Tenant {
+    /// Whether the stores of an earlier release, which have no owner, can be those of this namespace.
+    pub fn is_older_than_owners(&self, cluster: &MainstayCluster) -> bool {
+        let Some(since) = cluster.annotations().get(annotation::STORE_OWNERS_SINCE) else {
+            return true;
+        };
+        let times = self.created.zip(since.parse::<Timestamp>().ok());
+        times.is_some_and(|(created, since)| created <= since)
+    }
 }
 
 #[derive(Debug)]

@@ -56,10 +56,10 @@ pub fn namespace(store: &StoreSettings) -> Option<&str> {
     Some(namespace)
 }
 
-/// False if the store is revoked, or its namespace was gone before stores had owners.
+/// False if the store is revoked.
 pub fn is_in_use(store: &StoreSettings) -> bool {
     let has_client = |name: &str| store.clients.iter().any(|client| client == name);
-    common_name(store).is_some_and(has_client) && Owner::of(store) != Some(Owner::gone())
+    common_name(store).is_some_and(has_client)
 }
 
 /// The settings with which no certificate selects the store.

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
+use jiff::Timestamp;
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;
 use kube::runtime::controller::{Action, Config};
-use mainstay_operator_api::MainstayCluster;
+use mainstay_operator_api::{MainstayCluster, annotation};
 
 use super::annotate;
 use super::listing::{Listing, PendingDeletion};
@@ -50,13 +51,26 @@ async fn reconcile(
         return Ok(Action::await_change());
     };
     let started = Instant::now();
-    let outcome = keep_up(&context, &name).await.map(Some);
+    let allows_tenants = cluster.0.as_ref().is_ok_and(|it| it.spec.stores.is_some());
+    let outcome = keep_up(&context, &name, allows_tenants).await.map(Some);
     finish(&context, KIND, name, started, outcome)
 }
 
 /// Returns the time until the next look.
-async fn keep_up(context: &Context, name: &ObjectName) -> Result<Duration, Error> {
+async fn keep_up(
+    context: &Context,
+    name: &ObjectName,
+    allows_tenants: bool,
+) -> Result<Duration, Error> {
     let (namespace, sessions) = (&name.namespace, &context.sessions);
+    let clusters = context.api::<MainstayCluster>(Some(namespace));
+    // Also while the cluster is not available, because namespaces can change meanwhile.
+    if allows_tenants {
+        let cluster = clusters.get_opt(&name.name).await;
+        if let Some(cluster) = cluster.map_err(Error::api("the cluster cannot be read"))? {
+            record_first_sight(context, &cluster).await?;
+        }
+    }
     let session = match sessions
         .open(namespace, &name.name, &Identity::Operator)
         .await
@@ -69,9 +83,8 @@ async fn keep_up(context: &Context, name: &ObjectName) -> Result<Duration, Error
     let Some(mut listing) = Listing::open(&session).await? else {
         return Ok(CHECK_INTERVAL);
     };
-    record_owners(context, &mut listing, namespace).await?;
+    record_owners(context, &mut listing, &session.cluster).await?;
     drop(listing);
-    let clusters = context.api::<MainstayCluster>(Some(namespace));
     for pending in PendingDeletion::all(&session.cluster) {
         annotate(
             &clusters,
@@ -84,11 +97,21 @@ async fn keep_up(context: &Context, name: &ObjectName) -> Result<Duration, Error
     Ok(CHECK_INTERVAL)
 }
 
-/// Gives each store of an earlier release to the namespace that has its name now, and to none that is created later.
+async fn record_first_sight(context: &Context, cluster: &MainstayCluster) -> Result<(), Error> {
+    let key = annotation::STORE_OWNERS_SINCE;
+    if cluster.annotations().contains_key(key) {
+        return Ok(());
+    }
+    let clusters = context.api::<MainstayCluster>(cluster.namespace().as_deref());
+    let now = format!("{:.0}", Timestamp::now());
+    annotate(&clusters, &cluster.name_any(), key, Some(&now)).await
+}
+
+/// Gives each store of an earlier release to the namespace that had its name when the operator first saw the cluster.
 async fn record_owners(
     context: &Context,
     listing: &mut Listing<'_>,
-    own_namespace: &str,
+    cluster: &MainstayCluster,
 ) -> Result<(), Error> {
     let unowned = listing
         .serving()
@@ -97,10 +120,15 @@ async fn record_owners(
     let names = unowned
         .iter()
         .filter_map(|store| tenancy::namespace(&store.settings));
-    for name in BTreeSet::from_iter(names.filter(|name| *name != own_namespace)) {
+    let own_namespace = cluster.namespace().unwrap_or_default();
+    let names = BTreeSet::from_iter(names.filter(|name| *name != own_namespace));
+    if !names.is_empty() {
+        record_first_sight(context, cluster).await?;
+    }
+    for name in names {
         let owner = match namespace::look_up(&context.client, name).await? {
-            Lookup::Found(tenant) => tenant.owner,
-            Lookup::Missing => Owner::gone(),
+            Lookup::Found(tenant) if tenant.is_older_than_owners(cluster) => tenant.owner,
+            Lookup::Found(_) | Lookup::Missing => Owner::gone(),
             Lookup::Forbidden => continue,
         };
         for store in &unowned {

@@ -14,7 +14,7 @@ use mainstay_proto::etcdserverpb::{
 use mainstay_proto::mvccpb::KeyValue;
 use tonic::Status;
 
-use crate::context::Context;
+use crate::context::{Context, Reserved};
 use crate::metadata::RequestMetadata;
 use crate::services::kv;
 
@@ -41,16 +41,33 @@ pub fn key(prefix: &[u8], lease: i64) -> Bytes {
     [prefix, number.as_bytes()].concat().into()
 }
 
-/// A request for the key that was created first.
+/// A request for the key that was created first, without its value. A contender that waits must not hold the values of others.
 pub fn first_key_request(prefix: &Bytes) -> RangeRequest {
     RangeRequest {
         key: prefix.clone(),
         range_end: range_end(prefix),
         limit: 1,
+        keys_only: true,
         sort_order: SortOrder::Ascend as i32,
         sort_target: SortTarget::Create as i32,
         ..Default::default()
     }
+}
+
+/// The header of a read, and the first key that it has found.
+pub type Found = (Option<ResponseHeader>, Option<KeyValue>);
+
+/// Reads the key that was created first, with its value.
+pub async fn read_leader(
+    context: &Arc<Context>,
+    metadata: &RequestMetadata,
+    prefix: &Bytes,
+) -> Result<Reserved<Found>, Status> {
+    let request = RangeRequest {
+        keys_only: false,
+        ..first_key_request(prefix)
+    };
+    read(context, metadata, request).await
 }
 
 /// Reads linearizably.
@@ -58,16 +75,16 @@ pub async fn read(
     context: &Arc<Context>,
     metadata: &RequestMetadata,
     request: RangeRequest,
-) -> Result<(Option<ResponseHeader>, Vec<KeyValue>), Status> {
+) -> Result<Reserved<Found>, Status> {
     let request = TxnRequest {
         success: vec![op(Request::RequestRange(request))],
         ..Default::default()
     };
-    let response = kv::txn(context.clone(), metadata.clone(), request)
+    let (response, memory) = kv::txn(context.clone(), metadata.clone(), request)
         .await?
-        .value;
+        .split();
     let header = response.header;
-    Ok((header, lists(response).pop().unwrap_or_default()))
+    Ok(memory.with((header, lists(response).into_iter().flatten().next())))
 }
 
 pub fn key_request(key: &Bytes) -> RangeRequest {

@@ -10,7 +10,7 @@ use mainstay_proto::v3electionpb::{LeaderRequest, LeaderResponse};
 use prost::Message;
 use tonic::Status;
 
-use crate::context::Context;
+use crate::context::{Context, Reserved};
 use crate::metadata::RequestMetadata;
 use crate::services::auth_monitor::AuthMonitor;
 use crate::services::contest::{self, with_code_unknown};
@@ -45,7 +45,7 @@ fn follow(
             let Some((header, leader)) = found else {
                 continue;
             };
-            let (key, from) = (leader.key.clone(), header.revision.saturating_add(1));
+            let (key, from) = (Bytes::copy_from_slice(&leader.value.key), header.revision.saturating_add(1));
             yield encode_response(header, leader);
             let mut watch = KeyWatch::open(&context, key, Bytes::new(), from).await?;
             while let Some((header, event)) = watch.next().await? {
@@ -53,7 +53,7 @@ fn follow(
                     break;
                 }
                 if let Some(kv) = event.kv {
-                    yield encode_response(header, kv);
+                    yield encode_response(header, reserve(&context, kv).await);
                 }
             }
         }
@@ -66,14 +66,15 @@ async fn current_or_next_leader(
     context: &Arc<Context>,
     metadata: &RequestMetadata,
     prefix: &Bytes,
-) -> Result<Option<(ResponseHeader, KeyValue)>, Status> {
-    let request = contest::first_key_request(prefix);
-    let range_end = request.range_end.clone();
-    let (header, found) = contest::read(context, metadata, request).await?;
+) -> Result<Option<(ResponseHeader, Reserved<KeyValue>)>, Status> {
+    let ((header, found), memory) = contest::read_leader(context, metadata, prefix)
+        .await?
+        .split();
     let header = header.unwrap_or_default();
-    if let Some(kv) = found.into_iter().next() {
-        return Ok(Some((header, kv)));
+    if let Some(kv) = found {
+        return Ok(Some((header, memory.with(kv))));
     }
+    let range_end = contest::first_key_request(prefix).range_end;
     let from = header.revision.saturating_add(1);
     let mut watch = KeyWatch::open(context, prefix.clone(), range_end, from).await?;
     while let Some((header, event)) = watch.next().await? {
@@ -83,16 +84,27 @@ async fn current_or_next_leader(
             // The header of the watch response can have a later revision than this event. Return the
             // revision of the event, because the next watch must start directly after it.
             let revision = kv.mod_revision;
-            return Ok(Some((ResponseHeader { revision, ..header }, kv)));
+            return Ok(Some((
+                ResponseHeader { revision, ..header },
+                reserve(context, kv).await,
+            )));
         }
     }
     Ok(None)
 }
 
-fn encode_response(header: ResponseHeader, kv: KeyValue) -> Bytes {
+async fn reserve(context: &Context, kv: KeyValue) -> Reserved<KeyValue> {
+    let memory = context.response_limits.reserve(kv.encoded_len()).await;
+    memory.with(kv)
+}
+
+fn encode_response(header: ResponseHeader, kv: Reserved<KeyValue>) -> Bytes {
+    let (kv, memory) = kv.split();
     let response = LeaderResponse {
         header: Some(header),
         kv: Some(kv),
     };
-    response.encode_to_vec().into()
+    memory
+        .with(Bytes::from(response.encode_to_vec()))
+        .into_bytes()
 }

@@ -43,7 +43,10 @@ pub fn run(arguments: &Arguments) -> Result<()> {
     if !arguments.skip_hash_check {
         progress::verify(&file).with_context(|| arguments.file.display().to_string())?;
     }
-    let (mut dir, is_alone) = (arguments.cluster.begin()?, arguments.cluster.has_one_member()?);
+    let (mut dir, is_alone) = (
+        arguments.cluster.begin()?,
+        arguments.cluster.has_one_member()?,
+    );
     // `store restore` raises a store to the clock, perhaps after this backup. Only a single member may read its own clock.
     let clock = revision_after_restore(0, SystemTime::now());
     let stores_min = arguments.raise_stores_to.or(is_alone.then_some(clock));

@@ -21,7 +21,7 @@ pub fn op(request: Request) -> pb::RequestOp {
     }
 }
 
-/// `letter` has one byte.
+/// The keys that begin with `letter`, if that has one byte.
 pub fn prefix(letter: &str) -> pb::RangeRequest {
     let range_end = letter.bytes().map(|byte| byte + 1).collect();
     pb::RangeRequest {
@@ -65,7 +65,7 @@ pub async fn put_many(
 pub struct Data {
     client: Client,
     /// The letter with which the keys begin, their number, the size of their values, and their lease.
-    parts: [(&'static str, usize, usize, i64); 3],
+    parts: [(&'static str, usize, usize, i64); 4],
     pub revision: i64,
 }
 
@@ -82,11 +82,13 @@ impl Data {
                 ("k", 300_000, 100, 0),
                 ("l", 100_000, 8, LEASE),
                 ("v", 450, LARGE_BYTES, 0),
+                ("z/", 1, LARGE_BYTES, 0),
             ],
             false => [
                 ("k", 24_000, 100, 0),
                 ("l", 2000, 8, LEASE),
                 ("v", 12, LARGE_BYTES, 0),
+                ("z/", 1, LARGE_BYTES, 0),
             ],
         };
         Ok(Data {

@@ -66,22 +66,50 @@ fn a_name_gives_no_owner_the_data_of_another() {
 
 #[test]
 fn a_hand_over_gives_the_store_of_a_former_customer_only_to_a_named_namespace() {
-    let (in_use, revoked) = ([OLD_OWNER, OLD_NAME], [OLD_OWNER, "revoked:store:team.a:11111111"]);
+    let (in_use, revoked) = (
+        [OLD_OWNER, OLD_NAME],
+        [OLD_OWNER, "revoked:store:team.a:11111111"],
+    );
     for (clients, names, marked_owner, expected) in [
         (&in_use[..], "", "11111111-1", OLD_NAME),
         (&in_use[..], "", "33333333-3", reason::OTHER_OWNER),
         (&in_use[..], "", "", reason::OTHER_OWNER),
         (&in_use[..], "/*", "", OLD_NAME),
-        (&revoked[..], "/*", "11111111-1", reason::OTHER_OWNER),
+        (&revoked[..], "", "11111111-1", OLD_NAME),
+        (&revoked[..], "/*", "", reason::OTHER_OWNER),
+        (
+            &["owner:gone:team.a", "store:team.a"][..],
+            "/*",
+            "",
+            "store:team.a",
+        ),
         (&revoked[..], "/team", "", NEW_NAME),
         (&[][..], "/*", "", reason::OTHER_OWNER),
         (&[][..], "/team", "", NEW_NAME),
     ] {
-        let hand_over = json!({annotation::HAND_OVER_STORES: format!("2020-01-01T00:00:00Z{names}")});
+        let hand_over =
+            json!({annotation::HAND_OVER_STORES: format!("2020-01-01T00:00:00Z{names}")});
         let mark = json!({annotation::STORE_CREATED: format!("data/db/team.a/{marked_owner}")});
         let stores = [store("team.a", clients)];
-        assert_eq!(claim(&stores, hand_over.clone(), mark), expected, "{clients:?} {names}");
+        assert_eq!(
+            claim(&stores, hand_over.clone(), mark),
+            expected,
+            "{clients:?} {names}"
+        );
         assert_eq!(claim(&stores, Value::Null, hand_over), reason::OTHER_OWNER);
+    }
+}
+
+#[test]
+fn a_store_without_an_owner_goes_only_to_a_namespace_from_before_the_upgrade() {
+    for (since, expected) in [
+        ("1970-01-01T00:00:00Z", "store:team.a"),
+        ("1969-12-31T23:59:59Z", reason::OTHER_OWNER),
+        ("yesterday", reason::OTHER_OWNER),
+    ] {
+        let since = json!({annotation::STORE_OWNERS_SINCE: since});
+        let stores = [store("team.a", &["store:team.a"])];
+        assert_eq!(claim(&stores, since, Value::Null), expected);
     }
 }
 

@@ -45,9 +45,14 @@ async fn compare_ids(members: &[Client]) -> Result<()> {
     let mut lists = BTreeSet::new();
     for member in members {
         let stores = member.stores().list().await?.into_iter();
-        lists.insert(BTreeSet::from_iter(stores.map(|store| (store.settings.name, store.id))));
+        lists.insert(BTreeSet::from_iter(
+            stores.map(|store| (store.settings.name, store.id)),
+        ));
     }
-    ensure!(lists.len() == 1, "the members have different stores, or one has just changed: {lists:?}");
+    ensure!(
+        lists.len() == 1,
+        "the members have different stores, or one has just changed: {lists:?}"
+    );
     Ok(())
 }
 

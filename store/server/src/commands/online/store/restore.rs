@@ -53,24 +53,33 @@ pub async fn run(arguments: Restore) -> Result<Store> {
         "the store {name} exists; to replace its data, add --replace"
     );
     let saved = settings_in_backup(&arguments)?;
-    let settings = arguments.limits.over(existing.as_ref().map_or(&saved, |store| &store.settings).clone());
+    let before = existing
+        .as_ref()
+        .map(|store| &store.settings)
+        .or(saved.as_ref());
+    let settings = arguments.limits.over(
+        before
+            .cloned()
+            .unwrap_or_else(|| StoreSettings::named(name)),
+    );
     ensure!(
         !arguments.replace || existing.is_some() || !settings.clients.is_empty(),
         "there is no store {name:?} to replace; to create it, name its --client"
     );
     check_clients(&stores, &settings).await?;
     if let Some(store) = &existing {
-        ensure!(
-            arguments.from_store.is_some() || may_have_one_owner(&saved, &settings),
-            "the store {name} in {path} had the clients {:?}, so it may be that of an earlier owner; to restore it \
-             anyway, add --from-store {name}",
-            saved.clients
-        );
+        check_source(&arguments, saved.as_ref(), &settings)?;
         // Clients that leave must not see the new data.
         let mut staying = store.settings.clone();
-        staying.clients.retain(|client| settings.clients.contains(client));
+        staying
+            .clients
+            .retain(|client| settings.clients.contains(client));
         if staying != store.settings {
             stores.update(&staying, Some(store.version)).await?;
+            eprintln!(
+                "until the restore has succeeded, the clients of {name} are {:?}",
+                staying.clients
+            );
         }
     }
     let (bytes, file) = (file.metadata()?.len(), backup_file::open(&arguments.file)?);
@@ -112,22 +121,41 @@ pub async fn run(arguments: Restore) -> Result<Store> {
     }
 }
 
-fn may_have_one_owner(one: &StoreSettings, other: &StoreSettings) -> bool {
-    one.clients.is_empty() || other.clients.is_empty() || one.clients.iter().any(|client| other.clients.contains(client))
+/// Fails unless the data in the file is meant for a store with these settings.
+fn check_source(
+    arguments: &Restore,
+    saved: Option<&StoreSettings>,
+    settings: &StoreSettings,
+) -> Result<()> {
+    let (name, path) = (&arguments.target.name, arguments.file.display());
+    match (arguments.from_store.as_deref(), saved) {
+        (None, Some(saved)) => ensure!(
+            saved
+                .clients
+                .iter()
+                .any(|client| settings.clients.contains(client)),
+            "the store {name} in {path} had the clients {:?}, so it may be that of an earlier owner; to restore it \
+             anyway, add --from-store {name}",
+            saved.clients
+        ),
+        (Some(source), None) => ensure!(source == "default", "{path} has no store {source:?}"),
+        (None, None) | (Some(_), Some(_)) => {}
+    }
+    Ok(())
 }
 
 /// Only the backup of a cluster has settings. A copy under another name does not get the clients.
-fn settings_in_backup(arguments: &Restore) -> Result<StoreSettings> {
+fn settings_in_backup(arguments: &Restore) -> Result<Option<StoreSettings>> {
     let name = &arguments.target.name;
     let source = arguments.from_store.as_ref().unwrap_or(name);
-    let mut saved = mainstay_snapshot::stores(backup_file::open(&arguments.file)?)?.into_iter();
-    let mut settings = saved
-        .find(|saved| saved.name == *source)
-        .map(StoreSettings::from)
-        .unwrap_or_default();
+    let saved = mainstay_snapshot::stores(backup_file::open(&arguments.file)?)?;
+    let Some(saved) = saved.into_iter().find(|saved| saved.name == *source) else {
+        return Ok(None);
+    };
+    let mut settings = StoreSettings::from(saved);
     if settings.name != *name {
         settings.name.clone_from(name);
         settings.clients.clear();
     }
-    Ok(settings)
+    Ok(Some(settings))
 }

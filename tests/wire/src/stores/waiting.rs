@@ -1,0 +1,152 @@
+//! Responses that wait for their client, or for the rate of their store, must stay within its memory.
+
+use anyhow::{Context, Result, ensure};
+use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
+use mainstay_harness::process::{peak_resident, wait_async};
+use mainstay_proto::etcdserverpb::{self as pb, request_op::Request};
+use mainstay_proto::v3electionpb::{LeaderRequest, election_client::ElectionClient};
+use prost::Message;
+use tokio::time::sleep;
+use tonic::Streaming;
+
+use super::hosting::{self, Hosting};
+use super::neighbours::{put, txn};
+use super::search::data::{op, prefix, put_many};
+use crate::command;
+use crate::options::Options;
+use crate::target::Connection;
+
+const MEMORY_BYTES: u64 = 256 << 20;
+const LARGE_BYTES: usize = 1_400_000;
+
+async fn start(options: &Options) -> Result<(Hosting, Connection)> {
+    let plan = hosting::plan(options, 1).flag(format!("--memory-bytes={MEMORY_BYTES}"));
+    let mut hosting = Hosting::start(&plan, &["a"]).await?;
+    let connection = hosting.act_as("a")?.connect(0).await?;
+    Ok((hosting, connection))
+}
+
+fn check_peak(hosting: &Hosting) -> Result<()> {
+    let pid = hosting.cluster.members[0].pid();
+    let peak = peak_resident(pid.context("the member has died")?)?;
+    ensure!(peak < MEMORY_BYTES, "the member has used {peak} bytes");
+    Ok(())
+}
+
+/// Opens a stream with a watch of the keys that begin with each letter.
+async fn watch(connection: &Connection, letters: &[&str]) -> Result<Streaming<pb::WatchResponse>> {
+    let request = |letter: &&str| {
+        let pb::RangeRequest { key, range_end, .. } = prefix(letter);
+        let create = pb::WatchCreateRequest {
+            key,
+            range_end,
+            fragment: true,
+            ..Default::default()
+        };
+        pb::WatchRequest {
+            request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
+        }
+    };
+    let requests = stream::iter(Vec::from_iter(letters.iter().map(request)));
+    let mut responses = connection.watch.clone().watch(requests).await?.into_inner();
+    for _ in letters {
+        responses.message().await?;
+    }
+    Ok(responses)
+}
+
+/// Each stream needs its own copy of an event.
+pub async fn frames(options: &Options) -> Result<()> {
+    let (mut hosting, mut a) = start(options).await?;
+    hosting.store("update a --bytes-per-second=1MiB").await?;
+    let mut streams = Vec::new();
+    for letters in [vec![&["d"][..]; 12], vec![&["k", "v"][..]; 300]].concat() {
+        streams.push(watch(&a, letters).await?);
+    }
+    put_many(&a, "d", 0..1, 250_000, 0).await?;
+    let large = op(Request::RequestPut(pb::PutRequest {
+        key: "v".into(),
+        value: vec![7; LARGE_BYTES].into(),
+        ..Default::default()
+    }));
+    a.kv.txn(txn(Vec::new(), vec![put("k", false), large]))
+        .await?;
+    let (mut responses, mut large_events) = (stream::select_all(streams), 0);
+    while large_events < 2 {
+        let response = responses.next().await.context("the streams have ended")??;
+        large_events += usize::from(response.encoded_len() > LARGE_BYTES);
+    }
+    check_peak(&hosting)
+}
+
+/// First the lists of many watches fill the memory, then the keys of a revision that each stream reads from the disk.
+pub async fn paused_watchers(options: &Options) -> Result<()> {
+    for (streams, watches, keys, key_bytes) in [(10, 200, 1000, 1), (20, 1, 7000, 2000)] {
+        let (mut hosting, mut a) = start(options).await?;
+        put_many(&a, &"k".repeat(key_bytes), 0..keys, 1, 0).await?;
+        let (mut healthy, mut paused) = (watch(&a, &["v"]).await?, Vec::new());
+        for _ in 0..streams {
+            let connection = hosting.act_as("a")?.connect(0).await?;
+            paused.push(watch(&connection, &vec!["k"; watches]).await?);
+        }
+        let pb::RangeRequest { key, range_end, .. } = prefix("k");
+        let prev_kv = false;
+        a.kv.delete_range(pb::DeleteRangeRequest {
+            key,
+            range_end,
+            prev_kv,
+        })
+        .await?;
+        let is_full = async || Ok(hosting.store("list").await?.contains("UNSENT-EVENTS"));
+        wait_async("the events fill the memory", command::LIMIT, sleep, is_full).await?;
+        for bytes in [1, 100_000] {
+            put_many(&a, "v", 0..1, bytes, 0).await?;
+            let response = healthy
+                .message()
+                .await?
+                .context("the healthy stream has ended")?;
+            ensure!(response.events.len() == 1, "{response:?}");
+        }
+        check_peak(&hosting)?;
+        // A stream that has lost events must not go on with later ones.
+        put_many(&a, "k-later", 0..1, 1, 0).await?;
+        let check = async |mut responses: Streaming<pb::WatchResponse>| {
+            let mut counts = vec![0; watches];
+            while counts.iter().any(|count| *count <= keys)
+                && let Ok(Some(response)) = responses.message().await
+            {
+                let count = &mut counts[response.watch_id as usize];
+                for event in response.events {
+                    let is_delete =
+                        event.r#type() == mainstay_proto::mvccpb::event::EventType::Delete;
+                    ensure!(is_delete == (*count < keys), "a wrong event after {count}");
+                    *count += 1;
+                }
+            }
+            Ok(())
+        };
+        try_join_all(paused.into_iter().map(check)).await?;
+    }
+    Ok(())
+}
+
+pub async fn elections(options: &Options) -> Result<()> {
+    const CALLS: usize = 250;
+    let (hosting, a) = start(options).await?;
+    put_many(&a, "e/", 0..1, LARGE_BYTES, 0).await?;
+    let request = || LeaderRequest { name: "e".into() };
+    let client = || ElectionClient::new(a.channel.clone());
+    let leader = async |_| client().leader(request()).await.map(drop);
+    let observe = async |_| {
+        client()
+            .observe(request())
+            .await?
+            .into_inner()
+            .try_next()
+            .await
+            .map(drop)
+    };
+    try_join_all((0..CALLS).map(leader)).await?;
+    try_join_all((0..CALLS).map(observe)).await?;
+    check_peak(&hosting)
+}
