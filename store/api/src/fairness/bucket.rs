@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 /// A store that was idle may use its rate for this many seconds at once.
 const BURST_SECONDS: f64 = 1.0;
 /// A waiter looks at the rate at least this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Waiters wake together at this interval. Their writes then share a sync of the log, and other stores seldom wait for one.
+const TICK_MILLIS: u64 = 10;
 
 pub struct Bucket(Mutex<Ledger>);
 
@@ -17,6 +19,7 @@ struct Ledger {
     charged: f64,
     paid: f64,
     updated_at: Instant,
+    created_at: Instant,
 }
 
 /// A place in the queue of a bucket. If it is dropped before its turn, the bucket gets the amount back.
@@ -33,6 +36,7 @@ impl Default for Bucket {
             charged: 0.0,
             paid: 0.0,
             updated_at: Instant::now(),
+            created_at: Instant::now(),
         }))
     }
 }
@@ -45,6 +49,12 @@ impl Bucket {
         ledger.paid = ledger.charged.min(ledger.paid + earned);
         ledger.updated_at = now;
         ledger
+    }
+
+    fn tick_after(&self, delay: Duration) -> Instant {
+        let created_at = self.0.lock().created_at;
+        let millis = (created_at.elapsed() + delay).as_micros().div_ceil(1000) as u64;
+        created_at + Duration::from_millis(millis.next_multiple_of(TICK_MILLIS))
     }
 
     /// Counts what was used since the bucket was last looked at.
@@ -76,7 +86,7 @@ impl Ticket<'_> {
         loop {
             match self.delay(per_second()) {
                 Duration::ZERO => break,
-                delay => sleep(delay.min(CHECK_INTERVAL)).await,
+                delay => sleep_until(self.bucket.tick_after(delay.min(CHECK_INTERVAL))).await,
             }
         }
         self.amount = 0.0;
@@ -94,6 +104,7 @@ impl Drop for Ticket<'_> {
 #[cfg(test)]
 mod tests {
     use futures::future::join_all;
+    use tokio::time::sleep;
 
     use super::*;
 
@@ -113,6 +124,19 @@ mod tests {
                 .await;
             assert_eq!(began.elapsed(), seconds * SECOND, "{count} times {amount}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiters_wake_together() {
+        let bucket = Bucket::default();
+        bucket.charge(1001);
+        let wake = async |_| {
+            bucket.ticket(1, 1000).wait(|| 1000).await;
+            Instant::now()
+        };
+        let mut times = join_all((0..100).map(wake)).await;
+        times.dedup();
+        assert_eq!(times.len(), 10);
     }
 
     #[tokio::test(start_paused = true)]
