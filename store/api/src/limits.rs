@@ -245,6 +245,8 @@ pub const HEAD_GROWTH: usize = 5;
 
 /// Responses of at least this size are monitored until their client has read them.
 pub const LARGE_RESPONSE_BYTES: usize = MIB;
+/// The same for the connections of a store.
+pub const STORE_MONITORED_BYTES: usize = 8 << 10;
 
 /// `UNREAD_BYTES` is a limit for the unread responses of all connections together. Above it, all
 /// clients must read within `UNREAD_TIME_SHORT`, and large responses wait. If one connection has

@@ -18,6 +18,7 @@ use crate::{
     matcher::{Matcher, Scope},
     positions::Positions,
     room::Room,
+    stats::PendingBytesGuard,
     sync::{parking_lot::Mutex, run_in_own_task, spawn_blocking},
 };
 
@@ -69,13 +70,22 @@ impl From<mainstay_mvcc::Error> for Error {
     }
 }
 
+/// How much a read can return.
+#[derive(Clone, Copy)]
+pub(crate) enum Size {
+    /// A window or a response.
+    Limited,
+    /// A revision that is too large for a window.
+    Any,
+}
+
 /// Reads one window at a time on the blocking pool, and caches the latest ones. The cache helps when many
 /// clients restart, because their watches begin at nearly the same revision.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     cache: Mutex<VecDeque<Arc<Window>>>,
     cache_bytes_max: usize,
-    read_lock: tokio::sync::Mutex<()>,
+    read_lock: Arc<tokio::sync::Mutex<()>>,
     /// Only one stream at a time waits for the room to read a large revision.
     selected_lock: tokio::sync::Mutex<()>,
     pub positions: Arc<Positions>,
@@ -107,15 +117,16 @@ impl History {
         let read = move || {
             // Another stream may have read this window while our stream waited for its turn.
             if let Some(window) = history.cached(from) {
-                return Ok(window);
+                return Ok((window, 0));
             }
             let window = Arc::new(load(&store, from, to)?);
-            history.bytes_total.fetch_add(window.bytes as u64, Relaxed);
+            let bytes = window.bytes;
+            history.bytes_total.fetch_add(bytes as u64, Relaxed);
             history.keep(window.clone());
             history.positions.window_read.notify_waiters();
-            Ok(window)
+            Ok((window, bytes))
         };
-        self.in_turn(read).await
+        Ok(self.in_turn(Size::Limited, read).await?.0)
     }
 
     /// Reads the events of one revision that are in the scopes. The result is not cached.
@@ -124,25 +135,52 @@ impl History {
         store: Store,
         main: i64,
         scopes: Vec<Scope>,
-    ) -> Result<Vec<Arc<Revision>>, Error> {
-        let _turn = self.selected_lock.lock().await;
-        self.room.wait().await;
-        self.in_turn(move || load_selected(&store, main, &scopes))
-            .await
+    ) -> Result<(Vec<Arc<Revision>>, PendingBytesGuard), Error> {
+        let read = move || {
+            let revisions = load_selected(&store, main, &scopes)?;
+            let bytes = revisions.iter().map(|revision| revision.bytes).sum();
+            Ok((revisions, bytes))
+        };
+        self.in_turn(Size::Any, read).await
     }
 
-    /// Runs a read on the blocking pool, after the reads of other streams.
+    /// Runs a read on the blocking pool, after the reads of other streams. `read` also returns its memory.
+    ///
+    /// The caller can stop running at any moment, because its client does not read. So another task holds the locks, and the
+    /// room counts the result at once.
     pub(crate) async fn in_turn<T: Send + 'static>(
         self: &Arc<Self>,
-        read: impl FnOnce() -> Result<T, Error> + Send + 'static,
-    ) -> Result<T, Error> {
-        let history = self.clone();
-        let read = run_in_own_task(async move {
-            let _guard = history.read_lock.lock().await;
-            history.room.wait_for_frame().await;
-            spawn_blocking(read).await?
-        });
-        read.await?
+        size: Size,
+        read: impl Fn() -> Result<(T, usize), Error> + Send + Sync + 'static,
+    ) -> Result<(T, PendingBytesGuard), Error> {
+        let read = Arc::new(read);
+        loop {
+            let (history, read) = (self.clone(), read.clone());
+            let parked = run_in_own_task(async move {
+                let (counter, _turn) = match size {
+                    Size::Limited => (history.room.frames.clone(), None),
+                    Size::Any => {
+                        let turn = history.selected_lock.lock().await;
+                        history.room.wait().await;
+                        (history.room.lists.clone(), Some(turn))
+                    }
+                };
+                let (lock, owner) = (
+                    history.read_lock.clone().lock_owned().await,
+                    history.clone(),
+                );
+                history.room.wait_for_frame().await;
+                // The read goes on if this task is cancelled, so it has the lock.
+                let read_and_park = move || {
+                    let (_lock, (value, bytes)) = (lock, read()?);
+                    Ok::<_, Error>(owner.room.park((value, counter.reserve(bytes))))
+                };
+                spawn_blocking(read_and_park).await?
+            });
+            if let Some(result) = parked.await??.take() {
+                return Ok(result);
+            }
+        }
     }
 
     pub(crate) fn clear(&self) {

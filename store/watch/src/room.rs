@@ -4,18 +4,20 @@
 //! be in memory once for each stream. Short responses never wait, and a stream whose client does not read loses its lists.
 
 use std::{
-    collections::{HashMap, VecDeque},
-    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    any::Any,
+    collections::HashMap,
+    marker::PhantomData,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    response::Outgoing,
-    stats::{PendingBytes, PendingBytesGuard},
-};
+use crate::stats::PendingBytes;
 
 /// A stream may always take this much.
 pub(crate) const SHORT_BYTES: usize = 8 << 10;
@@ -33,15 +35,32 @@ pub(crate) struct Room {
     pub frames: PendingBytes,
     bytes_max: AtomicUsize,
     bytes_per_second: AtomicUsize,
-    /// By stream.
-    parked: Mutex<HashMap<u64, (Instant, Parked)>>,
+    parked: Arc<Slots>,
+    next_slot: AtomicU64,
 }
 
-/// The responses of a stream while it waits for its client.
+type Slots = Mutex<HashMap<u64, (Instant, Box<dyn Any + Send>)>>;
+
+/// Memory of a stream that does not run while its client does not read. The room drops it if others have to wait.
 #[derive(Debug)]
-pub(crate) struct Parked {
-    pub out: VecDeque<Outgoing>,
-    pub counted: [PendingBytesGuard; 2],
+pub(crate) struct Parked<T> {
+    slots: Arc<Slots>,
+    slot: u64,
+    value: PhantomData<fn() -> T>,
+}
+
+impl<T: 'static> Parked<T> {
+    /// `None` if the room has dropped it.
+    pub(crate) fn take(self) -> Option<T> {
+        let (_, value) = self.slots.lock().remove(&self.slot)?;
+        Some(*value.downcast().ok()?)
+    }
+}
+
+impl<T> Drop for Parked<T> {
+    fn drop(&mut self) {
+        let _dropped_after_the_lock = self.slots.lock().remove(&self.slot);
+    }
 }
 
 impl Default for Room {
@@ -51,7 +70,8 @@ impl Default for Room {
             frames: PendingBytes::default(),
             bytes_max: usize::MAX.into(),
             bytes_per_second: usize::MAX.into(),
-            parked: Mutex::default(),
+            parked: Arc::default(),
+            next_slot: AtomicU64::default(),
         }
     }
 }
@@ -87,23 +107,27 @@ impl Room {
     /// Only frames count here, because a stream that waits still has its lists.
     pub(crate) async fn wait_for_frame(&self) {
         while self.has_most_frames() {
+            self.drop_unread();
             sleep(CHECK_INTERVAL).await;
         }
     }
 
-    pub(crate) fn park(&self, stream: u64, parked: Parked) {
-        self.parked.lock().insert(stream, (Instant::now(), parked));
-    }
-
-    /// `None` if others have needed the memory.
-    pub(crate) fn take_back(&self, stream: u64) -> Option<Parked> {
-        Some(self.parked.lock().remove(&stream)?.1)
+    pub(crate) fn park<T: Send + 'static>(&self, value: T) -> Parked<T> {
+        let slot = self.next_slot.fetch_add(1, Relaxed);
+        self.parked
+            .lock()
+            .insert(slot, (Instant::now(), Box::new(value)));
+        Parked {
+            slots: self.parked.clone(),
+            slot,
+            value: PhantomData,
+        }
     }
 
     fn drop_unread(&self) {
         let seconds = self.bytes_max.load(Relaxed) / self.bytes_per_second.load(Relaxed);
         let time = READ_TIME.saturating_add(Duration::from_secs(seconds as u64).saturating_mul(2));
-        let is_unread = |_: &u64, (since, _): &mut (Instant, Parked)| since.elapsed() > time;
+        let is_unread = |_: &u64, (since, _): &mut (Instant, _)| since.elapsed() > time;
         let unread = Vec::from_iter(self.parked.lock().extract_if(is_unread));
         if !unread.is_empty() {
             tracing::warn!(
@@ -111,6 +135,33 @@ impl Room {
                 streams = unread.len(),
                 "a client exceeded a limit"
             );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn what_is_parked_stays_until_another_stream_waits_too_long() {
+        for of_lists in [true, false] {
+            let room = Room::default();
+            room.set_limits(100 << 20, 10 << 20);
+            let counter = if of_lists { &room.lists } else { &room.frames };
+            let kept = room.park(counter.reserve(1));
+            sleep(Duration::from_secs(1000)).await;
+            room.wait().await;
+            assert!(kept.take().is_some());
+            let (unread, began) = (room.park(counter.reserve(200 << 20)), Instant::now());
+            match of_lists {
+                true => room.wait().await,
+                false => room.wait_for_frame().await,
+            }
+            assert_eq!(began.elapsed().as_secs(), 25);
+            assert!(unread.take().is_none());
+            drop(room.park(counter.reserve(1)));
+            assert_eq!(counter.bytes(), 0);
         }
     }
 }

@@ -18,12 +18,13 @@ use crate::{
     Frame,
     control::{PauseCondition, Request},
     group::Group,
-    history::Error,
+    history::{Error, Size},
     hub::Inner,
     mailbox::Mailbox,
     pending_revisions::PendingRevisions,
     positions::Position,
     response::{Encoder, NO_WATCH, Outgoing, empty_response},
+    room::Parked,
     stats::{PendingBytesGuard, add},
     watcher::{LIVE, Watcher},
 };
@@ -63,8 +64,8 @@ pub struct Stream {
     /// What `out` keeps in memory.
     list_bytes: PendingBytesGuard,
     unsent_events: i64,
-    /// Whether the room has `out`.
-    is_parked: bool,
+    /// Set while the room has `out`.
+    parked: Option<Parked<memory::Unsent>>,
     /// Set when the next events are too large for a full room.
     needs_room: bool,
     encoder: Encoder,
@@ -107,7 +108,7 @@ impl Stream {
             pending_bytes,
             list_bytes,
             unsent_events: 0,
-            is_parked: false,
+            parked: None,
             needs_room: false,
             encoder,
             progress_revision: None,
@@ -184,8 +185,13 @@ impl Stream {
                 let (events, store) = (unread.clone(), hub.store());
                 let (bytes_max, options) = (hub.collect_bytes_max(), &hub.options);
                 let limits = (options.fragment_bytes_max, options.response_bytes_max);
-                let read = move || events.read(&store, bytes_max, limits);
-                let Some(body) = hub.history.in_turn(read).await? else {
+                let read = move || {
+                    let body = events.read(&store, bytes_max, limits)?;
+                    let bytes = body.as_ref().map_or(0, |body| body.bytes.len());
+                    Ok((body, bytes))
+                };
+                let (body, _counted) = hub.history.in_turn(Size::Limited, read).await?;
+                let Some(body) = body else {
                     let watch_id = unread.batch.watch_id;
                     return Ok(Some(self.cancel_too_large(watch_id)));
                 };
@@ -296,7 +302,6 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        self.take_back();
         let counters = &self.hub.counters;
         add(&counters.pending_events, -self.unsent_events);
         add(&counters.watchers, -(self.watchers.len() as i64));

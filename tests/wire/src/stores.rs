@@ -47,6 +47,10 @@ pub fn cases(flags: &Flags) -> Vec<Case> {
         case("watchers that do not read", waiting::paused_watchers),
         case("many calls for one leader", waiting::elections),
         case(
+            "a lock at the limit of watchers",
+            waiting::lock_without_a_watch,
+        ),
+        case(
             "a txn that fits into no member",
             hidden_work::txn_of_default_store,
         ),

@@ -59,7 +59,10 @@ impl KeyWatch {
                 Error::Internal
             })?;
             if response.canceled {
-                return Ok(None);
+                return match response.compact_revision {
+                    0 => Err(Status::resource_exhausted(response.cancel_reason)),
+                    _ => Ok(None),
+                };
             }
             self.header = response.header.unwrap_or_default();
             self.events = response.events.into();

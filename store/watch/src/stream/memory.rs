@@ -1,14 +1,21 @@
 //! Keeps a stream within the room of its store.
 
-use std::{mem::replace, sync::Arc};
+use std::{collections::VecDeque, mem::replace, sync::Arc};
 
 use super::Stream;
 use crate::{
     event::{Collected, Revision},
     group::{CollectSummary, Group},
-    room::{Parked, SHORT_BYTES},
-    stats::add,
+    response::Outgoing,
+    room::SHORT_BYTES,
+    stats::{PendingBytesGuard, add},
 };
+
+/// The responses of a stream while it waits for its client.
+pub(super) struct Unsent {
+    out: VecDeque<Outgoing>,
+    counted: [PendingBytesGuard; 2],
+}
 
 /// Whether the group needs little memory for this revision.
 pub(super) fn is_short(group: &Group, revision: &Revision) -> bool {
@@ -44,7 +51,6 @@ impl Stream {
         if self.list_bytes.bytes() <= SHORT_BYTES || !room.has_limit() {
             return;
         }
-        self.is_parked = true;
         let counted = [
             replace(
                 &mut self.pending_bytes,
@@ -53,16 +59,16 @@ impl Stream {
             replace(&mut self.list_bytes, room.lists.reserve(0)),
         ];
         let out = std::mem::take(&mut self.out);
-        room.park(self.mailbox.stream, Parked { out, counted });
+        self.parked = Some(room.park(Unsent { out, counted }));
     }
 
     /// If the responses were dropped, the stream ends. Its client continues after the last revision that it has got.
     pub(super) fn take_back(&mut self) {
-        if !std::mem::take(&mut self.is_parked) {
+        let Some(parked) = self.parked.take() else {
             return;
-        }
-        match self.hub.history.room.take_back(self.mailbox.stream) {
-            Some(Parked { out, counted }) => {
+        };
+        match parked.take() {
+            Some(Unsent { out, counted }) => {
                 (self.out, [self.pending_bytes, self.list_bytes]) = (out, counted)
             }
             None => self.failed = true,

@@ -13,7 +13,7 @@ use crate::{
     matcher::Scope,
     positions::Position,
     response::{Outgoing, empty_response},
-    stats::add,
+    stats::{PendingBytesGuard, add},
     watcher::LIVE,
 };
 
@@ -21,8 +21,8 @@ use crate::{
 struct ReadRevisions {
     revisions: Vec<Arc<Revision>>,
     to: i64,
-    /// Whether the stream has waited for the room before the read.
-    has_room: bool,
+    /// Set if the stream has waited for the room before the read.
+    counted: Option<PendingBytesGuard>,
 }
 
 impl Stream {
@@ -69,7 +69,7 @@ impl Stream {
             return Ok(ReadRevisions {
                 revisions,
                 to,
-                has_room: false,
+                counted: None,
             });
         }
         let history = &self.hub.history;
@@ -84,11 +84,12 @@ impl Stream {
         let window = history.window(store.clone(), next, to).await?;
         position.got_window(window.to);
         if window.too_large == Some(next) {
-            let revisions = history.selected(store, next, self.scopes(next)).await?;
+            drop(window);
+            let (revisions, counted) = history.selected(store, next, self.scopes(next)).await?;
             return Ok(ReadRevisions {
                 revisions,
                 to: next,
-                has_room: true,
+                counted: Some(counted),
             });
         }
         let begin = window
@@ -109,7 +110,7 @@ impl Stream {
         Ok(ReadRevisions {
             revisions,
             to,
-            has_room: false,
+            counted: None,
         })
     }
 
@@ -118,7 +119,7 @@ impl Stream {
         let first = read
             .revisions
             .first()
-            .filter(|_| !read.has_room && self.hub.history.room.is_full());
+            .filter(|_| read.counted.is_none() && self.hub.history.room.is_full());
         let Some((first, group)) = first.zip(self.slow_groups.get(&next)) else {
             return true;
         };

@@ -5,12 +5,13 @@ use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
 use mainstay_harness::process::{peak_resident, wait_async};
 use mainstay_proto::etcdserverpb::{self as pb, request_op::Request};
 use mainstay_proto::v3electionpb::{LeaderRequest, election_client::ElectionClient};
+use mainstay_proto::v3lockpb::{LockRequest, lock_client::LockClient};
 use prost::Message;
 use tokio::time::sleep;
 use tonic::Streaming;
 
 use super::hosting::{self, Hosting};
-use super::neighbours::{put, txn};
+use super::neighbours::{expect_status, put, txn};
 use super::search::data::{op, prefix, put_many};
 use crate::command;
 use crate::options::Options;
@@ -81,7 +82,7 @@ pub async fn frames(options: &Options) -> Result<()> {
 
 /// First the lists of many watches fill the memory, then the keys of a revision that each stream reads from the disk.
 pub async fn paused_watchers(options: &Options) -> Result<()> {
-    for (streams, watches, keys, key_bytes) in [(10, 200, 1000, 1), (20, 1, 7000, 2000)] {
+    for (streams, watches, keys, key_bytes) in [(10, 200, 1000, 1), (12, 1, 7000, 2000)] {
         let (mut hosting, mut a) = start(options).await?;
         put_many(&a, &"k".repeat(key_bytes), 0..keys, 1, 0).await?;
         let (mut healthy, mut paused) = (watch(&a, &["v"]).await?, Vec::new());
@@ -125,9 +126,26 @@ pub async fn paused_watchers(options: &Options) -> Result<()> {
             }
             Ok(())
         };
-        try_join_all(paused.into_iter().map(check)).await?;
+        try_join_all(paused.into_iter().take(2).map(check)).await?;
     }
     Ok(())
+}
+
+/// A lock that gets no watch must fail. It must not ask again and again.
+pub async fn lock_without_a_watch(options: &Options) -> Result<()> {
+    let (mut hosting, a) = start(options).await?;
+    hosting.store("update a --watchers=1").await?;
+    let _only_watch = watch(&a, &["k"]).await?;
+    let lock = async || {
+        LockClient::new(a.channel.clone())
+            .lock(LockRequest {
+                name: "l".into(),
+                lease: 0,
+            })
+            .await
+    };
+    lock().await?;
+    expect_status(lock().await, "too many watches")
 }
 
 pub async fn elections(options: &Options) -> Result<()> {

@@ -75,13 +75,13 @@ impl Claimant<'_> {
 
     fn existing(&self, store: &Store, now: Timestamp) -> Result<Claim, ReadyState> {
         let (settings, had_store) = (&store.settings, had_store_by_status(self.resource));
-        let (recorded, is_in_use) = (Owner::of(settings), tenancy::is_in_use(settings));
+        let recorded = Owner::of(settings);
         let owner = match self.tenant {
             _ if self.is_beside_cluster() => None,
             Some(tenant) => {
                 let is_own = match &recorded {
                     Some(owner) => *owner == tenant.owner,
-                    None => (is_in_use || had_store) && tenant.is_older_than_owners(self.cluster),
+                    None => self.owns_unowned(tenant, settings),
                 };
                 if !is_own {
                     return self.take_over(tenant, settings, now);
@@ -100,6 +100,27 @@ impl Claimant<'_> {
         Ok(Claim { common_name, owner })
     }
 
+    /// A store has no owner if it comes from an earlier release, or from a backup of this store alone.
+    fn owns_unowned(&self, tenant: &Tenant, store: &StoreSettings) -> bool {
+        let status = self
+            .resource
+            .status
+            .as_ref()
+            .filter(|_| had_store_by_status(self.resource));
+        let Some(own_name) = status.and_then(|status| status.common_name.as_deref()) else {
+            return tenancy::is_in_use(store) && tenant.may_adopt(store, self.cluster);
+        };
+        let found = tenancy::common_name(store);
+        // All owners of a name share the plain common name. An earlier release has removed it to revoke a store.
+        match own_name == self.resource.common_name() {
+            true => {
+                found.is_none_or(|name| name == own_name)
+                    && tenant.is_older_than_owners(self.cluster)
+            }
+            false => found == Some(own_name),
+        }
+    }
+
     fn evidence(&self, store: &StoreSettings) -> Evidence {
         let (owner, status) = (Owner::of(store), self.resource.status.as_ref());
         let has_mark = |owner: &Owner| {
@@ -110,7 +131,8 @@ impl Claimant<'_> {
         let has_name = |owner: &Owner| {
             status.is_some_and(|it| it.common_name == Some(owner.common_name(&store.name)))
         };
-        match owner {
+        // A tenant can write the mark, but does not know the UID of an earlier namespace.
+        match owner.filter(|owner| *owner != Owner::gone()) {
             Some(owner) if has_mark(&owner) || has_name(&owner) => Evidence::Resource,
             _ if tenancy::is_in_use(store) => Evidence::Name,
             _ => Evidence::None,

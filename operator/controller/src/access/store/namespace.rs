@@ -3,9 +3,10 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, Client, ResourceExt};
+use mainstay_client::stores::StoreSettings;
 use mainstay_operator_api::{MainstayCluster, annotation};
 
-use super::tenancy::Owner;
+use super::tenancy::{self, Owner};
 use crate::access::error::Error;
 
 const FORBIDDEN: u16 = 403;
@@ -19,6 +20,20 @@ pub struct Tenant {
 }
 
 impl Tenant {
+    /// Whether a store without an owner is that of this namespace, even if no resource says so. A restored cluster can have
+    /// the stores of any earlier time.
+    pub fn may_adopt(&self, store: &StoreSettings, cluster: &MainstayCluster) -> bool {
+        let is_restored = cluster
+            .spec
+            .bootstrap
+            .as_ref()
+            .is_some_and(|it| it.restore_from.is_some());
+        match tenancy::has_plain_name(store) {
+            true => self.is_older_than_owners(cluster) && !is_restored,
+            false => tenancy::common_name(store) == Some(&self.owner.common_name(&store.name)),
+        }
+    }
+
     /// Whether the stores of an earlier release, which have no owner, can be those of this namespace.
     pub fn is_older_than_owners(&self, cluster: &MainstayCluster) -> bool {
         let Some(since) = cluster.annotations().get(annotation::STORE_OWNERS_SINCE) else {

@@ -49,6 +49,11 @@ pub fn common_name(store: &StoreSettings) -> Option<&str> {
     })
 }
 
+/// Whether the common name says nothing about the owner.
+pub fn has_plain_name(store: &StoreSettings) -> bool {
+    common_name(store) == Some(&format!("store:{}", store.name))
+}
+
 /// `None` for a store that is not the operator's.
 pub fn namespace(store: &StoreSettings) -> Option<&str> {
     let is_of_operator = Owner::of(store).is_some() || common_name(store).is_some();

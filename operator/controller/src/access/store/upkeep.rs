@@ -126,17 +126,21 @@ async fn record_owners(
         record_first_sight(context, cluster).await?;
     }
     for name in names {
-        let owner = match namespace::look_up(&context.client, name).await? {
-            Lookup::Found(tenant) if tenant.is_older_than_owners(cluster) => tenant.owner,
-            Lookup::Found(_) | Lookup::Missing => Owner::gone(),
-            Lookup::Forbidden => continue,
-        };
-        for store in &unowned {
-            if tenancy::namespace(&store.settings) == Some(name) {
-                let mut owned = store.settings.clone();
-                owned.clients.push(owner.as_client(&owned.name));
-                listing.update(store, &owned).await?;
-            }
+        let lookup = namespace::look_up(&context.client, name).await?;
+        for store in unowned
+            .iter()
+            .filter(|it| tenancy::namespace(&it.settings) == Some(name))
+        {
+            let owner = match &lookup {
+                Lookup::Found(tenant) if tenant.may_adopt(&store.settings, cluster) => {
+                    tenant.owner.clone()
+                }
+                Lookup::Missing if tenancy::has_plain_name(&store.settings) => Owner::gone(),
+                Lookup::Found(_) | Lookup::Missing | Lookup::Forbidden => continue,
+            };
+            let mut owned = store.settings.clone();
+            owned.clients.push(owner.as_client(&owned.name));
+            listing.update(store, &owned).await?;
         }
     }
     Ok(())

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::task::Context;
 use std::time::Duration;
 
+use mainstay_threads::Owner;
 use tokio::sync::Notify;
 use tracing::Instrument;
 
@@ -19,8 +20,8 @@ use super::stalled_streams::{StreamTotals, UnreadStream};
 use super::{Budget, ClientClass, ConnectionState, LimitExceeded, Reservation, names};
 use crate::limits::{
     LARGE_RESPONSE_BYTES, LARGE_RESPONSE_WAIT, PAUSE_BYTES, PAUSE_BYTES_UNDER_PRESSURE,
-    UNREAD_BYTES, UNREAD_CONNECTION_BYTES, UNREAD_PROGRESS_BYTES, UNREAD_TIME, UNREAD_TIME_SHORT,
-    WAITING_CALL_BYTES,
+    STORE_MONITORED_BYTES, UNREAD_BYTES, UNREAD_CONNECTION_BYTES, UNREAD_PROGRESS_BYTES,
+    UNREAD_TIME, UNREAD_TIME_SHORT, WAITING_CALL_BYTES,
 };
 
 /// How often the task checks whether a client reads.
@@ -121,7 +122,7 @@ impl UnreadBytes {
         let (responses, budget) = (&connection.responses, connection.budget());
         budget.unread.add(bytes, usize::from(is_large));
         let unread = responses.unread.fetch_add(bytes, Relaxed) + bytes;
-        if unread >= LARGE_RESPONSE_BYTES && !responses.monitored.swap(true, Relaxed) {
+        if unread >= budget.monitored_bytes() && !responses.monitored.swap(true, Relaxed) {
             tokio::spawn(monitor_reader(connection.clone()).instrument(budget.span.clone()));
         }
         UnreadBytes {
@@ -207,13 +208,12 @@ async fn monitor_reader(connection: Arc<ConnectionState>) {
     let mut monitor = Monitor::new(&connection);
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        if responses.unread.load(Relaxed) < LARGE_RESPONSE_BYTES {
+        let is_little = || responses.unread.load(Relaxed) < connection.budget().monitored_bytes();
+        if is_little() {
             responses.monitored.store(false, Relaxed);
             // `UnreadBytes::new` starts no task while `monitored` is true. If that function added data
             // just before `monitored` became false, this task must continue.
-            if responses.unread.load(Relaxed) < LARGE_RESPONSE_BYTES
-                || responses.monitored.swap(true, Relaxed)
-            {
+            if is_little() || responses.monitored.swap(true, Relaxed) {
                 return;
             }
         }
@@ -265,7 +265,7 @@ impl<'a> Monitor<'a> {
         let unread = unread.saturating_sub(self.streams.excused_bytes);
         let stalled_for = self
             .responses
-            .check(written, unread >= LARGE_RESPONSE_BYTES);
+            .check(written, unread >= budget.monitored_bytes());
         if unread > UNREAD_CONNECTION_BYTES || budget.has_too_much_unread() {
             stalled_for >= UNREAD_TIME_SHORT
         } else {
@@ -291,6 +291,15 @@ impl Drop for Monitor<'_> {
 }
 
 impl Budget {
+    /// With this much unread data, a connection must read. The watches of a store wait for the memory of unread events, so
+    /// many small amounts matter there.
+    fn monitored_bytes(&self) -> usize {
+        match self.owner {
+            Owner::Host => LARGE_RESPONSE_BYTES,
+            Owner::Store(_) => STORE_MONITORED_BYTES,
+        }
+    }
+
     /// Whether the unread responses of this store exceed their limit.
     fn has_too_much_unread(&self) -> bool {
         self.unread.bytes().saturating_sub(self.stalled.bytes()) > UNREAD_BYTES

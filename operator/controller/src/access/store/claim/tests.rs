@@ -15,6 +15,15 @@ fn store(name: &str, clients: &[&str]) -> Store {
 
 /// The common name, or the reason for a refusal. `of_cluster` and `of_resource` are annotations.
 fn claim(stores: &[Store], of_cluster: Value, of_resource: Value) -> String {
+    claim_with(stores, of_cluster, of_resource, |_, _| {})
+}
+
+fn claim_with(
+    stores: &[Store],
+    of_cluster: Value,
+    of_resource: Value,
+    change: impl FnOnce(&mut MainstayCluster, &mut MainstayStore),
+) -> String {
     let spec = json!({"cluster": "db", "clusterNamespace": "data"});
     let mut resource = MainstayStore::new("a", from_value(spec).unwrap());
     resource.metadata.namespace = Some("team".to_owned());
@@ -23,6 +32,7 @@ fn claim(stores: &[Store], of_cluster: Value, of_resource: Value) -> String {
     cluster.metadata.namespace = Some("data".to_owned());
     cluster.metadata.annotations = from_value(of_cluster).unwrap();
     cluster.spec.stores = from_value(json!({"perNamespace": 2})).unwrap();
+    change(&mut cluster, &mut resource);
     let tenant = Tenant {
         name: "team".to_owned(),
         owner: Owner("22222222-2".to_owned()),
@@ -84,6 +94,12 @@ fn a_hand_over_gives_the_store_of_a_former_customer_only_to_a_named_namespace() 
             "store:team.a",
         ),
         (&revoked[..], "/team", "", NEW_NAME),
+        (
+            &["owner:gone:team.a", "store:team.a"][..],
+            "",
+            "gone",
+            reason::OTHER_OWNER,
+        ),
         (&[][..], "/*", "", reason::OTHER_OWNER),
         (&[][..], "/team", "", NEW_NAME),
     ] {
@@ -110,6 +126,29 @@ fn a_store_without_an_owner_goes_only_to_a_namespace_from_before_the_upgrade() {
         let since = json!({annotation::STORE_OWNERS_SINCE: since});
         let stores = [store("team.a", &["store:team.a"])];
         assert_eq!(claim(&stores, since, Value::Null), expected);
+    }
+}
+
+#[test]
+fn in_a_restored_cluster_only_the_common_name_gives_a_store_without_an_owner() {
+    const PLAIN: &str = "store:team.a";
+    for (clients, in_status, expected) in [
+        (&[PLAIN][..], Some(PLAIN), PLAIN),
+        (&[][..], Some(PLAIN), PLAIN),
+        (&[PLAIN][..], Some(NEW_NAME), reason::OTHER_OWNER),
+        (&[PLAIN][..], None, reason::OTHER_OWNER),
+        (&[][..], Some(NEW_NAME), reason::OTHER_OWNER),
+        (&[NEW_NAME][..], None, NEW_NAME),
+        (&[OLD_NAME][..], Some(OLD_NAME), OLD_NAME),
+        (&[OLD_NAME][..], None, reason::OTHER_OWNER),
+    ] {
+        let stores = [store("team.a", clients)];
+        let claimed = claim_with(&stores, Value::Null, Value::Null, |cluster, resource| {
+            cluster.spec.bootstrap = from_value(json!({"restoreFrom": {}})).unwrap();
+            let status = |name| from_value(json!({"commonName": name, "limits": {}})).unwrap();
+            resource.status = in_status.map(status);
+        });
+        assert_eq!(claimed, expected, "{clients:?} {in_status:?}");
     }
 }
 

@@ -52,7 +52,9 @@ pub async fn run(arguments: Restore) -> Result<Store> {
         arguments.replace || existing.is_none(),
         "the store {name} exists; to replace its data, add --replace"
     );
-    let saved = settings_in_backup(&arguments)?;
+    let in_file = mainstay_snapshot::stores(backup_file::open(&arguments.file)?)?;
+    let in_file = Vec::from_iter(in_file.into_iter().map(StoreSettings::from));
+    let saved = saved_settings(&arguments, &in_file);
     let before = existing
         .as_ref()
         .map(|store| &store.settings)
@@ -68,7 +70,7 @@ pub async fn run(arguments: Restore) -> Result<Store> {
     );
     check_clients(&stores, &settings).await?;
     if let Some(store) = &existing {
-        check_source(&arguments, saved.as_ref(), &settings)?;
+        check_source(&arguments, &in_file, &settings)?;
         // Clients that leave must not see the new data.
         let mut staying = store.settings.clone();
         staying
@@ -124,38 +126,83 @@ pub async fn run(arguments: Restore) -> Result<Store> {
 /// Fails unless the data in the file is meant for a store with these settings.
 fn check_source(
     arguments: &Restore,
-    saved: Option<&StoreSettings>,
+    in_file: &[StoreSettings],
     settings: &StoreSettings,
 ) -> Result<()> {
     let (name, path) = (&arguments.target.name, arguments.file.display());
-    match (arguments.from_store.as_deref(), saved) {
+    match (
+        arguments.from_store.as_deref(),
+        saved_settings(arguments, in_file),
+    ) {
         (None, Some(saved)) => ensure!(
-            saved
-                .clients
-                .iter()
-                .any(|client| settings.clients.contains(client)),
+            has_one_owner(&saved, settings),
             "the store {name} in {path} had the clients {:?}, so it may be that of an earlier owner; to restore it \
              anyway, add --from-store {name}",
             saved.clients
         ),
+        (None, None) => ensure!(
+            in_file.is_empty(),
+            "{path} has no store {name:?}; choose one with --from-store"
+        ),
         (Some(source), None) => ensure!(source == "default", "{path} has no store {source:?}"),
-        (None, None) | (Some(_), Some(_)) => {}
+        (Some(_), Some(_)) => {}
     }
     Ok(())
 }
 
+/// The operator records the owner as a client, because the owners of one name can have the same common name.
+fn has_one_owner(one: &StoreSettings, other: &StoreSettings) -> bool {
+    let owner = |store: &StoreSettings| {
+        store
+            .clients
+            .iter()
+            .find(|client| client.starts_with("owner:"))
+            .cloned()
+    };
+    owner(one)
+        .zip(owner(other))
+        .is_none_or(|(one, other)| one == other)
+        && one
+            .clients
+            .iter()
+            .any(|client| other.clients.contains(client))
+}
+
 /// Only the backup of a cluster has settings. A copy under another name does not get the clients.
-fn settings_in_backup(arguments: &Restore) -> Result<Option<StoreSettings>> {
+fn saved_settings(arguments: &Restore, in_file: &[StoreSettings]) -> Option<StoreSettings> {
     let name = &arguments.target.name;
     let source = arguments.from_store.as_ref().unwrap_or(name);
-    let saved = mainstay_snapshot::stores(backup_file::open(&arguments.file)?)?;
-    let Some(saved) = saved.into_iter().find(|saved| saved.name == *source) else {
-        return Ok(None);
-    };
-    let mut settings = StoreSettings::from(saved);
+    let mut settings = in_file.iter().find(|saved| saved.name == *source)?.clone();
     if settings.name != *name {
         settings.name.clone_from(name);
         settings.clients.clear();
     }
-    Ok(Some(settings))
+    Some(settings)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_owner_has_a_common_client_and_no_other_record_of_the_operator() {
+        let store = |clients: &str| {
+            let mut settings = StoreSettings::named("a");
+            settings.clients = clients.split_whitespace().map(str::to_owned).collect();
+            settings
+        };
+        for (one, other, expected) in [
+            ("x y", "y z", true),
+            ("x", "y", false),
+            ("", "", false),
+            ("x", "owner:1:a x", true),
+            ("owner:2:a x", "owner:1:a x", false),
+        ] {
+            assert_eq!(
+                has_one_owner(&store(one), &store(other)),
+                expected,
+                "{one}, {other}"
+            );
+        }
+    }
 }
