@@ -11,3 +11,4 @@ mod prev_kv;
 mod resume;
 mod rules;
 mod support;
+mod suspended;
