@@ -14,11 +14,12 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub use self::bucket::Bucket;
+use crate::limits::STORE_REQUEST_BURST;
 use crate::store_limits::StoreLimit;
 
 #[derive(Default)]
 pub struct Share {
-    pub request_rate: Bucket,
+    pub request_rate: RequestRate,
     /// Short requests and responses wait only for each other, so that a long list delays no health check.
     pub short_bytes: Bucket,
     /// All requests and responses, and backups.
@@ -39,6 +40,15 @@ pub struct Share {
     pub refused: AtomicU64,
     /// When each limit has last refused a request, and under which settings.
     pub refusals: Mutex<BTreeMap<StoreLimit, (Instant, Arc<StoreSettings>)>>,
+}
+
+/// Its burst is short, because a thousand writes at once would delay the other stores.
+pub struct RequestRate(pub Bucket);
+
+impl Default for RequestRate {
+    fn default() -> RequestRate {
+        RequestRate(Bucket::with_burst(STORE_REQUEST_BURST))
+    }
 }
 
 /// How much a store holds of something that it does not share.

@@ -35,6 +35,8 @@ pub const STORE_MEMORY_BYTES: i64 = 64 << 20;
 pub const STORE_REQUESTS_PER_SECOND: i64 = 1000;
 pub const STORE_BYTES_PER_SECOND: i64 = 64 << 20;
 pub const STORE_WATCHERS: i64 = 10_000;
+/// After a pause, a store may send this many requests at once.
+pub const STORE_REQUEST_BURST: f64 = 100.0;
 
 /// A store may have this many writes in the log on each member, and all stores together three quarters of `WRITE_PERMITS`.
 /// A write needs one more permit for each `STORE_WRITE_PERMIT_BYTES`, and all of them if it uses the whole allowance.

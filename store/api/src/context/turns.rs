@@ -61,7 +61,7 @@ impl Context {
             &share.all_bytes
         };
         let (of_request, of_bytes) = (
-            share.request_rate.ticket(1, requests_rate),
+            share.request_rate.0.ticket(1, requests_rate),
             bucket.ticket(bytes, bytes_rate),
         );
         let delay = of_request

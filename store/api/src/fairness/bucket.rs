@@ -5,8 +5,8 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep_until};
 
-/// A store that was idle may use its rate for this many seconds at once.
-const BURST_SECONDS: f64 = 1.0;
+/// A store that was idle may use its rate for a second at once. [`Bucket::with_burst`] can lower that to this time.
+const BURST_SECONDS_MIN: f64 = 0.1;
 /// A waiter looks at the rate at least this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Waiters wake together at this interval. Their writes then share a sync of the log, and other stores seldom wait for one.
@@ -20,6 +20,7 @@ struct Ledger {
     paid: f64,
     updated_at: Instant,
     created_at: Instant,
+    burst_max: f64,
 }
 
 /// A place in the queue of a bucket. If it is dropped before its turn, the bucket gets the amount back.
@@ -32,16 +33,21 @@ pub struct Ticket<'a> {
 
 impl Default for Bucket {
     fn default() -> Bucket {
+        Bucket::with_burst(f64::INFINITY)
+    }
+}
+
+impl Bucket {
+    pub fn with_burst(burst_max: f64) -> Bucket {
         Bucket(Mutex::new(Ledger {
             charged: 0.0,
             paid: 0.0,
             updated_at: Instant::now(),
             created_at: Instant::now(),
+            burst_max,
         }))
     }
-}
 
-impl Bucket {
     fn updated(&self, per_second: usize) -> MutexGuard<'_, Ledger> {
         let mut ledger = self.0.lock();
         let now = Instant::now();
@@ -77,8 +83,9 @@ impl Bucket {
 impl Ticket<'_> {
     /// The time until its turn.
     pub fn delay(&self, per_second: usize) -> Duration {
-        let ahead = self.position - self.bucket.updated(per_second).paid;
-        let seconds = ahead / per_second as f64 - BURST_SECONDS;
+        let (ledger, rate) = (self.bucket.updated(per_second), per_second as f64);
+        let burst_seconds = (ledger.burst_max / rate).clamp(BURST_SECONDS_MIN, 1.0);
+        let seconds = (self.position - ledger.paid) / rate - burst_seconds;
         Duration::from_millis((seconds * 1000.0).round() as u64)
     }
 
@@ -123,6 +130,15 @@ mod tests {
             join_all((0..count).map(|_| bucket.ticket(amount, per_second).wait(|| per_second)))
                 .await;
             assert_eq!(began.elapsed(), seconds * SECOND, "{count} times {amount}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_is_between_a_tenth_and_all_of_the_rate() {
+        for (per_second, burst) in [(10, 10), (500, 100), (5000, 500)] {
+            let bucket = Bucket::with_burst(100.0);
+            bucket.charge(burst + 2 * per_second);
+            assert_eq!(bucket.ticket(0, per_second).delay(per_second), 2 * SECOND);
         }
     }
 
