@@ -29,6 +29,7 @@ const ALLOWANCE: u64 = 16 << 20;
 /// The work to delete one key of the test.
 const WORK_OF_KEY: u64 = 400;
 const CASES: usize = 40;
+const OPEN_CALLS_INTERVAL: usize = 18;
 const LONG_TIME: Duration = Duration::from_secs(600);
 pub const TENANT: &str = "tenant";
 
@@ -77,13 +78,16 @@ impl Search {
     async fn run(&mut self, random: &mut StdRng, is_long: bool) -> Result<()> {
         self.connect().await?;
         self.data.repair(&self.connections[0]).await?;
-        let (began, mut count) = (Instant::now(), 0);
+        let (began, mut count, mut of_open_calls) = (Instant::now(), 0, random.clone());
         while if is_long {
             began.elapsed() < LONG_TIME
         } else {
             count < CASES
         } {
-            let case = Case::draw(random, self.data.revision);
+            let case = match (count + 1) % OPEN_CALLS_INTERVAL {
+                0 => Case::draw_open_calls(&mut of_open_calls, self.data.revision),
+                _ => Case::draw(random, self.data.revision),
+            };
             let tried = self.try_case(&case).await;
             count += usize::from(tried.with_context(|| format!("case {count}: {case}"))?);
         }

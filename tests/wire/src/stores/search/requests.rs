@@ -16,6 +16,7 @@ use super::data::LEASE;
 use crate::reflect;
 
 const DEPTH_MAX: usize = 5;
+const OPEN_CALLS_MAX: usize = 21_000;
 /// The test sends at most this much for one case.
 const CASE_BYTES_MAX: usize = 200 << 20;
 
@@ -54,6 +55,16 @@ fn one_of<T: Copy>(random: &mut StdRng, choices: &[T]) -> T {
 }
 
 impl Case {
+    /// Open calls cost memory whatever they send. [`Case::draw`] seldom finds that, because few RPCs stay open.
+    pub fn draw_open_calls(random: &mut StdRng, revision: i64) -> Case {
+        loop {
+            let case = Case::draw(random, revision);
+            if case.copies == OPEN_CALLS_MAX && case.manner != Manner::Cancel {
+                return case;
+            }
+        }
+    }
+
     pub fn draw(random: &mut StdRng, revision: i64) -> Case {
         let rpc = RPCS
             .choose_weighted(random, |rpc| weight(rpc.method))
@@ -70,7 +81,10 @@ impl Case {
         let (message, text) = (Bytes::from(message.unwrap_or_default()), filler.text.into());
         let most = CASE_BYTES_MAX / (message.len() + 1000);
         let (messages, copies) = match rpc.kind {
-            RpcKind::Bidi => one_of(random, &[(1, 21_000), (1, 3000), (100, 100), (10_000, 2)]),
+            RpcKind::Bidi => one_of(
+                random,
+                &[(1, OPEN_CALLS_MAX), (1, 3000), (100, 100), (10_000, 2)],
+            ),
             _ => (1, one_of(random, &[1, 1, 1, 1, 30, 300, 3000])),
         };
         let manner = one_of(
