@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use futures::{StreamExt, TryStreamExt, stream};
-use mainstay_client::Client;
 use mainstay_client::watch::{Watch, WatchUpdate};
 use mainstay_harness::process;
 use rustix::process::{Resource, getrlimit, setrlimit};
@@ -41,15 +40,13 @@ pub async fn measure(host: &mut Host, options: &Options, count: usize) -> Result
         after >> 20,
         after.saturating_sub(before) as f64 / 1024.0 / count as f64
     );
-    let writers = tenants.into_iter().map(mainstay_client::Builder::build);
-    let writers: Vec<Client> = writers.collect::<Result<_, _>>()?;
-    signal(&writers, &mut watches).await?;
+    signal(&tenants, &mut watches).await?;
 
     host.cluster.members[0].kill()?;
     let began = Instant::now();
     host.cluster.members[0].start()?;
     host.cluster.wait_until_serving(Duration::from_secs(60))?;
-    signal(&writers, &mut watches).await?;
+    signal(&tenants, &mut watches).await?;
     println!(
         "  all watches have an event {:.1?} after a restart",
         began.elapsed()
@@ -58,9 +55,9 @@ pub async fn measure(host: &mut Host, options: &Options, count: usize) -> Result
 }
 
 /// Writes into each store, and waits until each watch has the event.
-async fn signal(writers: &[Client], watches: &mut [Watch]) -> Result<()> {
-    for writer in writers {
-        writer.put("signal", "").await?;
+async fn signal(tenants: &[mainstay_client::Builder], watches: &mut [Watch]) -> Result<()> {
+    for tenant in tenants {
+        tenant.clone().build()?.put("signal", "").await?;
     }
     let receive = async |watch: &mut Watch| loop {
         if let WatchUpdate::Events { .. } = watch.next().await.context("a watch has ended")?? {
