@@ -77,14 +77,19 @@ impl Calls {
 
     /// Waits until all calls have reported, or none reports any more.
     pub async fn settle(&mut self) {
+        // The client needs seconds to start very many calls.
+        let factor = 1 + self.count as u32 / 5000;
         let all = async {
             while self.count > 0
-                && matches!(timeout(PATIENCE, self.reports.recv()).await, Ok(Some(_)))
+                && matches!(
+                    timeout(PATIENCE * factor, self.reports.recv()).await,
+                    Ok(Some(_))
+                )
             {
                 self.count -= 1;
             }
         };
-        drop(timeout(SETTLE_TIME_MAX, all).await);
+        drop(timeout(SETTLE_TIME_MAX * factor, all).await);
     }
 }
 

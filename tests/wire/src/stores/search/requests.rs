@@ -55,11 +55,11 @@ fn one_of<T: Copy>(random: &mut StdRng, choices: &[T]) -> T {
 }
 
 impl Case {
-    /// Open calls cost memory whatever they send. [`Case::draw`] seldom finds that, because few RPCs stay open.
+    /// Open calls cost memory even if they send nothing. [`Case::draw`] seldom finds that, because few RPCs stay open.
     pub fn draw_open_calls(random: &mut StdRng, revision: i64) -> Case {
         loop {
             let case = Case::draw(random, revision);
-            if case.copies == OPEN_CALLS_MAX && case.manner != Manner::Cancel {
+            if case.copies == OPEN_CALLS_MAX && case.manner == Manner::Idle {
                 return case;
             }
         }
