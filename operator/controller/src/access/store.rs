@@ -130,8 +130,7 @@ impl AuthResource for MainstayStore {
         if is_allowed(&cluster, &tenant.name) && claim::had_store_by_status(resource) {
             let uid = resource.uid().unwrap_or_default();
             let key = format!("{}{uid}", annotation::DELETE_STORE_PREFIX);
-            let value =
-                PendingDeletion::value(&resource.store_name(), &tenant.owner, Timestamp::now());
+            let value = PendingDeletion::value(&resource.store_name(), &tenant, Timestamp::now());
             annotate(&clusters, resource.cluster(), &key, Some(&value)).await?;
         }
         Ok(true)

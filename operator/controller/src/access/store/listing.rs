@@ -10,6 +10,7 @@ use mainstay_operator_api::{MainstayCluster, annotation};
 use tokio::sync::MutexGuard;
 
 use super::hand_over::HandOver;
+use super::namespace::Tenant;
 use super::tenancy::{self, Owner};
 use crate::access::error::Error;
 use crate::reconciler::sessions::{Session, StoreList};
@@ -23,28 +24,36 @@ pub struct Listing<'a> {
 }
 
 /// A store that the operator deletes when its cluster is available again.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub struct PendingDeletion {
     pub annotation: String,
     store: String,
-    owner: Owner,
+    /// The namespace of the deleted resource.
+    tenant: Tenant,
     noted: Timestamp,
 }
 
 impl PendingDeletion {
-    pub fn value(store: &str, owner: &Owner, now: Timestamp) -> String {
-        format!("{store}/{}/{now:.0}", owner.0)
+    pub fn value(store: &str, tenant: &Tenant, now: Timestamp) -> String {
+        let created = tenant.created.unwrap_or(now);
+        format!("{store}/{}/{now:.0}/{created:.0}", tenant.owner.0)
     }
 
     pub fn all(cluster: &MainstayCluster) -> Vec<PendingDeletion> {
         let parse = |(key, value): (&String, &String)| {
             key.strip_prefix(annotation::DELETE_STORE_PREFIX)?;
-            let (store, rest) = value.split_once('/')?;
-            let (owner, noted) = rest.split_once('/')?;
+            let [store, owner, noted, created] = Vec::from_iter(value.split('/'))[..] else {
+                return None;
+            };
             Some(PendingDeletion {
                 annotation: key.clone(),
                 store: store.to_owned(),
-                owner: Owner(owner.to_owned()),
+                tenant: Tenant {
+                    name: store.split_once('.')?.0.to_owned(),
+                    owner: Owner(owner.to_owned()),
+                    created: Some(created.parse().ok()?),
+                    is_terminating: true,
+                },
                 noted: noted.parse().ok()?,
             })
         };
@@ -58,9 +67,11 @@ impl PendingDeletion {
             is_allowed(cluster, namespace)
                 && !hand_over.is_some_and(|it| it.follows(namespace, self.noted))
         };
-        // A store of an earlier release has no owner yet.
-        Owner::of(store).is_none_or(|owner| owner == self.owner)
-            && tenancy::namespace(store).is_some_and(may_delete)
+        let is_own = match Owner::of(store) {
+            Some(owner) => owner == self.tenant.owner,
+            None => self.tenant.may_adopt(store, cluster),
+        };
+        is_own && tenancy::namespace(store).is_some_and(may_delete)
     }
 }
 
@@ -163,35 +174,61 @@ mod tests {
 
     use super::*;
 
+    fn applies(client: &str, allowed: &str, annotation: (&str, &str), is_restored: bool) -> bool {
+        let time = |text: &str| text.parse().unwrap();
+        let tenant = Tenant {
+            name: "team".to_owned(),
+            owner: Owner("1".to_owned()),
+            created: Some(time("2019-06-01T00:00:00Z")),
+            is_terminating: true,
+        };
+        let mut cluster = MainstayCluster::new("db", Default::default());
+        cluster.spec.stores = from_value(json!({"namespaces": [allowed]})).unwrap();
+        if is_restored {
+            cluster.spec.bootstrap = from_value(json!({"restoreFrom": {"backup": "b"}})).unwrap();
+        }
+        cluster.annotations_mut().extend([
+            (annotation.0.to_owned(), annotation.1.to_owned()),
+            (
+                format!("{}x", annotation::DELETE_STORE_PREFIX),
+                PendingDeletion::value("team.a", &tenant, time("2020-01-01T00:00:00Z")),
+            ),
+        ]);
+        let mut store = StoreSettings::named("team.a");
+        store.clients = vec![client.to_owned()];
+        PendingDeletion::all(&cluster)[0].applies_to(&store, &cluster)
+    }
+
     #[test]
     fn a_pending_deletion_takes_only_the_store_that_its_namespace_could_delete() {
         for (client, allowed, hand_over, expected) in [
             ("owner:1:team.a", "team", "", true),
             ("owner:2:team.a", "team", "", false),
-            ("store:team.a", "team", "", true),
             ("by-hand", "team", "", false),
             ("owner:1:team.a", "other", "", false),
             ("owner:1:team.a", "team", "2020-01-02T00:00:00Z", false),
             ("owner:1:team.a", "team", "2020-01-02T00:00:00Z/other", true),
             ("owner:1:team.a", "team", "2019-01-01T00:00:00Z", true),
         ] {
-            let noted = "2020-01-01T00:00:00Z".parse().unwrap();
-            let mut cluster = MainstayCluster::new("db", Default::default());
-            cluster.spec.stores = from_value(json!({"namespaces": [allowed]})).unwrap();
-            cluster.annotations_mut().extend([
-                (
-                    annotation::HAND_OVER_STORES.to_owned(),
-                    hand_over.to_owned(),
-                ),
-                (
-                    format!("{}x", annotation::DELETE_STORE_PREFIX),
-                    PendingDeletion::value("team.a", &Owner("1".to_owned()), noted),
-                ),
-            ]);
-            let mut store = StoreSettings::named("team.a");
-            store.clients = vec![client.to_owned()];
-            let applies = PendingDeletion::all(&cluster)[0].applies_to(&store, &cluster);
-            assert_eq!(applies, expected, "{client} {allowed} {hand_over}");
+            let annotation = (annotation::HAND_OVER_STORES, hand_over);
+            let found = applies(client, allowed, annotation, false);
+            assert_eq!(found, expected, "{client} {allowed} {hand_over}");
+        }
+    }
+
+    #[test]
+    fn a_pending_deletion_takes_a_store_without_an_owner_only_with_evidence() {
+        let (before, after) = ("2019-01-01T00:00:00Z", "2019-12-01T00:00:00Z");
+        for (client, owners_since, is_restored, expected) in [
+            ("store:team.a", after, false, true),
+            ("store:team.a", before, false, false),
+            ("store:team.a", after, true, false),
+            ("store:team.a:1", before, true, true),
+            ("store:team.a:2", after, false, false),
+        ] {
+            let annotation = (annotation::STORE_OWNERS_SINCE, owners_since);
+            let found = applies(client, "team", annotation, is_restored);
+            assert_eq!(found, expected, "{client} {owners_since} {is_restored}");
         }
     }
 }
