@@ -27,9 +27,15 @@ async fn start(options: &Options) -> Result<(Hosting, Connection)> {
     Ok((hosting, connection))
 }
 
+/// The mapped pages of the program do not count: the kernel can drop them, and a development build has over 40 MiB.
 fn check_peak(hosting: &Hosting) -> Result<()> {
     let pid = hosting.cluster.members[0].pid();
-    let peak = peak_resident(pid.context("the member has died")?)?;
+    let pid = pid.context("the member has died")?;
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let mapped = status.split("RssFile:").nth(1);
+    let mapped = mapped.and_then(|rest| rest.split_whitespace().next());
+    let mapped = mapped.context("no RssFile")?.parse::<u64>()? << 10;
+    let peak = peak_resident(pid)? - mapped;
     ensure!(peak < MEMORY_BYTES, "the member has used {peak} bytes");
     Ok(())
 }
