@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 use mainstay_proto::entry::command::Body;
 use mainstay_proto::etcdserverpb::PutRequest;
 
-use crate::support::{CPU, ELECTION_TIMEOUT, LOG_BYTES_MAX, Member, cluster, wait_until};
+use crate::support::{
+    CPU, ELECTION_TIMEOUT, LOG_BYTES_MAX, Member, cluster, cluster_with_timeout, wait_until,
+};
 
 /// Long enough for a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -125,7 +127,8 @@ fn heartbeats_confirm_the_leader_while_the_followers_write() {
 #[test]
 fn a_slow_follower_does_not_keep_the_log_of_the_leader() {
     let _cpu = CPU.lock();
-    let members = started_cluster(3);
+    // The leader has only one quick follower, and must stay if a busy machine stalls that for a second.
+    let members = cluster_with_timeout(3, ELECTION_TIMEOUT * 4);
     let (leader, slow) = (&members[0], &members[2]);
     slow.log_disk.set_delay(ELECTION_TIMEOUT * 2);
     write_mib(leader, 48);

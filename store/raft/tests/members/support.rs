@@ -144,7 +144,14 @@ impl StoppedMember {
             thread::sleep(Duration::from_millis(10));
         };
         let (sender, receiver) = mpsc::channel();
-        spawn(self.peer, self.initial, listener, dir, sender);
+        spawn(
+            self.peer,
+            self.initial,
+            listener,
+            dir,
+            ELECTION_TIMEOUT,
+            sender,
+        );
         receiver.recv().expect("the member starts")
     }
 }
@@ -173,6 +180,10 @@ fn copy_files(from: &Path, to: &Path) -> std::io::Result<()> {
 
 /// Starts a cluster and waits until it has a leader. Returns the members, with the leader first.
 pub fn cluster(size: usize) -> Vec<Member> {
+    cluster_with_timeout(size, ELECTION_TIMEOUT)
+}
+
+pub fn cluster_with_timeout(size: usize, election_timeout: Duration) -> Vec<Member> {
     let listeners: Vec<_> = (0..size)
         .map(|_| TcpListener::bind("127.0.0.1:0").expect("a port"))
         .collect();
@@ -191,7 +202,14 @@ pub fn cluster(size: usize) -> Vec<Member> {
     let (sender, receiver) = mpsc::channel();
     for (peer, listener) in initial.members.iter().zip(listeners) {
         let dir = tempfile::tempdir().expect("a directory");
-        spawn(peer.clone(), initial.clone(), listener, dir, sender.clone());
+        spawn(
+            peer.clone(),
+            initial.clone(),
+            listener,
+            dir,
+            election_timeout,
+            sender.clone(),
+        );
     }
     drop(sender);
     let mut members: Vec<Member> = receiver.iter().take(size).collect();
@@ -213,13 +231,14 @@ fn spawn(
     initial: InitialCluster,
     listener: TcpListener,
     dir: TempDir,
+    election_timeout: Duration,
     sender: mpsc::Sender<Member>,
 ) {
     thread::spawn(move || {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("a runtime");
         runtime.block_on(async {
-            let mut member = start(peer, initial, listener, dir).await;
+            let mut member = start(peer, initial, listener, dir, election_timeout).await;
             let (in_use, dropped) = oneshot::channel();
             member.in_use = Some(in_use);
             // Fails if the test has already ended.
@@ -229,7 +248,13 @@ fn spawn(
     });
 }
 
-async fn start(peer: Peer, initial: InitialCluster, listener: TcpListener, dir: TempDir) -> Member {
+async fn start(
+    peer: Peer,
+    initial: InitialCluster,
+    listener: TcpListener,
+    dir: TempDir,
+    election_timeout: Duration,
+) -> Member {
     let path = dir.path();
     let identity = Identity {
         member: initial.member_id(&peer),
@@ -290,7 +315,10 @@ async fn start(peer: Peer, initial: InitialCluster, listener: TcpListener, dir: 
         term: Arc::new(AtomicU64::new(0)),
         offline_time: Duration::ZERO,
     };
-    let settings = settings(identity, initial.clone(), store_options, path);
+    let settings = Settings {
+        election_timeout,
+        ..settings(identity, initial.clone(), store_options, path)
+    };
     let node = mainstay_raft::start(settings, parts).await;
     Member {
         node: node.expect("the member starts"),
