@@ -276,6 +276,77 @@ tests:
       - alertname: MainstayArchiveGap
         eval_time: 70m
 
+  - name: an archive that is behind, incomplete, damaged or unchecked causes an alert, a healthy one does not
+    interval: 1m
+    input_series:
+      - series: mainstay_operator_archive_unrestorable_stores{job="mainstay-operator", namespace="n", name="a"}
+        values: 1x30
+      - series: mainstay_operator_archive_unrestorable_stores{job="mainstay-operator", namespace="n", name="good"}
+        values: 0x30
+      - series: mainstay_operator_archive_damaged_files{job="mainstay-operator", namespace="n", name="a"}
+        values: 1x30
+      - series: mainstay_operator_archive_damaged_files{job="mainstay-operator", namespace="n", name="good"}
+        values: 0x30
+      - series: mainstay_archive_unrestorable_stores{job="mainstay-archive", instance="a"}
+        values: 1x30
+      - series: mainstay_archive_unrestorable_stores{job="mainstay-archive", instance="good"}
+        values: 0x30
+      - series: mainstay_archive_damaged_files{job="mainstay-archive", instance="a"}
+        values: 1x30
+      - series: mainstay_archive_damaged_files{job="mainstay-archive", instance="good"}
+        values: 0x30
+      - series: mainstay_archive_last_cut_timestamp_seconds{job="mainstay-archive", instance="a"}
+        values: 0x1800
+      - series: mainstay_archive_last_cut_timestamp_seconds{job="mainstay-archive", instance="good"}
+        values: 0+60x1800
+      - series: mainstay_archive_last_verified_timestamp_seconds{job="mainstay-archive", instance="a"}
+        values: 0x1800
+      - series: mainstay_archive_last_verified_timestamp_seconds{job="mainstay-archive", instance="good"}
+        values: 0+60x1800
+    alert_rule_test:
+      - alertname: MainstayArchiveIncomplete
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: a}
+            exp_annotations:
+              summary: The archive of the schedule n/a lacks the newest state of a store.
+              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiveincomplete
+      - alertname: MainstayArchiveDamaged
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay-operator, namespace: n, name: a}
+            exp_annotations:
+              summary: The archive of the schedule n/a has damaged files.
+              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchivedamaged
+      - alertname: MainstayArchiverBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay-archive, instance: a}
+            exp_annotations:
+              summary: Recent writes are missing in the archive of a.
+              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverbehind
+      - alertname: MainstayArchiverIncomplete
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay-archive, instance: a}
+            exp_annotations:
+              summary: The archive of a lacks the newest state of a store.
+              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverincomplete
+      - alertname: MainstayArchiverDamaged
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay-archive, instance: a}
+            exp_annotations:
+              summary: The archive of a has damaged files.
+              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverdamaged
+      - alertname: MainstayArchiverUnverified
+        eval_time: 30h
+        exp_alerts:
+          - exp_labels: {severity: warning, job: mainstay-archive, instance: a}
+            exp_annotations:
+              summary: The archive of a has not been read back for more than a day.
+              runbook_url: https://github.com/mainstay/mainstay/blob/main/deploy/monitoring/runbook.md#mainstayarchiverunverified
+
   - name: a backup that stays stuck causes an alert, one that waits for a moment does not
     interval: 1m
     input_series:

@@ -1,19 +1,16 @@
 //! `agent archive`: continuous backup into a volume or a bucket. The work is in `store/archive`.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
-use http::Response;
-use mainstay_archive::archiver::{self, Progress, Settings};
-use mainstay_archive::{Archive, Key, commands};
+use mainstay_archive::archiver::{self, Settings};
+use mainstay_archive::{Archive, Key, commands, split_store_folder};
 use mainstay_client::Client;
 use mainstay_transport::ClientFiles;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
 
-use super::{SnapshotLocation, pages};
+use super::SnapshotLocation;
 
 /// The archiver's pod has these flags as variables. So a command of `kubectl exec` needs none of them.
 #[derive(Debug, Args)]
@@ -45,26 +42,28 @@ pub struct Arguments {
     /// Directory with `ca.crt`, `tls.crt` and `tls.key`. They are read again for each connection.
     #[arg(long)]
     tls: Option<PathBuf>,
-    /// Serves the progress as JSON at this address.
-    #[arg(long)]
-    listen: Option<SocketAddr>,
 }
 
 impl Location {
-    pub fn open(&self, create: bool) -> Result<Archive> {
-        let key = self
-            .encryption_key_file
-            .as_deref()
-            .map(Key::read)
-            .transpose()?;
-        self.place.open()?.archive(&self.place.name, create, key)
+    fn open(&self, name: &str, create: bool) -> Result<Archive> {
+        let key = self.encryption_key_file.as_deref().map(Key::read);
+        self.place.open()?.archive(name, create, key.transpose()?)
+    }
+
+    pub async fn open_to_read(&self) -> Result<Archive> {
+        if let Some((whole, store)) = split_store_folder(Path::new(&self.place.name))
+            && let Some(archive) = Archive::select_store(self.open(&whole.to_string_lossy(), false), store).await?
+        {
+            return Ok(archive);
+        }
+        self.open(&self.place.name, false)
     }
 }
 
 pub async fn run(action: Action) -> Result<()> {
     match action {
         Action::Run(arguments) => archive(&arguments).await,
-        Action::Query(query) => query.run(|location| location.open(false)).await,
+        Action::Query(query) => query.run(async |location| location.open_to_read().await).await,
     }
 }
 
@@ -78,19 +77,6 @@ async fn archive(arguments: &Arguments) -> Result<()> {
             skip_verify: false,
         });
     }
-    let (archive, client) = (arguments.location.open(true)?, client.build()?);
-    let (progress, reported) = watch::channel(Progress::default());
-    if let Some(address) = arguments.listen {
-        let json = move || serde_json::to_vec(&*reported.borrow()).unwrap_or_default();
-        let served = pages::serve(address, move |_| Response::new(json().into())).await;
-        served.with_context(|| format!("cannot listen on {address}"))?;
-    }
-    archiver::run(
-        &archive,
-        &client,
-        &arguments.settings,
-        &progress,
-        sigterm.recv(),
-    )
-    .await
+    let archive = arguments.location.open(&arguments.location.place.name, true)?;
+    archiver::run(&archive, &client.build()?, &arguments.settings, sigterm.recv()).await
 }

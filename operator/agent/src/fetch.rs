@@ -53,7 +53,7 @@ async fn fetch_if_needed(arguments: &Arguments) -> Result<()> {
         return Ok(());
     }
     if arguments.archive {
-        let archive = arguments.location.open(false)?;
+        let archive = arguments.location.open_to_read().await?;
         let restored = arguments.restore.write(&archive, &arguments.to).await?;
         tracing::info!(?restored, "made the snapshot from the archive");
         return Ok(());

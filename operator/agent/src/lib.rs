@@ -9,7 +9,6 @@ mod erase;
 mod fetch;
 mod file_name;
 mod find;
-pub mod pages;
 mod read;
 
 use std::path::{Path, PathBuf};

@@ -50,11 +50,11 @@ impl KeySecret {
 pub struct ArchiveStatus {
     /// The folder of the archive, below the path or prefix of the destination.
     pub path: String,
-    /// The history that is being written. After a gap, a restore or a loss of writes, another one begins.
+    /// The history that is being written. After a restore, a loss of writes or a change of the key, another one begins.
     pub timeline: String,
     /// Why this timeline began.
     pub reason: String,
-    /// When this timeline began, if the archiver had missed writes before it.
+    /// When the archiver last missed writes, because a store had compacted them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gap_at: Option<Time>,
     /// The first time that can be restored in this timeline.
@@ -63,8 +63,15 @@ pub struct ArchiveStatus {
     /// The last time that can be restored. The archive is ahead of this field by up to a minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// The last revision that can be restored.
+    /// The last revision of the default store that can be restored.
     pub revision: i64,
+    /// The number of stores whose newest state cannot be restored.
+    pub unrestorable_stores: i64,
+    /// When the archiver last read the newest state of all stores from the archive. It does so at its start and once a day.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub verified_at: Option<Time>,
+    /// The number of damaged or missing files that it has met then.
+    pub damaged_files: i64,
 }
 
 /// A state in an archive. Without `time` and `revision`, it is the newest one.
@@ -89,9 +96,17 @@ pub struct ArchiveSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64), regex(pattern = "^[-0-9A-Za-z]+$"))]
     pub timeline: Option<String>,
-    /// Restore even if users or roles changed after the archive's last full backup. A deleted user may then be back.
+    /// Restore even if the archive does not know the users and roles at the target. A deleted user may then be back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_older_users: bool,
+    /// Restore a store that lacks the target at its last complete state, or leave it out if it has none. The log of the first
+    /// member's container `restore` names each.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_older_stores: bool,
+    /// Stores to leave out, by their names in the cluster: `<namespace>.<name>`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 2000), inner(length(min = 1, max = 128), regex(pattern = "^[-.0-9a-z]+$")))]
+    pub without_stores: Vec<String>,
     /// The key of an encrypted archive. Default: that of the schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption_key_secret: Option<KeySecret>,

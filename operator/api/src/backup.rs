@@ -122,7 +122,7 @@ pub struct MainstayBackupStatus {
     /// Name of the file in the folder of the volume, or below the prefix of the bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
-    /// Revision of the cluster's store that the snapshot contains.
+    /// Revision of the cluster's default store that the snapshot contains.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<i64>,
     /// Size of the file in bytes.
@@ -131,9 +131,12 @@ pub struct MainstayBackupStatus {
     /// SHA-256 of the file, hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
-    /// Number of keys that a restore of the file has found.
+    /// Number of keys that a restore of the file has found in the default store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<i64>,
+    /// Number of other stores that the restore has found.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stores: Option<i64>,
     /// The cluster of which the snapshot was taken. Missing if the operator has found the file in the destination.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<BackupSource>,

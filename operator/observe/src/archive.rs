@@ -37,7 +37,7 @@ pub(crate) async fn find(
             (spec.destination, archive::path(namespace, &spec.cluster))
         }
     };
-    check_key(client, namespace, source.encryption_key_secret.as_ref()).await?;
+    read_key(client, namespace, source.encryption_key_secret.as_ref()).await?;
     Ok(SnapshotRef {
         at,
         path,
@@ -46,18 +46,21 @@ pub(crate) async fn find(
 }
 
 /// A pod that mounts a missing Secret would never start.
-pub async fn check_key(
+pub async fn read_key(
     client: &Client,
     namespace: &str,
     key: Option<&KeySecret>,
-) -> Result<(), String> {
+) -> Result<Option<Vec<u8>>, String> {
     let Some(KeySecret { name }) = key else {
-        return Ok(());
+        return Ok(None);
     };
     let secret = Api::<Secret>::namespaced(client.clone(), namespace)
         .get_opt(name)
         .await;
     let secret = secret.map_err(|error| format!("cannot read Secret {name}: {error}"))?;
     let name = format!("{name} with the key of the archive");
-    problems::missing_keys(secret.as_ref(), &name, &[KeySecret::KEY]).map_or(Ok(()), Err)
+    match problems::missing_keys(secret.as_ref(), &name, &[KeySecret::KEY]) {
+        Some(problem) => Err(problem),
+        None => Ok(secret.and_then(|secret| Some(secret.data?.remove(KeySecret::KEY)?.0))),
+    }
 }

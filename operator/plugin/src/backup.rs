@@ -1,6 +1,7 @@
 //! `kubectl mainstay backup` and `restore`: they create resources for the operator.
 
 mod archive;
+mod authority;
 mod replace;
 mod restore;
 mod separate;

@@ -25,7 +25,7 @@ use crate::logins::credentials::Credentials;
 use crate::metadata::RequestMetadata;
 use crate::rights::{self, Learner, Method, Rpc, RpcKind, Scope};
 use crate::services::{
-    auth, cluster, downgrade, election, health, kv, lease, lock, maintenance, reflection, snapshot,
+    archive, auth, cluster, downgrade, election, health, kv, lease, lock, maintenance, reflection, snapshot,
     stores, usage, watch,
 };
 use crate::shorten::shorten;
@@ -235,6 +235,9 @@ async fn route_infrequent<B: IncomingBody>(request: GrpcRequest<B>) -> Response<
         Method::StoreDelete => request.unary_with_metadata(stores::delete).await,
         Method::StoreList => request.unary_with_metadata(stores::list).await,
         Method::StoreRestore => request.stream(stores::restore).await,
+        Method::ArchiveChanges => request.unary_encoded(archive::changes).await,
+        Method::ArchiveExport => request.stream(archive::export).await,
+        Method::ArchiveProve => request.unary(archive::prove).await,
         Method::HealthCheck => request.unary(health::check).await,
         Method::HealthWatch => request.stream(health::watch).await,
         Method::Reflection | Method::ReflectionAlpha => {

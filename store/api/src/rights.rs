@@ -186,6 +186,11 @@ rpcs! {
         StoreList "List" Unary Root Refuses Cluster;
         StoreRestore "Restore" Bidi Root Refuses Cluster;
     }
+    "mainstay.admin.Archive" {
+        ArchiveChanges "Changes" Unary Root Refuses Cluster;
+        ArchiveExport "Export" ServerStream Root Refuses Cluster;
+        ArchiveProve "Prove" Unary Root Refuses Cluster;
+    }
     "grpc.health.v1.Health" {
         HealthCheck "Check" Unary Public Serves Anywhere;
         HealthWatch "Watch" ServerStream Public Serves Anywhere;

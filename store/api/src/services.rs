@@ -1,6 +1,7 @@
 //! The handlers of the RPCs, one file per service. A handler gets a decoded request that has
 //! passed `dispatch::admit`. The handler checks the request, proposes or reads, and adds the response header.
 
+pub mod archive;
 pub mod auth;
 pub mod auth_monitor;
 pub mod cluster;

@@ -65,7 +65,7 @@ impl PermissionCheck<'_> {
             // The API has already verified the password. The other checks of a login run when the command is applied.
             Body::Authenticate(_) => Ok(()),
             // Only members propose these commands, and never on behalf of a client.
-            Body::Publish(_) | Body::ClusterVersion(_) => match self.caller {
+            Body::Publish(_) | Body::ClusterVersion(_) | Body::Stamp(_) => match self.caller {
                 Caller::Member => Ok(()),
                 _ => Err(Error::Denied),
             },

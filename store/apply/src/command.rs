@@ -21,7 +21,7 @@ use crate::{
     quota::{Quota, Space},
     request_counts::RequestCounts,
     response_reads::ResponseReads,
-    txn,
+    rows, txn,
 };
 
 /// State that all commands of a batch share, in addition to leases and users.
@@ -159,6 +159,11 @@ fn dispatch(
         Body::LeaseGrant(request) => lease::grant(context, request),
         Body::LeaseRevoke(request) => lease::revoke(context, request),
         Body::Alarm(request) => alarm::apply(context, request),
+        Body::Stamp(stamp) => {
+            let (key, value) = rows::stamp(stamp);
+            context.batch.put_meta(key, Some(value));
+            Ok(Outcome::Done)
+        }
         Body::Publish(request) => publish::set_attributes(context, members, request),
         Body::ClusterVersion(request) => publish::set_cluster_version(context, members, request),
         Body::Downgrade(request) => publish::set_downgrade(context, members, request),

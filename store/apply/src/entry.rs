@@ -8,7 +8,7 @@ use mainstay_proto::{
         self, Command,
         command::{Body, Origin},
     },
-    etcdserverpb::{TxnRequest, request_op::Request as Op},
+    etcdserverpb::{AlarmRequest, TxnRequest, request_op::Request as Op},
 };
 use prost::Message;
 
@@ -73,6 +73,11 @@ pub fn encode_for(
     {
         return Err(ApplyError::TooDeep);
     }
+    // Of two bodies, a decoder takes the last one that it knows.
+    let (body, newer_body) = match body {
+        Body::Stamp(_) => (Body::Alarm(AlarmRequest::default()), Some(body)),
+        body => (body, None),
+    };
     let command = Command {
         format: format_of(store, &body),
         store,
@@ -82,7 +87,11 @@ pub fn encode_for(
         quota: quota::for_entry(quota),
         body: Some(body),
     };
-    Ok(Bytes::from(command.encode_to_vec()))
+    let mut bytes = command.encode_to_vec();
+    if let Some(body) = newer_body {
+        body.encode(&mut bytes);
+    }
+    Ok(Bytes::from(bytes))
 }
 
 /// A release that knows only the first format would ignore the id of the store.
@@ -227,6 +236,7 @@ impl DecodedEntry {
             | Body::LeaseGrant(_)
             | Body::LeaseRevoke(_)
             | Body::Alarm(_)
+            | Body::Stamp(_)
             | Body::Publish(_)
             | Body::ClusterVersion(_)
             | Body::Downgrade(_)
@@ -320,6 +330,15 @@ mod tests {
         );
         assert_eq!(deeper, Err(ApplyError::TooDeep));
         assert!(can_decode(&deepest) && !can_decode(&Bytes::from_static(b"\xff")));
+    }
+
+    #[test]
+    fn a_stamp_is_a_list_of_alarms_for_a_release_that_does_not_know_it() {
+        let stamp = Body::Stamp(mainstay_proto::admin::Stamp { id: 7, number: 8 });
+        let encoded = |body| encode(1, 2, Caller::Member, 0, body).unwrap();
+        let bytes = encoded(stamp.clone());
+        assert_eq!(decode(9, &bytes).unwrap().body, stamp);
+        assert!(bytes.starts_with(&encoded(Body::Alarm(AlarmRequest::default()))));
     }
 
     #[test]

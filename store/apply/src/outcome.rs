@@ -40,8 +40,8 @@ pub enum Outcome {
     },
     /// The store that was created, changed or deleted.
     Store(Box<StoreRow>),
-    /// The command has no result. It sets the attributes of a member, the cluster version or a downgrade
-    /// job, or it is a `LeaseRevoke` from an old term, which is ignored.
+    /// The command has no result. It sets the attributes of a member, the cluster version, a downgrade
+    /// job or a stamp, or it is a `LeaseRevoke` from an old term, which is ignored.
     Done,
 }
 

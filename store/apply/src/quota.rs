@@ -147,6 +147,7 @@ fn is_forbidden_by_corrupt(body: &Body) -> bool {
         | Body::LeaseGrant(_)
         | Body::LeaseRevoke(_) => true,
         Body::Alarm(_)
+        | Body::Stamp(_)
         | Body::StoreChange(_)
         | Body::Publish(_)
         | Body::ClusterVersion(_)

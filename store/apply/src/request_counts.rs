@@ -69,7 +69,7 @@ impl Operation {
             Body::LeaseGrant(_) => Operation::LeaseGrant,
             Body::LeaseRevoke(_) => Operation::LeaseRevoke,
             Body::StoreChange(_) => Operation::StoreChange,
-            Body::Alarm(_) => Operation::Alarm,
+            Body::Alarm(_) | Body::Stamp(_) => Operation::Alarm,
             Body::Publish(_) => Operation::ClusterMemberAttrSet,
             Body::ClusterVersion(_) => Operation::ClusterVersionSet,
             Body::Downgrade(_) => Operation::DowngradeInfoSet,

@@ -2,6 +2,7 @@
 //! these rows too.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use mainstay_proto::admin::Stamp;
 use mainstay_proto::entry::{Publish, StoreRow};
 use prost::Message;
 
@@ -82,9 +83,16 @@ pub fn store_of(key: &[u8], value: Bytes) -> Result<StoreRow, Error> {
     StoreRow::decode(value).map_err(|error| corrupt(format!("store record {key:02x?}: {error}")))
 }
 
-pub(crate) fn id_of(value: &[u8]) -> Result<u64, Error> {
+/// Decodes the row [`LAST_STORE`].
+pub fn id_of(value: &[u8]) -> Result<u64, Error> {
     let id = value.try_into().map(u64::from_be_bytes);
     id.map_err(|_| corrupt("the last id of a store cannot be read".to_owned()))
+}
+
+/// Key and value of the row of a stamp. Two bytes of the id choose the row, so their number has a limit.
+pub fn stamp(stamp: &Stamp) -> (Bytes, Bytes) {
+    let key = [mainstay_mvcc::UNHASHED_META, &(stamp.id as u16).to_be_bytes()].concat();
+    (key.into(), stamp.encode_to_vec().into())
 }
 
 fn key_with_id(prefix: &[u8], id: u64) -> Bytes {

@@ -1,48 +1,58 @@
-//! The archiver. It never holds back a compaction, because a broken bucket would then fill the cluster.
+//! The archiver. It never slows a write, because a broken bucket would then stop the cluster.
 //!
-//! For one timeline, four parts run side by side: `collect.rs` cuts the feed into segments, `upload.rs`
-//! seals and stores them, and `bases.rs` makes bases and deletes expired files. `stores.rs` runs all this for each
-//! other store of the cluster.
+//! Four parts run side by side. `collect.rs` asks the cluster and cuts its answers into segments, which `save.rs` stores.
+//! `exports.rs` gets bases from the cluster. `upkeep.rs` deletes what has expired, checks the rest, and builds new bases from it.
 
-mod bases;
 mod collect;
+mod expiry;
+mod exports;
+mod progress;
+mod save;
+pub(crate) mod source;
 mod start;
-mod stores;
-mod upload;
+mod upkeep;
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use backon::{BackoffBuilder, ExponentialBuilder};
 use clap::Args;
-use futures::FutureExt;
-use jiff::{Span, SpanRelativeTo, Timestamp};
-use mainstay_client::{Client, FeedError, Revision};
-use serde::{Deserialize, Serialize};
-use tokio::sync::{mpsc, watch};
+use jiff::{Span, SpanRelativeTo};
+use mainstay_client::Client;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::Archive;
-use crate::catalogue::Timeline;
-use start::Start;
+use crate::segment::{Checksum, Header};
+use crate::state::State;
+use crate::{Archive, Millis, millis};
+pub use progress::{Progress, Task};
+use source::{Cluster, Source};
 
 /// After a request to stop, the last segments get this long to be stored.
 const STOP_LIMIT: Duration = Duration::from_secs(20);
-const DEFAULT_STORE: &str = "default";
-const STORE_SEGMENT: &str = "store a segment";
+const SETTLE_LIMIT: Duration = Duration::from_secs(5);
+/// The upkeep runs at least this often.
+const DAY: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Clone, Debug, Args)]
 pub struct Settings {
     /// How far back a restore can go, such as `36h` or `30d`.
     #[arg(long, default_value = "7d", value_parser = duration)]
     pub retention: Duration,
-    /// A write waits at most this long before it is sent to the archive.
+    /// A write waits about this long before it is sent to the archive.
     #[arg(long, default_value = "5s", value_parser = duration)]
     pub interval: Duration,
     /// Where bases are prepared. It needs space for about five times the size of a backup.
     #[arg(long, value_name = "DIR", default_value = "/var/tmp")]
     pub scratch_dir: PathBuf,
+    /// Serves `/metrics` at this address, and the progress as JSON at `/`.
+    #[arg(long, value_name = "ADDRESS")]
+    pub listen: Option<SocketAddr>,
 }
 
 /// Parses a time such as `5s`, `36h` or `30d`.
@@ -55,30 +65,6 @@ pub fn duration(text: &str) -> Result<Duration> {
     duration
         .filter(|duration| !duration.is_zero())
         .context("it must be longer than zero")
-}
-
-/// What the archiver has achieved.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Progress {
-    pub timeline: String,
-    /// Why the timeline was started.
-    pub reason: String,
-    /// When the timeline began, if it did so because the archiver had missed revisions.
-    pub gap_at: Option<Timestamp>,
-    /// The times that can be restored in this timeline. `from` is set as soon as it has a base.
-    pub from: Option<Timestamp>,
-    pub until: Option<Timestamp>,
-    pub revision: i64,
-    /// The work that fails now, with its last error.
-    pub errors: std::collections::BTreeMap<String, String>,
-}
-
-impl Progress {
-    /// Whether writes exist that only the archiver's memory has.
-    pub fn has_unsaved_writes(&self) -> bool {
-        self.errors.contains_key(STORE_SEGMENT)
-    }
 }
 
 /// A forgotten key must not put the secrets of the cluster into the archive as plain text.
@@ -94,100 +80,127 @@ fn is_final(error: &anyhow::Error) -> bool {
     error.is::<KeyMissing>() || from_cluster.is_some_and(mainstay_client::Error::is_denied)
 }
 
-/// What the parts share.
-struct Archiver<'a> {
+/// The end of a timeline: what its next segment continues.
+#[derive(Clone)]
+struct Tip {
+    /// Its number is 0 before the first segment.
+    header: Header,
+    checksum: Option<Checksum>,
+    state: State,
+}
+
+/// What the parts tell each other.
+#[derive(Default)]
+struct Shared {
+    /// The uptime of the archive at an instant.
+    uptime: Option<(Millis, Instant)>,
+    /// The next segment must have the list of stores, because an earlier one is damaged.
+    wants_state: bool,
+    /// The oldest segment that exists, with the nonce of its timeline.
+    first_segment: (u64, u64),
+    /// The stores that the upkeep could not read, and when it began.
+    broken: BTreeMap<u64, Instant>,
+    /// Of the segments that were stored since the upkeep began.
+    new_bytes: u64,
+}
+
+pub(crate) struct Archiver<'a, S> {
     archive: &'a Archive,
-    client: &'a Client,
+    source: &'a S,
     settings: &'a Settings,
     progress: &'a watch::Sender<Progress>,
+    clock: &'a dyn Fn() -> Millis,
+    stopping: CancellationToken,
+    /// What the archive has.
+    stored: watch::Sender<Option<Tip>>,
+    shared: Mutex<Shared>,
+    /// Makes the upkeep run now.
+    damage_seen: Notify,
 }
 
 /// Archives until `stop` resolves. Fails only if the cluster denies access, or if the start fails.
-pub async fn run(
-    archive: &Archive,
-    client: &Client,
-    settings: &Settings,
-    progress: &watch::Sender<Progress>,
-    stop: impl Future,
-) -> Result<()> {
+pub async fn run(archive: &Archive, client: &Client, settings: &Settings, stop: impl Future) -> Result<()> {
     crate::files::temporary(&settings.scratch_dir)?;
-    let (archiver, stopping) = (
-        Archiver {
-            archive,
-            client,
-            settings,
-            progress,
-        },
-        CancellationToken::new(),
-    );
-    let limit = async {
-        stop.await;
-        stopping.cancel();
-        tokio::time::sleep(STOP_LIMIT).await;
-    };
-    let follow_default = async {
-        let listed = archiver.retry("start", || archiver.list_stores());
-        let Some(listed) = stopping.run_until_cancelled(listed).await.transpose()? else {
-            return Ok(());
-        };
-        // Without this name, each base would have all stores.
-        let only_default = listed.map(|_| client.in_store(DEFAULT_STORE));
-        let client = only_default.as_ref().unwrap_or(client);
-        Archiver { client, ..archiver }
-            .follow_timelines(&stopping)
-            .await
-    };
-    let follow_all =
-        async { tokio::try_join!(follow_default, archiver.follow_stores(&stopping).map(Ok)) };
-    tokio::select! {
-        outcome = follow_all => outcome.map(drop),
-        () = limit => anyhow::bail!("stopped before the last writes were stored; the next start reads them again"),
+    let (source, progress) = (Cluster::new(client.clone()), watch::Sender::default());
+    if let Some(address) = settings.listen {
+        let served = progress::serve(address, progress.subscribe()).await;
+        served.with_context(|| format!("cannot listen on {address}"))?;
     }
+    let outcome = Archiver::new(archive, &source, settings, &progress, &crate::now).run(stop).await;
+    if timeout(SETTLE_LIMIT, archive.settle()).await.is_err() {
+        tracing::warn!("the parts of an unfinished upload may stay in the bucket");
+    }
+    outcome
 }
 
-impl Archiver<'_> {
-    async fn follow_timelines(&self, stopping: &CancellationToken) -> Result<()> {
-        let mut end = None;
-        while let Some(start) = stopping.run_until_cancelled(self.start(end.take())).await {
-            let start = start?;
-            let id = start.timeline.id.clone();
-            end = match self.follow(start, stopping).await? {
-                Some(FeedError::Refused(error)) => return Err(error.into()),
-                error => error.map(|error| (id, error)),
-            };
+impl<'a, S: Source> Archiver<'a, S> {
+    pub(crate) fn new(
+        archive: &'a Archive,
+        source: &'a S,
+        settings: &'a Settings,
+        progress: &'a watch::Sender<Progress>,
+        clock: &'a dyn Fn() -> Millis,
+    ) -> Archiver<'a, S> {
+        progress.send_modify(|progress| {
+            progress.format = crate::timeline::FORMAT;
+            progress.key_id = archive.key.as_ref().map(crate::Key::id);
+        });
+        Archiver {
+            archive,
+            source,
+            settings,
+            progress,
+            clock,
+            stopping: CancellationToken::new(),
+            stored: watch::Sender::new(None),
+            shared: Mutex::default(),
+            damage_seen: Notify::new(),
         }
-        Ok(())
     }
 
-    /// Writes one timeline. Returns why it has ended, or `None` after a request to stop.
-    async fn follow(
-        &self,
-        start: Start,
-        stopping: &CancellationToken,
-    ) -> Result<Option<FeedError>> {
-        let Start { timeline, last } = start;
-        let (closed, to_upload) = mpsc::channel(1);
-        let seen = Seen {
-            last: last.clone().into(),
-            users: watch::Sender::new(0),
+    pub(crate) async fn run(&self, stop: impl Future) -> Result<()> {
+        let limit = async {
+            stop.await;
+            self.stopping.cancel();
+            sleep(STOP_LIMIT).await;
         };
-        let collecting = self
-            .collect(&timeline, last, &seen, closed, stopping)
-            .map(Ok);
-        let archiving =
-            async { tokio::try_join!(collecting, self.upload(&timeline, to_upload, stopping)) };
         tokio::select! {
-            outcome = archiving => Ok(outcome?.0),
-            error = self.keep_bases(&timeline, &seen) => Err(error),
+            biased;
+            () = limit => bail!("stopped before the last writes were stored; the next start reads them again"),
+            outcome = self.follow_timelines() => outcome,
+            error = self.keep_bases() => Err(error),
+            never = self.keep_up() => never,
         }
+    }
+
+    async fn follow_timelines(&self) -> Result<()> {
+        let mut end = None;
+        loop {
+            let start = self.retry(Task::Start, async || self.start(end.as_ref()).await);
+            let Some(start) = self.stopping.run_until_cancelled(start).await else {
+                return Ok(());
+            };
+            end = self.follow(start?).await?;
+        }
+    }
+
+    /// How often each store gets a new base.
+    fn period(&self) -> Duration {
+        self.settings.retention.min(DAY)
+    }
+
+    fn uptime(&self) -> Millis {
+        let known = self.shared.lock().uptime;
+        known.map_or(0, |(uptime, at)| uptime.saturating_add(millis(at.elapsed())))
+    }
+
+    fn raise_uptime(&self, uptime: Millis) {
+        let raised = self.uptime().max(uptime);
+        self.shared.lock().uptime = Some((raised, Instant::now()));
     }
 
     /// Repeats the work until it succeeds, or its error [`is_final`].
-    async fn retry<T, F: Future<Output = Result<T>>>(
-        &self,
-        what: &str,
-        work: impl Fn() -> F,
-    ) -> Result<T> {
+    async fn retry<T>(&self, task: Task, work: impl AsyncFn() -> Result<T>) -> Result<T> {
         let waits = ExponentialBuilder::new().with_min_delay(Duration::from_millis(250));
         let mut waits = waits
             .with_max_delay(Duration::from_secs(4))
@@ -195,53 +208,27 @@ impl Archiver<'_> {
             .build();
         loop {
             let outcome = work().await;
-            self.report(what, outcome.as_ref().err());
+            self.report(task, outcome.as_ref().err());
             match outcome {
-                Err(error) if !is_final(&error) => {
-                    tokio::time::sleep(waits.next().unwrap_or_default()).await;
-                }
+                Err(error) if !is_final(&error) => sleep(waits.next().unwrap_or_default()).await,
                 outcome => return outcome,
             }
         }
     }
 
     /// Logs only the start and the end of a failure.
-    fn report(&self, what: &str, error: Option<&anyhow::Error>) {
-        self.progress
-            .send_modify(|progress| match error.map(|error| format!("{error:#}")) {
-                Some(error) => {
-                    if progress
-                        .errors
-                        .insert(what.to_owned(), error.clone())
-                        .is_none()
-                    {
-                        tracing::warn!(error, "cannot {what}; trying again");
-                    }
+    fn report(&self, task: Task, error: Option<&anyhow::Error>) {
+        self.progress.send_modify(|progress| match error.map(|error| format!("{error:#}")) {
+            Some(error) => {
+                if progress.errors.insert(task, error.clone()).is_none() {
+                    tracing::warn!(error, "cannot {task}; trying again");
                 }
-                None => {
-                    if progress.errors.remove(what).is_some() {
-                        tracing::info!("can {what} again");
-                    }
+            }
+            None => {
+                if progress.errors.remove(&task).is_some() {
+                    tracing::info!("can {task} again");
                 }
-            });
-    }
-
-    fn report_timeline(&self, timeline: &Timeline) {
-        self.progress.send_modify(|progress| {
-            progress.timeline.clone_from(&timeline.id);
-            progress.reason.clone_from(&timeline.description.reason);
-            progress.from = timeline
-                .bases
-                .first()
-                .map(|base| crate::timestamp(base.time));
-            progress.gap_at = timeline.gap_at();
+            }
         });
     }
-}
-
-/// The newest state of the cluster that the archiver has seen.
-struct Seen {
-    last: std::sync::Mutex<Revision>,
-    /// The revision of users and roles.
-    users: watch::Sender<u64>,
 }

@@ -11,15 +11,31 @@ use bytes::Bytes;
 use mainstay_bbolt::revision::Revision as Position;
 use mainstay_bbolt::schema::{self, LeaseRow};
 use mainstay_bbolt::{BucketWriter, Db, Writer, trailer};
-use mainstay_client::{EventType, KeyValue};
+use mainstay_client::{Event, EventType, KeyValue};
+use mainstay_proto::admin::Users;
 use prost::Message;
 
-use crate::changes::{Changes, Extras};
+use crate::Millis;
 
 /// The revision of an empty store, and that of users and roles before their first change.
 const FIRST_REVISION: u8 = 1;
-/// For a lease that ended before the archiver could ask for its TTL. Members raise it to their minimum.
+/// For a lease that ended before its TTL was read. Members raise it to their minimum.
 const UNKNOWN_TTL: i64 = 1;
+/// In the order of their names.
+const BUCKETS: [&[u8]; 10] = [
+    schema::ALARM,
+    schema::AUTH,
+    schema::AUTH_ROLES,
+    schema::AUTH_USERS,
+    schema::CLUSTER,
+    schema::KEY,
+    schema::LEASE,
+    schema::MEMBERS,
+    schema::MEMBERS_REMOVED,
+    schema::META,
+];
+
+type Table = BTreeMap<Vec<u8>, Vec<u8>>;
 
 pub struct Backup(Db);
 
@@ -29,7 +45,7 @@ impl Backup {
         Ok(Backup(Db::open(file, bytes)?))
     }
 
-    fn rows(&self, bucket: &[u8], take: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
+    pub fn rows(&self, bucket: &[u8], take: impl FnMut(&[u8], &[u8]) -> Result<()>) -> Result<()> {
         let mut scan = self.0.scan();
         let found = scan
             .buckets()?
@@ -39,7 +55,7 @@ impl Backup {
     }
 
     /// For the small buckets.
-    fn table(&self, bucket: &[u8]) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
+    pub fn table(&self, bucket: &[u8]) -> Result<Table> {
         let mut table = BTreeMap::new();
         self.rows(bucket, |key, value| {
             table.insert(key.to_vec(), value.to_vec());
@@ -61,61 +77,86 @@ impl Backup {
         Ok(revision)
     }
 
-    /// The revision of users and roles.
-    pub fn users(&self) -> Result<u64> {
-        let Some(row) = self.table(schema::AUTH)?.remove(schema::AUTH_REVISION) else {
-            return Ok(FIRST_REVISION.into());
+    /// See [`Users::version`].
+    pub fn users_version(&self) -> Result<u64> {
+        let revision = match self.table(schema::AUTH)?.get(schema::AUTH_REVISION) {
+            Some(row) => u64::from_be_bytes(row[..].try_into().context("authRevision has the wrong length")?),
+            None => FIRST_REVISION.into(),
         };
-        Ok(u64::from_be_bytes(
-            row[..]
-                .try_into()
-                .context("authRevision has the wrong length")?,
-        ))
+        Ok(Users::version(revision, self.has_authentication()?))
+    }
+
+    pub fn has_authentication(&self) -> Result<bool> {
+        let rows = self.table(schema::AUTH)?;
+        Ok(rows.get(schema::AUTH_ENABLED).is_some_and(|row| row == &[1]))
+    }
+}
+
+/// The writes after a base.
+pub trait Changes: Send {
+    /// Passes each event to `take`, once and in order, with its revision and its place in that.
+    fn visit(&self, take: &mut dyn FnMut(i64, i64, Event) -> Result<()>) -> Result<Extras>;
+}
+
+/// What the changes contain besides events.
+#[derive(Default)]
+pub struct Extras {
+    /// The granted TTLs in seconds.
+    pub leases: BTreeMap<i64, i64>,
+    /// Sorted. All writes up to each revision were made before its time.
+    pub times: Vec<(i64, Millis)>,
+}
+
+/// One store at one revision.
+pub struct Replay {
+    /// `None` is a new store.
+    pub base: Option<Backup>,
+    pub changes: Box<dyn Changes>,
+    pub revision: i64,
+    /// They replace those of the base.
+    pub users: Option<Users>,
+}
+
+/// How a store appears in a new backup.
+#[derive(Default)]
+pub struct Placement {
+    /// The name and the encoded settings of another store than the default store.
+    pub other: Option<(String, Bytes)>,
+    /// For the default store, the highest id that a store has had.
+    pub id: Option<u64>,
+    /// A higher revision at which the store ends.
+    pub raised: Option<i64>,
+}
+
+impl Replay {
+    fn table(&self, bucket: &[u8]) -> Result<Table> {
+        self.base.as_ref().map_or(Ok(Table::new()), |base| base.table(bucket))
     }
 
     /// Passes the writes of the base to `take`, and then those of the changes. A delete has only its key.
-    pub fn writes(
-        &self,
-        changes: &Changes,
-        mut take: impl FnMut(Position, KeyValue) -> Result<()>,
-    ) -> Result<Extras> {
-        self.rows(schema::KEY, |position, row| {
-            take(Position::read(position)?, KeyValue::decode(row)?)
-        })?;
-        changes.visit(|revision| {
-            for (sub, event) in (0..).zip(revision.events) {
-                let tombstone = event.r#type() == EventType::Delete;
-                let mut kv = event.kv.context("an event has no key")?;
-                if tombstone {
-                    kv = KeyValue {
-                        key: kv.key,
-                        ..KeyValue::default()
-                    };
-                }
-                take(
-                    Position {
-                        main: revision.number,
-                        sub,
-                        tombstone,
-                    },
-                    kv,
-                )?;
+    pub fn writes(&self, mut take: impl FnMut(Position, KeyValue) -> Result<()>) -> Result<Extras> {
+        if let Some(base) = &self.base {
+            base.rows(schema::KEY, |position, row| {
+                take(Position::read(position)?, KeyValue::decode(row)?)
+            })?;
+        }
+        self.changes.visit(&mut |main, sub, event| {
+            let tombstone = event.r#type() == EventType::Delete;
+            let mut kv = event.kv.context("an event has no key")?;
+            if tombstone || kv.key.is_empty() {
+                kv = KeyValue {
+                    key: kv.key,
+                    ..KeyValue::default()
+                };
             }
-            Ok(())
+            take(Position { main, sub, tombstone }, kv)
         })
     }
 
-    /// Writes the state after the changes, at `revision`, into an empty file, and returns the number of
-    /// keys. `raised` is a higher revision at which the new backup ends.
-    pub fn rebuild(
-        &self,
-        changes: &Changes,
-        revision: i64,
-        raised: Option<i64>,
-        to: &File,
-    ) -> Result<usize> {
+    /// Writes the buckets of the store, and returns the number of its keys.
+    pub fn write(&self, writer: &mut Writer, placement: &Placement) -> Result<usize> {
         let mut live: HashMap<Bytes, (Position, i64)> = HashMap::new();
-        let extras = self.writes(changes, |position, kv| {
+        let extras = self.writes(|position, kv| {
             // An earlier restore has raised the revision with a write of the empty key.
             if position.tombstone || kv.key.is_empty() {
                 live.remove(&kv.key);
@@ -127,68 +168,64 @@ impl Backup {
             }
             Ok(())
         })?;
-        let last = raised.unwrap_or(revision);
+        let last = placement.raised.unwrap_or(self.revision);
         let write_keys = |bucket: &mut BucketWriter<'_>| -> Result<()> {
-            self.writes(changes, |position, kv| {
+            self.writes(|position, kv| {
                 // etcdutl takes the revision from the last row, so the last revision keeps its deletes.
-                if position.main == last
-                    || live
-                        .get(&kv.key)
-                        .is_some_and(|(newest, _)| *newest == position)
-                {
+                let is_live = live.get(&kv.key).is_some_and(|(newest, _)| *newest == position);
+                if is_live || position.main == last {
                     bucket.put(&position.encode(), &kv.encode_to_vec())?;
                 }
                 Ok(())
             })?;
-            Ok(raised.map_or(Ok(()), |raised| {
+            Ok(placement.raised.map_or(Ok(()), |raised| {
                 bucket.put(&Position::encode_main(raised), &[])
             })?)
         };
-        let mut writer = Writer::new(to.try_clone()?)?;
-        for name in self
-            .0
-            .scan()
-            .buckets()?
-            .into_iter()
-            .map(|bucket| bucket.name)
-            // The other stores have archives of their own.
-            .filter(|name| schema::split_store(name).is_none())
-        {
-            let mut bucket = writer.bucket(&name);
-            let rows = match &name[..] {
-                schema::KEY => write_keys(&mut bucket).map(|()| BTreeMap::new())?,
+        let other = placement.other.as_ref();
+        let prefix = other.map_or(Vec::new(), |(name, _)| schema::store_prefix(name));
+        for name in BUCKETS.into_iter().chain(other.map(|_| schema::SETTINGS)) {
+            let full_name = [&prefix, name].concat();
+            let mut bucket = writer.bucket(&full_name);
+            let rows = match name {
+                schema::KEY => write_keys(&mut bucket).map(|()| Table::new())?,
                 // An alarm was about the size or the members of the old cluster.
-                schema::ALARM => BTreeMap::new(),
-                schema::LEASE => {
-                    self.leases(live.values().map(|(_, lease)| *lease).collect(), &extras)?
-                }
-                schema::META => self.meta(last)?,
-                _ => self.table(&name)?,
+                schema::ALARM => Table::new(),
+                schema::AUTH | schema::AUTH_ROLES | schema::AUTH_USERS => self.auth(name)?,
+                schema::LEASE => self.leases(live.values().map(|(_, lease)| *lease).collect(), &extras)?,
+                schema::META => self.meta(last, placement.id)?,
+                schema::SETTINGS => Table::from_iter(other.map(|(_, row)| (name.to_vec(), row.to_vec()))),
+                _ => self.table(name)?,
             };
             for (key, value) in rows {
                 bucket.put(&key, &value)?;
             }
             bucket.finish()?;
         }
-        writer.finish()?;
-        trailer::append_in_place(to)?;
         Ok(live.len())
     }
 
-    /// Copies all buckets, with `prefix` before their names.
-    pub fn copy_to(&self, writer: &mut Writer, prefix: &[u8]) -> Result<()> {
-        let mut scan = self.0.scan();
-        for source in scan.buckets()? {
-            let name = [prefix, &source.name].concat();
-            let mut bucket = writer.bucket(&name);
-            scan.rows(&source, |key, value| bucket.put(key, value))?;
-            bucket.finish()?;
-        }
-        Ok(())
+    fn auth(&self, bucket: &[u8]) -> Result<Table> {
+        let Some(users) = &self.users else {
+            return self.table(bucket);
+        };
+        Ok(match bucket {
+            schema::AUTH_USERS => {
+                Table::from_iter(users.users.iter().map(|user| (user.name.to_vec(), user.encode_to_vec())))
+            }
+            schema::AUTH_ROLES => {
+                Table::from_iter(users.roles.iter().map(|role| (role.name.to_vec(), role.encode_to_vec())))
+            }
+            _ => {
+                let revision = (schema::AUTH_REVISION.to_vec(), users.revision.to_be_bytes().to_vec());
+                let enabled = users.enabled.then(|| (schema::AUTH_ENABLED.to_vec(), vec![1]));
+                enabled.into_iter().chain([revision]).collect()
+            }
+        })
     }
 
     /// The rows of the leases that have keys, each with its full TTL.
-    fn leases(&self, ids: BTreeSet<i64>, extras: &Extras) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
+    fn leases(&self, ids: BTreeSet<i64>, extras: &Extras) -> Result<Table> {
         let (old, mut rows) = (self.table(schema::LEASE)?, BTreeMap::new());
         for id in ids.into_iter().filter(|id| *id != 0) {
             let key = id.to_be_bytes().to_vec();
@@ -197,24 +234,29 @@ impl Backup {
                 (None, Some(row)) => LeaseRow::decode(&row[..])?.ttl,
                 (None, None) => UNKNOWN_TTL,
             };
-            rows.insert(
-                key,
-                LeaseRow {
-                    id,
-                    ttl,
-                    remaining_ttl: 0,
-                }
-                .encode_to_vec(),
-            );
+            let row = LeaseRow { id, ttl, remaining_ttl: 0 };
+            rows.insert(key, row.encode_to_vec());
         }
         Ok(rows)
     }
 
-    fn meta(&self, compacted: i64) -> Result<BTreeMap<Vec<u8>, Vec<u8>>> {
+    fn meta(&self, compacted: i64, id: Option<u64>) -> Result<Table> {
         let mut rows = self.table(schema::META)?;
         for name in [schema::SCHEDULED_COMPACTION, schema::FINISHED_COMPACTION] {
             rows.insert(name.to_vec(), Position::encode_main(compacted));
         }
+        if self.base.is_none() {
+            rows.insert(schema::STORAGE_VERSION.to_vec(), schema::VERSION.into());
+        }
+        rows.remove(schema::STORE_ID);
+        rows.extend(id.map(|id| (schema::STORE_ID.to_vec(), id.to_be_bytes().to_vec())));
         Ok(rows)
     }
+}
+
+/// Completes a new backup.
+pub fn finish(writer: Writer) -> Result<File> {
+    let file = writer.finish()?;
+    trailer::append_in_place(&file)?;
+    Ok(file)
 }

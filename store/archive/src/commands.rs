@@ -1,27 +1,47 @@
-//! The commands that read an archive. The server has them for directories, the operator for buckets.
+//! The commands that work on an archive. The server has them for directories, the operator for buckets.
 
 use std::ffi::OsString;
-use std::io::Write;
+use std::io::{IsTerminal, Seek, Write};
 use std::os::unix::ffi::OsStringExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
 
-use crate::target::{NO_BASE, NO_TIMELINE};
-use crate::{Archive, Restore, Target, history, timestamp};
+use crate::archiver::duration;
+use crate::check::Check;
+use crate::history::{self, Change};
+use crate::{Archive, Restore, Restored, Target, delete, millis, now};
 
 /// `L` has the flags that say where the archive is.
 #[derive(Debug, Subcommand)]
 pub enum Query<L: Args> {
-    /// Shows which revisions and times can be restored. Fails if a file is missing or the key is wrong.
+    /// Shows which revisions and times can be restored, from the names of the files. Fails if one is missing or the key is wrong.
     Status {
         #[command(flatten)]
         location: L,
+        /// Only this store.
+        #[arg(long, value_name = "NAME")]
+        store: Option<String>,
+        /// Also fails if the last cut is older, such as `2m`.
+        #[arg(long, value_name = "TIME", default_value = "none", value_parser = max_age)]
+        max_age: Duration,
+    },
+    /// Reads every file, and shows what can be restored. Fails for damage, a store that lacks its newest state, or an old last cut.
+    Verify {
+        #[command(flatten)]
+        location: L,
+        /// Only this store.
+        #[arg(long, value_name = "NAME")]
+        store: Option<String>,
+        /// The highest age of the last cut, or `none`.
+        #[arg(long, value_name = "TIME", default_value = "2m", value_parser = max_age)]
+        max_age: Duration,
     },
     /// Writes a backup with the state at a revision or a time, by default the newest.
     Restore {
-        /// The new backup. `snapshot restore` and etcdutl read it.
+        /// The new backup, or `-` for the standard output. `snapshot restore` and etcdutl read it.
         file: PathBuf,
         #[command(flatten)]
         location: L,
@@ -49,155 +69,102 @@ pub enum Query<L: Args> {
         /// The timeline, if there are several. `status` lists them.
         #[arg(long, value_name = "ID")]
         timeline: Option<String>,
+        /// The last store that had this name, instead of the default store.
+        #[arg(long, value_name = "NAME")]
+        store: Option<String>,
+    },
+    /// Deletes a timeline that has ended, or one of its stores, for ever.
+    Delete {
+        #[command(flatten)]
+        location: L,
+        /// The timeline. `status` lists them.
+        #[arg(long, value_name = "ID")]
+        timeline: String,
+        /// Deletes only the bases of the stores that had this name.
+        #[arg(long, value_name = "NAME")]
+        store: Option<String>,
     },
 }
 
-impl<L: Args> Query<L> {
-    pub async fn run(self, open: impl Fn(L) -> Result<Archive>) -> Result<()> {
-        let (scratch, mut out) = (std::env::temp_dir(), std::io::stdout());
-        match self {
-            Query::Status { location } => status(&open(location)?, &mut out).await?,
-            Query::Restore {
-                file,
-                location,
-                restore,
-            } => {
-                let restored = restore.write(&open(location)?, &file).await?;
-                let time = restored
-                    .time
-                    .map_or(String::new(), |time| format!(" at {time}"));
-                let (keys, revision, timeline) =
-                    (restored.keys, restored.revision, restored.timeline);
-                writeln!(
-                    out,
-                    "wrote {keys} keys of revision {revision}{time} of timeline {timeline} to {}",
-                    file.display()
-                )?;
-                if restored.stores > 0 {
-                    let count = restored.stores;
-                    writeln!(
-                        out,
-                        "that is the default store; the file also has {count} other stores, each up to the target"
-                    )?;
-                }
-                writeln!(
-                    out,
-                    "a cluster that is restored from it starts at revision {}",
-                    restored.new_revision
-                )?;
-            }
-            Query::Get {
-                key,
-                location,
-                target,
-            } => {
-                let found =
-                    history::get(&open(location)?, &target, key.into_vec(), &scratch).await?;
-                out.write_all(&found.value)?;
-            }
-            Query::History {
-                key,
-                location,
-                prefix,
-                timeline,
-            } => {
-                let key = key.into_vec();
-                let is_chosen =
-                    move |other: &[u8]| other == key || (prefix && other.starts_with(&key));
-                let changes =
-                    history::history(&open(location)?, timeline, is_chosen, &scratch).await?;
-                ensure!(
-                    !changes.is_empty(),
-                    "the timeline has no such key; see also --prefix and --timeline"
-                );
-                writeln!(
-                    out,
-                    "{:<16} {:<24} {:<20} KEY",
-                    "REVISION", "BEFORE", "CHANGE"
-                )?;
-                for change in changes {
-                    let time = change
-                        .time
-                        .map_or("-".to_owned(), |time| format!("{time:.3}"));
-                    let what = change
-                        .bytes
-                        .map_or("delete".to_owned(), |bytes| format!("put {bytes} bytes"));
-                    writeln!(
-                        out,
-                        "{:<16} {time:<24} {what:<20} {}",
-                        change.revision,
-                        change.key.escape_ascii()
-                    )?;
-                }
-            }
-        }
-        Ok(out.flush()?)
+fn max_age(text: &str) -> Result<Duration> {
+    match text {
+        "none" => Ok(Duration::MAX),
+        _ => duration(text),
     }
 }
 
-/// Reads only the names of bases and segments.
-pub(crate) async fn status(archive: &Archive, out: &mut impl Write) -> Result<()> {
-    let timelines = archive.timelines().await?;
-    let newest = timelines.iter().max_by_key(|timeline| timeline.last_time());
-    let newest = newest.context(NO_TIMELINE)?;
-    let mut complete = Ok(());
-    for timeline in &timelines {
-        let about = &timeline.description;
-        writeln!(out, "timeline {}", timeline.id)?;
-        writeln!(out, "  cluster    {}", about.cluster.escape_debug())?;
-        writeln!(out, "  started    {}", about.reason.escape_debug())?;
-        writeln!(
-            out,
-            "  key        {}",
-            about.key_id.as_deref().unwrap_or("none").escape_debug()
-        )?;
-        if timeline.bases.is_empty() {
-            writeln!(out, "  revisions  none, because it has no base")?;
-            continue;
+impl<L: Args> Query<L> {
+    pub async fn run(self, open: impl AsyncFn(L) -> Result<Archive>) -> Result<()> {
+        let (scratch, mut out, mut notes) = (std::env::temp_dir(), std::io::stdout(), Vec::new());
+        let is_deep = matches!(self, Query::Verify { .. });
+        match self {
+            Query::Status { location, store, max_age } | Query::Verify { location, store, max_age } => {
+                let archive = open(location).await?;
+                let check = Check {
+                    scratch: is_deep.then_some(&*scratch),
+                    store: store.as_deref().or(archive.store.as_deref()),
+                    max_age: (max_age != Duration::MAX).then(|| millis(max_age)),
+                    now: now(),
+                };
+                check.run(&archive, &mut out).await?;
+            }
+            Query::Restore { file, location, restore } if file == Path::new("-") => {
+                ensure!(!out.is_terminal(), "a backup is not for a terminal: send it into a file or a pipe");
+                let (mut backup, restored) = restore.build(&open(location).await?, &scratch).await?;
+                backup.rewind()?;
+                std::io::copy(&mut backup, &mut out)?;
+                print_restored(&restored, &file, &mut std::io::stderr())?;
+                notes = restored.notes;
+            }
+            Query::Restore { file, location, restore } => {
+                let restored = restore.write(&open(location).await?, &file).await?;
+                print_restored(&restored, &file, &mut out)?;
+                notes = restored.notes;
+            }
+            Query::Get { key, location, target } => {
+                let archive = open(location).await?;
+                let found = history::get(&archive, &target, key.into_vec(), &scratch, &mut notes).await?;
+                out.write_all(&found.value)?;
+            }
+            Query::History { key, location, prefix, timeline, store } => {
+                let (archive, key) = (open(location).await?, key.into_vec());
+                let is_chosen = move |other: &[u8]| other == key || (prefix && other.starts_with(&key));
+                let target = Target { timeline, store, ..Target::default() };
+                let changes = history::history(&archive, &target, is_chosen, &scratch, &mut notes).await?;
+                print_changes(&changes, &mut out)?;
+            }
+            Query::Delete { location, timeline, store } => {
+                let archive = open(location).await?;
+                let store = store.as_deref().or(archive.store.as_deref());
+                writeln!(out, "deleted {} files", delete::delete(&archive, &timeline, store).await?)?;
+            }
         }
-        let (first, last) = (timeline.first_revision(), timeline.last_revision());
-        writeln!(out, "  revisions  {first} to {last}")?;
-        writeln!(
-            out,
-            "  times      {} to {}",
-            timestamp(timeline.first_time()),
-            timestamp(timeline.last_time())
-        )?;
-        let bases = timeline.bases.iter().map(|base| base.bytes);
-        let bytes: u64 = bases
-            .chain(timeline.deltas.iter().map(|delta| delta.bytes))
-            .sum();
-        let (bases, segments) = (timeline.bases.len(), timeline.deltas.len());
-        writeln!(
-            out,
-            "  files      {bases} bases and {segments} segments, {bytes} bytes"
-        )?;
-        let archived = timeline
-            .deltas
-            .iter()
-            .map(|delta| delta.last)
-            .max()
-            .unwrap_or(first);
-        complete = complete.and(timeline.deltas_between(first, archived).map(drop));
+        out.flush()?;
+        notes.dedup();
+        for note in notes {
+            writeln!(std::io::stderr(), "note: {note}")?;
+        }
+        Ok(())
     }
-    for name in archive.store_names().await? {
-        let timelines = archive.of_store(&name).timelines().await?;
-        let usable = timelines
-            .iter()
-            .filter(|timeline| !timeline.bases.is_empty());
-        let until = usable
-            .map(|timeline| format!("until {}", timestamp(timeline.last_time())))
-            .next_back();
-        writeln!(
-            out,
-            "store {}: {}",
-            name.escape_debug(),
-            until.unwrap_or("no base yet".to_owned())
-        )?;
+}
+
+fn print_restored(restored: &Restored, file: &Path, out: &mut impl Write) -> Result<()> {
+    let Restored { timeline, revision, time, new_revision, keys, stores, .. } = restored;
+    let file = file.display();
+    writeln!(out, "wrote {keys} keys of revision {revision} at {time} of timeline {timeline} to {file}")?;
+    if *stores > 0 {
+        writeln!(out, "that is the default store; the file also has {stores} other stores")?;
     }
-    ensure!(!newest.bases.is_empty(), "timeline {} {NO_BASE}", newest.id);
-    if archive.key.is_some() {
-        archive.check_key(newest)?;
+    Ok(writeln!(out, "a cluster that is restored from it starts at revision {new_revision}")?)
+}
+
+fn print_changes(changes: &[Change], out: &mut impl Write) -> Result<()> {
+    ensure!(!changes.is_empty(), "the timeline has no such key; see also --prefix, --store and --timeline");
+    writeln!(out, "{:<16} {:<24} {:<20} KEY", "REVISION", "BEFORE", "CHANGE")?;
+    for change in changes {
+        let time = change.time.map_or("-".to_owned(), |time| format!("{time:.3}"));
+        let what = change.bytes.map_or("delete".to_owned(), |bytes| format!("put {bytes} bytes"));
+        writeln!(out, "{:<16} {time:<24} {what:<20} {}", change.revision, change.key.escape_ascii())?;
     }
-    complete
+    Ok(())
 }

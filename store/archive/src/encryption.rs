@@ -40,7 +40,7 @@ impl Key {
     }
 
     /// Names the key without revealing it.
-    pub(crate) fn id(&self) -> String {
+    pub fn id(&self) -> String {
         let tag = hmac::sign(&self.0, b"id");
         let bytes = tag.as_ref().iter().take(8);
         bytes.map(|byte| format!("{byte:02x}")).collect()

@@ -1,152 +1,201 @@
-//! Reads and writes the files of an archive, in a directory or a bucket.
+//! Reads and writes the files of an archive.
 
-use std::fs::{DirBuilder, File};
-use std::io::{BufReader, Seek};
-use std::os::unix::fs::DirBuilderExt;
+use std::fs::File;
+use std::io::{BufReader, Seek, Write};
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
-use futures::TryStreamExt;
-use object_store::buffered::BufWriter;
-use object_store::local::LocalFileSystem;
-use object_store::path::Path as Name;
-use object_store::{ObjectStore, ObjectStoreExt};
-use tokio::io::AsyncWriteExt;
+use futures::{StreamExt, TryStreamExt, stream};
+use mainstay_bbolt::trailer;
+use object_store::ObjectStore;
 
-use crate::segment::{self, Segment};
+use crate::place::{Bucket, Damaged, Directory, Listing, Pieces, Place};
 use crate::{Key, blocking};
 
-/// S3 accepts 10,000 parts of at least 5 MiB.
-const PART_BYTES_MIN: u64 = 8 << 20;
-const PARTS_MAX: u64 = 9_000;
-const PARALLEL_PARTS: usize = 4;
-
-/// The size of the parts in which a file is uploaded.
-pub fn part_bytes(file_bytes: u64) -> usize {
-    usize::try_from(file_bytes.div_ceil(PARTS_MAX).max(PART_BYTES_MIN)).unwrap_or(usize::MAX)
-}
+/// Format 1 had an archive for each store in this folder.
+pub(crate) const STORES: &str = "stores";
+/// How many files are read or deleted at the same time.
+pub(crate) const PARALLEL_FILES: usize = 8;
 
 #[derive(Clone)]
 pub struct Archive {
-    pub(crate) store: Arc<dyn ObjectStore>,
+    place: Arc<dyn Place>,
+    /// Empty, or a folder with a `/` at its end.
+    prefix: String,
     pub(crate) key: Option<Key>,
+    /// The store that commands read unless they name one.
+    pub(crate) store: Option<String>,
+}
+
+/// `X/stores/NAME` means one store of the archive `X`. Returns `X` and `NAME`.
+pub fn split_store_folder(path: &Path) -> Option<(&Path, &str)> {
+    let folder = path.parent().filter(|folder| folder.ends_with(STORES))?;
+    Some((folder.parent()?, path.file_name()?.to_str()?))
 }
 
 impl Archive {
-    pub fn new(store: Arc<dyn ObjectStore>, key: Option<Key>) -> Archive {
-        Archive { store, key }
+    pub fn new(bucket: Arc<dyn ObjectStore>, key: Option<Key>) -> Archive {
+        Archive::in_place(Arc::new(Bucket::new(bucket)), key)
     }
 
-    /// Only the owner can read a directory that this function creates.
+    /// Only the owner can read the files and folders that are created in it.
     pub fn in_directory(dir: &Path, create: bool, key: Option<Key>) -> Result<Archive> {
-        let shown = dir.display();
-        if create {
-            let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
-            created.with_context(|| format!("cannot create {shown}"))?;
+        Ok(Archive::in_place(Arc::new(Directory::open(dir, create)?), key))
+    }
+
+    pub(crate) fn in_place(place: Arc<dyn Place>, key: Option<Key>) -> Archive {
+        Archive {
+            place,
+            prefix: String::new(),
+            key,
+            store: None,
         }
-        ensure!(dir.is_dir(), "{shown} is not a directory");
-        let store = LocalFileSystem::new_with_prefix(dir)?;
-        let store = store.with_fsync(true).with_automatic_cleanup(true);
-        Ok(Archive::new(Arc::new(store), key))
+    }
+
+    /// If `whole` is an archive, that with this store selected. Otherwise the folder only happens to be named like a store's.
+    pub async fn select_store(whole: Result<Archive>, store: &str) -> Result<Option<Archive>> {
+        let Ok(whole) = whole else {
+            return Ok(None);
+        };
+        let folders = whole.list("").await?.folders;
+        for folder in folders.iter().filter(|folder| crate::timeline::is_name(folder)) {
+            if whole.exists(&format!("{folder}/{}", crate::timeline::DESCRIPTION)).await? {
+                let store = Some(store.to_owned());
+                return Ok(Some(Archive { store, ..whole }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// An archive whose names are relative to this folder.
+    pub(crate) fn within(&self, folder: &str) -> Archive {
+        Archive {
+            prefix: format!("{}{folder}/", self.prefix),
+            store: None,
+            ..self.clone()
+        }
+    }
+
+    fn path(&self, name: &str) -> String {
+        format!("{}{name}", self.prefix)
+    }
+
+    pub(crate) async fn list(&self, folder: &str) -> Result<Listing> {
+        self.place.list(&self.path(folder)).await
+    }
+
+    pub(crate) async fn exists(&self, name: &str) -> Result<bool> {
+        let found = self.place.read(&self.path(name)).await;
+        Ok(found.with_context(|| format!("cannot read {name}"))?.is_some())
+    }
+
+    async fn pieces(&self, name: &str) -> Result<Pieces> {
+        let path = self.path(name);
+        let context = format!("cannot read {path}");
+        let found = self.place.read(&path).await.context(context.clone())?;
+        let pieces = found.ok_or_else(|| Damaged::missing(&path))?;
+        let explain = move |error: anyhow::Error| match error.is::<Damaged>() {
+            true => error,
+            false => error.context(context.clone()),
+        };
+        Ok(pieces.map_err(explain).boxed())
+    }
+
+    pub(crate) fn damaged(&self, name: &str, reason: impl std::fmt::Display) -> anyhow::Error {
+        Damaged::new(&self.path(name), reason).into()
     }
 
     pub(crate) async fn read(&self, name: &str, bytes_max: u64) -> Result<Bytes> {
-        let found = self.store.get(&Name::from(name)).await?;
-        ensure!(
-            found.meta.size <= bytes_max,
-            "it has more than {bytes_max} bytes"
-        );
-        Ok(found.bytes().await?)
-    }
-
-    pub(crate) async fn write(&self, name: &str, content: Bytes) -> Result<()> {
-        let written = self.store.put(&Name::from(name), content.into()).await;
-        written
-            .map(drop)
-            .with_context(|| format!("cannot write {name}"))
-    }
-
-    pub(crate) async fn delete(&self, name: &str) -> Result<()> {
-        match self.store.delete(&Name::from(name)).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(()),
-            other => other.with_context(|| format!("cannot delete {name}")),
+        let (mut pieces, mut content) = (self.pieces(name).await?, Vec::new());
+        while let Some(piece) = pieces.try_next().await? {
+            content.extend_from_slice(&piece);
+            if content.len() as u64 > bytes_max {
+                return Err(self.damaged(name, format!("it has more than {bytes_max} bytes")));
+            }
         }
+        Ok(content.into())
     }
 
-    /// The content of a segment's file.
-    pub(crate) fn seal(&self, name: &str, segment: &Segment) -> Result<Bytes> {
-        let (plain, mut sealed) = (segment.write()?, Vec::new());
-        match &self.key {
-            Some(key) => key.encrypt(name, &plain[..], &mut sealed)?,
-            None => sealed = plain,
-        }
-        Ok(sealed.into())
+    /// Returns false if the name is taken.
+    pub(crate) async fn create(&self, name: &str, content: Bytes) -> Result<bool> {
+        let created = self.place.create(&self.path(name), content).await;
+        created.with_context(|| format!("cannot write {name}"))
     }
 
-    pub(crate) fn unseal(&self, name: &str, file: &[u8]) -> Result<Segment> {
-        let Some(key) = &self.key else {
-            return Segment::read(file);
-        };
-        let mut plain = Vec::new();
-        key.decrypt(name, file, &mut plain)?;
-        Segment::read(&plain)
+    pub(crate) async fn delete(&self, name: String) -> Result<()> {
+        let deleted = self.place.delete(&self.path(&name)).await;
+        deleted.with_context(|| format!("cannot delete {name}"))
     }
 
-    pub(crate) async fn segment(&self, name: &str) -> Result<Segment> {
-        let file = self.read(name, segment::BYTES_MAX).await;
-        let segment = file.and_then(|file| self.unseal(name, &file));
-        segment.with_context(|| format!("cannot read {name}"))
+    pub(crate) async fn delete_all(&self, names: Vec<String>) -> Result<usize> {
+        let count = names.len();
+        let deletions = stream::iter(names).map(|name| self.delete(name));
+        deletions.buffered(PARALLEL_FILES).try_collect().await.map(|()| count)
     }
 
+    pub(crate) async fn remove_leftovers(&self, folder: &str) -> Result<()> {
+        self.place.remove_leftovers(&self.path(folder)).await
+    }
+
+    pub(crate) async fn settle(&self) {
+        self.place.settle().await;
+    }
+
+    /// Stores a base.
     pub(crate) async fn upload(&self, name: &str, mut file: File, scratch: &Path) -> Result<()> {
-        file.rewind()?;
         if let Some(key) = self.key.clone() {
-            let (name, sealed) = (name.to_owned(), temporary(scratch)?);
-            let encrypt = move || key.encrypt(&name, file, &sealed).map(|()| sealed);
-            file = blocking(encrypt).await?;
             file.rewind()?;
+            let (name, sealed) = (name.to_owned(), temporary(scratch)?);
+            file = blocking(move || key.encrypt(&name, file, &sealed).map(|()| sealed)).await?;
         }
-        let part = part_bytes(file.metadata()?.len());
-        let upload = BufWriter::with_capacity(self.store.clone(), Name::from(name), part);
-        let mut upload = upload.with_max_concurrency(PARALLEL_PARTS);
-        let mut from =
-            tokio::io::BufReader::with_capacity(1 << 20, tokio::fs::File::from_std(file));
-        let context = || format!("cannot write {name}");
-        if let Err(error) = tokio::io::copy_buf(&mut from, &mut upload).await {
-            // The cloud would charge for the parts. If this fails too, the first error matters more.
-            let _ = upload.abort().await;
-            return Err(error).with_context(context);
-        }
-        upload.shutdown().await.with_context(context)
+        let uploaded = self.place.upload(&self.path(name), file).await;
+        uploaded.with_context(|| format!("cannot write {name}"))
     }
 
     /// Copies a base into a temporary file, and verifies it.
     pub(crate) async fn download(&self, name: &str, scratch: &Path) -> Result<File> {
-        let download = async {
-            let mut pieces = self.store.get(&Name::from(name)).await?.into_stream();
-            let mut copy = tokio::fs::File::from_std(temporary(scratch)?);
-            while let Some(piece) = pieces.try_next().await? {
-                copy.write_all(&piece).await?;
+        let (mut pieces, mut file) = (self.pieces(name).await?, temporary(scratch)?);
+        while let Some(piece) = pieces.try_next().await? {
+            let written = blocking(move || Ok(file.write_all(&piece).map(|()| file)?)).await;
+            file = written.with_context(|| format!("cannot write in {}", scratch.display()))?;
+        }
+        let (key, owned_name, scratch) = (self.key.clone(), name.to_owned(), scratch.to_owned());
+        let verified = blocking(move || {
+            if let Some(key) = key {
+                let plain = temporary(&scratch)?;
+                file.rewind()?;
+                key.decrypt(&owned_name, BufReader::new(file), &plain)?;
+                file = plain;
             }
-            copy.flush().await?;
-            let (mut file, key) = (copy.into_std().await, self.key.clone());
-            let (name, plain) = (name.to_owned(), temporary(scratch)?);
-            blocking(move || {
-                if let Some(key) = key {
-                    file.rewind()?;
-                    key.decrypt(&name, BufReader::new(file), &plain)?;
-                    file = plain;
-                }
-                mainstay_bbolt::trailer::verify(&file)?;
-                Ok(file)
-            })
-            .await
-        };
-        download
-            .await
-            .with_context(|| format!("cannot read {name}"))
+            match trailer::verify(&file) {
+                Err(mainstay_bbolt::Error::NoChecksum) => bail!("it is cut off"),
+                verified => Ok(verified.map(|()| file)?),
+            }
+        });
+        verified.await.map_err(|error| {
+            // An error of the system is about the temporary file.
+            let is_local = |cause: &(dyn std::error::Error + 'static)| cause.is::<std::io::Error>();
+            match error.chain().any(is_local) {
+                true => error.context(format!("cannot check {name}")),
+                false => self.damaged(name, error),
+            }
+        })
+    }
+
+    /// `needed` is the id of the key with which the timeline was written.
+    pub(crate) fn check_key(&self, timeline: &str, needed: Option<&str>) -> Result<()> {
+        match (needed, self.key.as_ref().map(Key::id)) {
+            (Some(needed), None) => {
+                bail!("timeline {timeline} is encrypted; give its key, which has the id {needed}")
+            }
+            (None, Some(_)) => bail!("timeline {timeline} is not encrypted; leave the key out"),
+            (Some(needed), Some(given)) if needed != given => {
+                bail!("wrong key: timeline {timeline} needs the key with the id {needed}, not {given}")
+            }
+            _ => Ok(()),
+        }
     }
 }
 

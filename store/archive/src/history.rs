@@ -7,8 +7,10 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use mainstay_client::KeyValue;
 
-use crate::restore::download;
-use crate::{Archive, Target, blocking, timestamp};
+use crate::backup::Replay;
+use crate::reader::Reader;
+use crate::restore::lack;
+use crate::{Archive, Target, blocking, timestamp, v1};
 
 /// One write of a key.
 pub struct Change {
@@ -20,83 +22,102 @@ pub struct Change {
     pub bytes: Option<usize>,
 }
 
-/// The key as it was at the target.
-pub async fn get(
-    archive: &Archive,
-    target: &Target,
-    key: Vec<u8>,
-    scratch: &Path,
-) -> Result<KeyValue> {
-    let timelines = archive.timelines().await?;
-    let found = target.find(archive, &timelines).await?;
-    let revision = found.revision;
-    let (backup, changes) =
-        download(archive, found.timeline, found.base()?, revision, scratch).await?;
+/// The key as it was at the target. `notes` gets what the person should know.
+pub async fn get(archive: &Archive, target: &Target, key: Vec<u8>, scratch: &Path, notes: &mut Vec<String>) -> Result<KeyValue> {
+    let target = target.within(archive);
+    let replay = match (at_target(archive, &target, scratch, notes).await, target.revision) {
+        (Ok(replay), _) => replay,
+        (Err(error), None) => return Err(error),
+        // A base has writes from before its own revision. For these, only the key's own revision is certain.
+        (Err(error), Some(revision)) => {
+            let Ok(all) = all_writes(archive, &Target { revision: None, ..target }, scratch, notes).await else {
+                return Err(error);
+            };
+            return match last_write(all, key, revision).await? {
+                Some((Some(kv), _)) if kv.mod_revision == revision => Ok(kv),
+                _ => Err(error),
+            };
+        }
+    };
+    let (revision, shown) = (replay.revision, key.escape_ascii().to_string());
+    match last_write(replay, key, revision).await? {
+        Some((Some(kv), _)) => Ok(kv),
+        Some((None, deleted)) => bail!("{shown} was deleted in revision {deleted}; revision {} has its last value", deleted - 1),
+        None => bail!("{shown} does not exist at revision {revision}; `history` shows whether it existed before"),
+    }
+}
+
+/// The last write of the key up to `revision`, with its own revision. A delete has no value.
+async fn last_write(replay: Replay, key: Vec<u8>, revision: i64) -> Result<Option<(Option<KeyValue>, i64)>> {
     blocking(move || {
         let mut last = None;
-        backup.writes(&changes, |position, kv| {
-            if kv.key == key {
-                last = Some((position, kv));
+        replay.writes(|position, kv| {
+            if kv.key == key && position.main <= revision {
+                last = Some(((!position.tombstone).then_some(kv), position.main));
             }
             Ok(())
         })?;
-        let key = key.escape_ascii();
-        match last {
-            Some((position, kv)) if !position.tombstone => Ok(kv),
-            Some((position, _)) => {
-                bail!("{key} was deleted in revision {}; revision {} has its last value", position.main, position.main - 1)
-            }
-            None => bail!("{key} does not exist at revision {revision}; `history` shows whether it existed before"),
-        }
+        Ok(last)
     })
     .await
+}
+
+async fn at_target(archive: &Archive, target: &Target, scratch: &Path, notes: &mut Vec<String>) -> Result<Replay> {
+    let chosen = target.choose(archive).await?;
+    notes.extend(chosen.notes);
+    let Some(timeline) = chosen.timeline else {
+        return v1::at_target(archive, target, scratch).await;
+    };
+    let found = target.find(&timeline, None).await?;
+    let mut reader = Reader::new(&timeline, &found.located, Some(found.store.cursor.id), scratch)?;
+    let is_behind = found.store.is_behind && target.revision.is_none();
+    match reader.read(&found.store, found.revision).await?.map(|reading| reading.replay) {
+        Some(replay) if replay.revision == found.revision && !is_behind => Ok(replay),
+        other => bail!(lack(&found.store, other.map(|replay| replay.revision), &reader)),
+    }
+}
+
+async fn all_writes(archive: &Archive, target: &Target, scratch: &Path, notes: &mut Vec<String>) -> Result<Replay> {
+    let chosen = target.choose(archive).await?;
+    notes.extend(chosen.notes);
+    let Some(timeline) = chosen.timeline else {
+        return v1::all_writes(archive, target, scratch).await;
+    };
+    let found = target.find(&timeline, Some(notes)).await?;
+    let mut reader = Reader::new(&timeline, &found.located, Some(found.store.cursor.id), scratch)?;
+    let (replay, is_whole) = reader.read_all(&found.store).await?;
+    if !is_whole {
+        notes.push("some writes of the store are not in the archive; `verify` says which".to_owned());
+    }
+    Ok(replay)
 }
 
 /// All writes of the chosen keys in one timeline, oldest first.
 pub async fn history(
     archive: &Archive,
-    timeline: Option<String>,
+    target: &Target,
     is_chosen: impl Fn(&[u8]) -> bool + Send + 'static,
     scratch: &Path,
+    notes: &mut Vec<String>,
 ) -> Result<Vec<Change>> {
-    let timelines = archive.timelines().await?;
-    let timeline = Target {
-        timeline,
-        ..Target::default()
-    }
-    .choose(&timelines)?;
-    archive.check_key(timeline)?;
-    let Some(base) = timeline.bases.iter().min_by_key(|base| base.revision) else {
-        return Ok(Vec::new());
-    };
-    let (backup, changes) =
-        download(archive, timeline, base, timeline.last_revision(), scratch).await?;
-    let (base_revision, last_time) = (base.revision, timeline.last_time());
+    let replay = all_writes(archive, &target.within(archive), scratch, notes).await?;
     blocking(move || {
         let mut found = Vec::new();
-        let extras = backup.writes(&changes, |position, kv| {
+        let extras = replay.writes(|position, kv| {
             if !kv.key.is_empty() && is_chosen(&kv.key) {
-                let (key, bytes) = (
-                    Bytes::copy_from_slice(&kv.key),
-                    (!position.tombstone).then_some(kv.value.len()),
-                );
                 found.push(Change {
                     revision: position.main,
                     time: None,
-                    key,
-                    bytes,
+                    key: Bytes::copy_from_slice(&kv.key),
+                    bytes: (!position.tombstone).then_some(kv.value.len()),
                 });
             }
             Ok(())
         })?;
-        let mut marks = extras.marks;
-        marks.sort_by_key(|mark| (mark.revision, mark.time));
-        for change in found
-            .iter_mut()
-            .filter(|change| change.revision > base_revision)
-        {
-            let mark = marks.get(marks.partition_point(|mark| mark.revision < change.revision));
-            change.time = Some(timestamp(mark.map_or(last_time, |mark| mark.time)));
+        let of_base = replay.base.map_or(Ok(0), |base| base.revision())?;
+        for change in found.iter_mut().filter(|change| change.revision > of_base) {
+            let later = extras.times.partition_point(|(revision, _)| *revision < change.revision);
+            change.time = extras.times.get(later).map(|(_, time)| timestamp(*time));
         }
         Ok(found)
     })

@@ -1,48 +1,63 @@
-//! Continuous backup. An archiver is an ordinary client: it stores a backup, the *base*, and then the
-//! events of every revision, in *segments*. Any revision or second since then can be restored.
+//! Continuous backup. An archiver asks the cluster twice a second what has changed in all its stores, and writes the answers
+//! into *segments*. With a *base*, a backup of one store, they give that store at any later revision.
 //!
-//! A *timeline* is one history without a gap. After a gap, a restore or a loss of writes, the archiver
-//! starts another one. Files never change, and their names are the only index.
+//! A *cut* is all stores at one commit. A *timeline* is a row of cuts that one history has had: it grows only while the
+//! cluster proves that it has the last one.
 //!
-//! Read `docs/internals/archive-format.md`, then `catalogue.rs`, `archiver.rs` and `restore.rs`.
+//! Read `docs/internals/archive-format.md`, then `segment.rs`, `reader.rs` and `archiver.rs`.
 
 pub mod archiver;
 mod backup;
-mod catalogue;
-mod changes;
+mod check;
 pub mod commands;
+mod delete;
 mod encryption;
 mod files;
 mod history;
-mod restore;
-mod retention;
-mod segment;
-mod stores;
-mod target;
+mod locate;
 #[cfg(test)]
-mod tests;
+mod model;
+pub mod pages;
+mod place;
+mod planted;
+mod reader;
+mod restore;
+mod segment;
+mod state;
+mod target;
+mod timeline;
+mod v1;
 
 pub use encryption::Key;
-pub use files::{Archive, part_bytes};
+pub use files::{Archive, split_store_folder};
 pub use restore::{Restore, Restored};
 pub use target::Target;
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 
-/// Milliseconds since 1970.
+/// Milliseconds. As a time, since 1970.
 type Millis = i64;
 
 fn now() -> Millis {
     Timestamp::now().as_millisecond()
 }
 
+fn millis(duration: Duration) -> Millis {
+    Millis::try_from(duration.as_millis()).unwrap_or(Millis::MAX)
+}
+
 fn timestamp(time: Millis) -> Timestamp {
     Timestamp::from_millisecond(time).unwrap_or_default()
 }
 
-/// Runs work that blocks or needs much CPU time on another thread.
+/// Runs work that blocks or needs much CPU time on another thread. The model test needs one thread to be repeatable.
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    tokio::task::spawn_blocking(work).await?
+    match cfg!(test) {
+        true => work(),
+        false => tokio::task::spawn_blocking(work).await?,
+    }
 }

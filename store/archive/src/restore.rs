@@ -1,49 +1,83 @@
 //! Writes an ordinary backup from an archive. No server runs meanwhile, so no lease can expire.
 
-mod stores;
-
 use std::fs::File;
+use std::io::Seek;
 use std::path::Path;
 use std::time::SystemTime;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use jiff::Timestamp;
+use mainstay_bbolt::{Writer, schema};
 use mainstay_intent::revision_after_restore;
+use mainstay_proto::admin::StoreSettings;
+use prost::Message;
 use tempfile::NamedTempFile;
 
-use crate::backup::Backup;
-use crate::catalogue::{Base, Timeline};
-use crate::changes::Changes;
-use crate::{Archive, Millis, Target, blocking, timestamp};
+use crate::backup::{self, Placement, Replay};
+use crate::files::temporary;
+use crate::reader::{Reader, Reading};
+use crate::state::{DEFAULT_STORE, StoreState};
+use crate::target::{ACCEPT_STORES, ACCEPT_USERS, Found};
+use crate::timeline::Timeline;
+use crate::{Archive, Target, blocking, timestamp, v1};
 
 #[derive(Clone, Debug, Default, Args)]
 #[group(skip)]
 pub struct Restore {
     #[command(flatten)]
     pub target: Target,
-    /// Restores even if users or roles changed after the last base. A deleted user may then be back.
+    /// Restores even if the archive does not know the users and roles at the target. A deleted user may then be back.
     #[arg(long)]
     pub accept_older_users: bool,
+    /// Restores a store that lacks the target at its last complete state, or leaves it out if it has none. The output names each.
+    #[arg(long)]
+    pub accept_older_stores: bool,
     /// Does not raise the revision. Use this only if no client knew the old cluster.
     #[arg(long)]
     pub keep_revision: bool,
-    /// Restores only the default store. Each other store is a complete archive in `stores/NAME`.
+    /// Restores only the default store.
     #[arg(long)]
     pub without_stores: bool,
+    /// Leaves this store out. Repeat the flag for more.
+    #[arg(long, value_name = "NAME", conflicts_with = "store")]
+    pub without_store: Vec<String>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Restored {
     pub timeline: String,
     pub revision: i64,
-    /// A time at which the cluster had this revision, if the archive knows one.
-    pub time: Option<Timestamp>,
+    /// A time at which the cluster had this revision, or had just passed it.
+    pub time: Timestamp,
     /// The revision at which the restored cluster starts.
     pub new_revision: i64,
     pub keys: usize,
-    /// The number of other stores. The fields above describe the default store.
+    /// The number of other stores. The fields above describe the default store, or the only one.
     pub stores: usize,
+    /// Each way in which the backup differs from the target, or may differ.
+    pub notes: Vec<String>,
+}
+
+/// A new backup. The default store comes first, and the others in the order of [`schema::store_prefix`].
+pub(crate) struct Output {
+    writer: Option<Writer>,
+    pub restored: Restored,
+}
+
+impl Output {
+    pub async fn add(&mut self, replay: Replay, placement: Placement) -> Result<()> {
+        let mut writer = self.writer.take().context("the backup has failed")?;
+        let (revision, raised, is_other) = (replay.revision, placement.raised, placement.other.is_some());
+        let (keys, writer) = blocking(move || Ok((replay.write(&mut writer, &placement)?, writer))).await?;
+        self.writer = Some(writer);
+        let restored = &mut self.restored;
+        match is_other {
+            true => restored.stores += 1,
+            false => (restored.keys, restored.revision, restored.new_revision) = (keys, revision, raised.unwrap_or(revision)),
+        }
+        Ok(())
+    }
 }
 
 impl Restore {
@@ -55,14 +89,12 @@ impl Restore {
             .parent()
             .filter(|dir| !dir.as_os_str().is_empty())
             .unwrap_or(Path::new("."));
-        let (mut file, mut restored, time) = self.rebuild_at(archive, &self.target, dir).await?;
-        if !self.without_stores {
-            (file, restored.stores) = self.add_stores(archive, file, time, dir).await?;
-        }
-        let save = || -> Result<()> {
+        let (mut file, restored) = self.build(archive, dir).await?;
+        let mut save = || -> Result<()> {
             // `tempfile` cannot give a name to a file that has none. The name is random, because restores can overlap.
             let mut part = NamedTempFile::with_suffix_in(".part", dir)?;
-            std::io::copy(&mut &file, part.as_file_mut())?;
+            file.rewind()?;
+            std::io::copy(&mut file, part.as_file_mut())?;
             part.as_file().sync_all()?;
             part.persist(path)?;
             Ok(File::open(dir)?.sync_all()?)
@@ -71,94 +103,147 @@ impl Restore {
         Ok(restored)
     }
 
-    /// A temporary backup of one store. Also returns the time of the target, or `None` for the newest state.
-    async fn rebuild_at(
-        &self,
-        archive: &Archive,
-        target: &Target,
-        scratch: &Path,
-    ) -> Result<(File, Restored, Option<Millis>)> {
-        let timelines = archive.timelines().await?;
-        let found = target.find(archive, &timelines).await?;
-        let (base, revision) = (found.base()?, found.revision);
+    /// A temporary backup.
+    pub(crate) async fn build(&self, archive: &Archive, scratch: &Path) -> Result<(File, Restored)> {
+        let restore = Restore { target: self.target.within(archive), ..self.clone() };
+        let chosen = restore.target.choose(archive).await?;
+        let mut output = Output {
+            writer: Some(Writer::new(temporary(scratch)?)?),
+            restored: Restored { notes: chosen.notes, ..Restored::default() },
+        };
+        let highest = chosen.highest_revision;
+        match &chosen.timeline {
+            Some(timeline) => restore.add_stores(timeline, highest, &mut output, scratch).await?,
+            None => v1::restore(&restore, archive, highest, &mut output, scratch).await?,
+        }
+        let writer = output.writer.context("the backup has failed")?;
+        Ok((blocking(move || backup::finish(writer)).await?, output.restored))
+    }
+
+    /// `highest` is the highest revision that is known to have been issued.
+    pub(crate) fn raise(&self, highest: i64) -> Option<i64> {
+        (!self.keep_revision).then(|| revision_after_restore(highest, SystemTime::now()))
+    }
+
+    /// Fails, unless the person has accepted it.
+    pub(crate) fn accept_store(&self, problem: String, notes: &mut Vec<String>) -> Result<()> {
         ensure!(
-            self.accept_older_users || found.mark.is_none_or(|mark| mark.users <= base.users),
-            "users or roles changed after the base of {}, and the archive has only those of the base. A deleted \
-             user may come back. To restore anyway, accept older users",
-            timestamp(base.time)
+            self.accept_older_stores,
+            "{problem}. Choose another target, leave the store out with `--without-store` or `withoutStores`, or accept this with {ACCEPT_STORES}"
         );
-        let highest = timelines
-            .iter()
-            .map(Timeline::last_revision)
-            .max()
-            .unwrap_or(revision);
-        let raised =
-            (!self.keep_revision).then(|| revision_after_restore(highest, SystemTime::now()));
-        let (file, keys) =
-            rebuild(archive, found.timeline, base, revision, raised, scratch).await?;
-        let time = match target {
-            Target {
-                time: Some(time), ..
-            } => Some(time.as_millisecond()),
-            Target {
-                revision: None,
-                timeline: None,
-                ..
-            } => None,
-            _ => Some(found.mark.map_or(base.time, |mark| mark.time)),
-        };
-        let restored = Restored {
-            timeline: found.timeline.id.clone(),
-            revision,
-            time: found
-                .mark
-                .filter(|mark| mark.revision == revision)
-                .map(|mark| timestamp(mark.time)),
-            new_revision: raised.unwrap_or(revision),
-            keys,
-            stores: 0,
-        };
-        Ok((file, restored, time))
+        notes.push(problem);
+        Ok(())
+    }
+
+    /// Fails, unless the person has accepted it.
+    pub(crate) fn accept_users(&self, problem: String, notes: &mut Vec<String>) -> Result<()> {
+        ensure!(
+            self.accept_older_users,
+            "{problem}. A deleted user may come back, or authentication may be off. To restore anyway, accept older users with {ACCEPT_USERS}"
+        );
+        notes.push(problem);
+        Ok(())
+    }
+
+    /// Fails if a name in `--without-store` is not among these, which is probably a typing error.
+    pub(crate) fn check_left_out(&self, names: &[String]) -> Result<()> {
+        match self.without_store.iter().find(|name| !names.contains(name)) {
+            Some(name) => bail!("there is no store {name:?} to leave out at the target"),
+            None => Ok(()),
+        }
+    }
+
+    async fn add_stores(&self, timeline: &Timeline, highest: i64, output: &mut Output, scratch: &Path) -> Result<()> {
+        let notes = &mut output.restored.notes;
+        let found = self.target.find(timeline, self.accept_older_stores.then_some(&mut *notes)).await?;
+        let others = self.others(timeline, &found, notes)?;
+        let (located, first) = (&found.located, &found.store);
+        if !found.has_users {
+            let problem = format!("users or roles of the store {} changed in the same second as revision {}", first.name(), found.revision);
+            self.accept_users(problem, notes)?;
+        }
+        let only = others.is_empty().then_some(first.cursor.id);
+        let (mut reader, raised) = (Reader::new(timeline, located, only, scratch)?, self.raise(highest));
+        let is_behind = first.is_behind && self.target.revision.is_none();
+        let reading = self.read(&mut reader, first, (found.revision, is_behind), notes).await?;
+        let replay = reading.with_context(|| lack(first, None, &reader))?.replay;
+        let id = Some(located.state.last_store_id).filter(|id| *id > 0 && self.target.store.is_none());
+        (output.restored.timeline, output.restored.time) = (timeline.number.to_string(), timestamp(located.time));
+        output.add(replay, Placement { other: None, id, raised }).await?;
+        for store in others {
+            let settings = StoreSettings::decode(&store.settings[..])?;
+            ensure!(
+                settings.encode_to_vec() == store.settings,
+                "the store {} has settings of a later release",
+                settings.name
+            );
+            let wanted = (store.cursor.revision, store.is_behind);
+            if let Some(reading) = self.read(&mut reader, store, wanted, &mut output.restored.notes).await? {
+                let other = Some((settings.name, store.settings.clone()));
+                output.add(reading.replay, Placement { other, id: Some(store.cursor.id), raised }).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The stores that come after the default store.
+    fn others<'a>(&self, timeline: &Timeline, found: &'a Found, notes: &mut Vec<String>) -> Result<Vec<&'a StoreState>> {
+        if self.without_stores || self.target.store.is_some() {
+            return Ok(Vec::new());
+        }
+        let mut others = Vec::from_iter(found.located.state.stores.values());
+        others.retain(|store| store.cursor.id != DEFAULT_STORE);
+        self.check_left_out(&Vec::from_iter(others.iter().map(|store| store.name())))?;
+        for store in others.extract_if(.., |store| timeline.erased.contains(&store.cursor.id)) {
+            notes.push(format!("the store {} was deleted from the archive", store.name()));
+        }
+        others.retain(|store| !self.without_store.contains(&store.name()));
+        others.sort_by_cached_key(|store| schema::store_prefix(&store.name()));
+        ensure!(
+            others.is_empty() || found.revision == found.store.cursor.revision,
+            "the archive does not know the other stores at revision {} of the default store. The next revision with all stores is {}. \
+             Choose that or a time, or restore the default store alone",
+            found.revision,
+            found.store.cursor.revision
+        );
+        Ok(others)
+    }
+
+    /// `None` if the store is left out.
+    async fn read(
+        &self,
+        reader: &mut Reader<'_>,
+        store: &StoreState,
+        (revision, is_behind): (i64, bool),
+        notes: &mut Vec<String>,
+    ) -> Result<Option<Reading>> {
+        let reading = reader.read(store, revision).await?;
+        let reached = reading.as_ref().map(|reading| reading.replay.revision);
+        if reached != Some(revision) || is_behind {
+            let problem = lack(store, reached, reader);
+            // Without its first store, a backup has nothing.
+            ensure!(reached.is_some() || (self.target.store.is_none() && store.cursor.id != DEFAULT_STORE), problem);
+            self.accept_store(problem, notes)?;
+        }
+        // A store that is behind has the users of an earlier step.
+        if reading.as_ref().is_some_and(|reading| !reading.has_users || is_behind) {
+            let problem = format!("the archive does not have the users and roles of the store {} at the target", store.name());
+            self.accept_users(problem, notes)?;
+        }
+        Ok(reading)
     }
 }
 
-/// A temporary backup at `revision`, to be read from its start, and the number of its keys.
-pub(crate) async fn rebuild(
-    archive: &Archive,
-    timeline: &Timeline,
-    base: &Base,
-    revision: i64,
-    raised: Option<i64>,
-    scratch: &Path,
-) -> Result<(File, usize)> {
-    let (backup, changes) = download(archive, timeline, base, revision, scratch).await?;
-    let mut file = crate::files::temporary(scratch)?;
-    blocking(move || {
-        let keys = backup.rebuild(&changes, revision, raised, &file)?;
-        std::io::Seek::rewind(&mut file)?;
-        Ok((file, keys))
-    })
-    .await
-}
-
-/// A base, and the changes up to `revision`.
-pub(crate) async fn download(
-    archive: &Archive,
-    timeline: &Timeline,
-    base: &Base,
-    revision: i64,
-    scratch: &Path,
-) -> Result<(Backup, Changes)> {
-    let changes = Changes::download(archive, timeline, base.revision, revision, scratch).await?;
-    let (name, expected) = (timeline.base_name(base), base.revision);
-    let file = archive.download(&name, scratch).await?;
-    blocking(move || {
-        let backup = Backup::open(file)?;
-        ensure!(
-            backup.revision()? == expected,
-            "{name} has another revision than its name says"
-        );
-        Ok((backup, changes))
-    })
-    .await
+/// Says why a store does not reach its target.
+pub(crate) fn lack(store: &StoreState, reached: Option<i64>, reader: &Reader<'_>) -> String {
+    let cause = match reader.damage.last() {
+        _ if store.is_behind && reached == Some(store.cursor.revision) => "the archiver was still catching up".to_owned(),
+        Some(damage) => damage.to_string(),
+        None if reached.is_none() => "it has no base before the target, which is not complete yet, was deleted or has expired".to_owned(),
+        None => "later revisions are not in the archive, because the cluster had compacted them or a file was deleted".to_owned(),
+    };
+    match reached {
+        Some(revision) => format!("the store {} lacks the target, and its last good revision is {revision}: {cause}", store.name()),
+        None => format!("the target is not in the archive for the store {}: {cause}", store.name()),
+    }
 }

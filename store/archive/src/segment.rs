@@ -1,90 +1,231 @@
-//! A segment: some seconds of revisions, with the leases that they name and marks of the time.
+//! A segment: some seconds of a timeline. Its header is never encrypted, so the chain and the times can be checked without the key.
 
-use std::collections::BTreeMap;
 use std::io::{Read, Write};
 
 use anyhow::{Context as _, Result, ensure};
+use bytes::Bytes;
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
-use mainstay_client::Event;
+use mainstay_bbolt::trailer::Hasher;
+use mainstay_proto::admin::{Stamp, StoreChanges, StoreCursor};
 use prost::Message;
-use sha2::{Digest, Sha256};
 
-use crate::Millis;
+use crate::state::State;
+use crate::{Key, Millis};
 
-const MAGIC: &[u8; 7] = b"MSTYSEG";
-const VERSION: u8 = 1;
-/// Applies with and without compression. Only the delete of millions of keys comes near it.
+const MAGIC: &[u8; 8] = b"MSTYSEG\x02";
+/// Applies with and without compression. Only one revision of etcd that deletes millions of keys comes near it.
 pub const BYTES_MAX: u64 = 1 << 31;
 
+pub type Checksum = [u8; 32];
+
+/// What all segments of a timeline have in common.
 #[derive(Clone, PartialEq, Message)]
-pub struct Segment {
-    #[prost(message, repeated, tag = "1")]
-    pub revisions: Vec<Revision>,
-    /// The granted TTL in seconds of each lease that an event names, if the lease still existed.
-    #[prost(btree_map = "int64, int64", tag = "2")]
-    pub leases: BTreeMap<i64, i64>,
-    #[prost(message, repeated, tag = "3")]
-    pub marks: Vec<Mark>,
+pub struct Origin {
+    #[prost(uint64, tag = "1")]
+    pub timeline: u64,
+    /// Random. Files of another timeline with the same number have another one.
+    #[prost(fixed64, tag = "2")]
+    pub nonce: u64,
+    #[prost(fixed64, tag = "3")]
+    pub cluster: u64,
+    #[prost(string, optional, tag = "4")]
+    pub key_id: Option<String>,
+    /// Why the timeline began.
+    #[prost(string, tag = "5")]
+    pub reason: String,
+    /// Timelines with the same number here continue each other. Those of format 1 count as 0.
+    #[prost(uint64, tag = "6")]
+    pub history: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct Revision {
-    #[prost(int64, tag = "1")]
-    pub number: i64,
+pub struct Header {
+    #[prost(message, required, tag = "1")]
+    pub origin: Origin,
+    /// From 1, without a gap.
+    #[prost(uint64, tag = "2")]
+    pub number: u64,
+    /// The checksum of the segment before.
+    #[prost(bytes = "vec", tag = "3")]
+    pub previous: Vec<u8>,
+    #[prost(int64, tag = "4")]
+    pub first_time: Millis,
+    #[prost(int64, tag = "5")]
+    pub last_time: Millis,
+    /// The first segment since the clock last went back.
+    #[prost(uint64, tag = "6")]
+    pub clock_since: u64,
+    /// How long archivers have run for this archive. Files expire by this time, which no wrong clock changes.
+    #[prost(int64, tag = "7")]
+    pub uptime: Millis,
+    #[prost(int64, tag = "8")]
+    pub retention: Millis,
+    /// Of the default store, at the end of the segment.
+    #[prost(int64, tag = "9")]
+    pub revision: i64,
+    /// Of any store that the archive has had.
+    #[prost(int64, tag = "10")]
+    pub highest_revision: i64,
+    #[prost(message, optional, tag = "11")]
+    pub proof: Option<Stamp>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub struct Body {
+    /// The state before the first step. At least every hundredth segment has it.
+    #[prost(message, optional, tag = "1")]
+    pub state: Option<State>,
+    /// Never empty.
     #[prost(message, repeated, tag = "2")]
-    pub events: Vec<Event>,
+    pub steps: Vec<Step>,
 }
 
-/// A linearizable read: all writes up to `revision` were made before `time`.
-#[derive(Clone, Copy, PartialEq, Message)]
-pub struct Mark {
+/// One answer of the cluster. It ends with a cut unless a store is behind.
+#[derive(Clone, PartialEq, Message)]
+pub struct Step {
+    /// All its writes were made before this time.
     #[prost(int64, tag = "1")]
     pub time: Millis,
+    /// The cluster had no later write before this time.
     #[prost(int64, tag = "2")]
-    pub revision: i64,
-    /// The revision of users and roles.
-    #[prost(uint64, tag = "3")]
-    pub users: u64,
+    pub fresh_until: Millis,
+    #[prost(message, repeated, tag = "3")]
+    pub entries: Vec<Entry>,
+    #[prost(uint64, repeated, tag = "4")]
+    pub deleted: Vec<u64>,
+    #[prost(uint64, tag = "5")]
+    pub last_store_id: u64,
+    #[prost(message, optional, tag = "6")]
+    pub proof: Option<Stamp>,
+    #[prost(message, optional, tag = "7")]
+    pub evidence: Option<Evidence>,
 }
 
-impl Mark {
-    pub fn has_state_of(&self, other: &Mark) -> bool {
-        (self.revision, self.users) == (other.revision, other.users)
+/// What has changed in one store.
+#[derive(Clone, PartialEq, Message)]
+pub struct Entry {
+    #[prost(message, required, tag = "1")]
+    pub before: StoreCursor,
+    #[prost(message, required, tag = "2")]
+    pub changes: StoreChanges,
+}
+
+/// Takes the place of a stamp for a cluster that has none.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Evidence {
+    #[prost(fixed64, tag = "1")]
+    pub cluster: u64,
+    /// Of the events of the last revision. Empty if the cluster has none.
+    #[prost(bytes = "vec", tag = "2")]
+    pub hash: Vec<u8>,
+}
+
+impl Entry {
+    pub fn after(&self) -> StoreCursor {
+        self.changes.cursor.unwrap_or_default()
     }
 }
 
-impl Segment {
-    pub fn write(&self) -> Result<Vec<u8>> {
-        let mut encoder =
-            DeflateEncoder::new([&MAGIC[..], &[VERSION]].concat(), Compression::fast());
-        encoder.write_all(&self.encode_to_vec())?;
-        let mut file = encoder.finish()?;
-        file.extend(Sha256::digest(&file));
-        Ok(file)
+impl Step {
+    pub fn is_cut(&self) -> bool {
+        self.entries.iter().all(|entry| !entry.changes.is_behind)
     }
 
-    pub fn read(file: &[u8]) -> Result<Segment> {
-        let (content, sum) = file.split_last_chunk::<32>().context("it is cut off")?;
-        ensure!(
-            Sha256::digest(content)[..] == sum[..],
-            "it is damaged: its checksum is wrong"
-        );
-        let versioned = content.strip_prefix(MAGIC).and_then(<[u8]>::split_first);
-        let (version, compressed) = versioned.context("it is not a segment")?;
-        ensure!(
-            *version == VERSION,
-            "it has format {version}, but this release reads format {VERSION}"
-        );
+    pub fn last_time(&self) -> Millis {
+        self.time.max(self.fresh_until)
+    }
+
+    pub fn entry(&self, store: u64) -> Option<&Entry> {
+        self.entries.iter().find(|entry| entry.before.id == store)
+    }
+}
+
+impl Body {
+    /// Keeps only what [`State::apply`] needs, and frees the buffers of the rest.
+    pub fn into_outline(mut self) -> Body {
+        let entries = self.steps.iter_mut().flat_map(|step| &mut step.entries);
+        for changes in entries.map(|entry| &mut entry.changes) {
+            (changes.events, changes.leases) = (Bytes::new(), Vec::new());
+            changes.users = changes.users.take().map(|_| Default::default());
+            changes.settings = Bytes::copy_from_slice(&changes.settings);
+        }
+        if let Some(state) = &mut self.state {
+            state.copy_settings();
+        }
+        self
+    }
+}
+
+pub fn sha256(parts: &[&[u8]]) -> Checksum {
+    let mut hasher = Hasher::default();
+    parts.iter().for_each(|part| hasher.add(part));
+    hasher.finish()
+}
+
+/// A segment as it is stored.
+#[derive(Clone)]
+pub struct Sealed {
+    pub header: Header,
+    pub checksum: Checksum,
+    pub file: Bytes,
+    /// Where the body begins.
+    body_at: usize,
+}
+
+impl Sealed {
+    pub fn new(header: Header, body: &Body, key: Option<&Key>) -> Result<Sealed> {
+        let plain = body.encode_to_vec();
+        ensure!(plain.len() as u64 <= BYTES_MAX / 8 * 7, "one revision is too large for an archive");
+        let mut file = [&MAGIC[..], &header.encode_length_delimited_to_vec()].concat();
+        let body_at = file.len();
+        let mut encoder = DeflateEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(&plain)?;
+        let compressed = encoder.finish()?;
+        match key {
+            Some(key) => key.encrypt(&binding(&file), &compressed[..], &mut file)?,
+            None => file.extend(compressed),
+        }
+        let checksum = sha256(&[&file]);
+        file.extend(checksum);
+        Ok(Sealed { header, checksum, file: file.into(), body_at })
+    }
+
+    pub fn read(file: Bytes) -> Result<Sealed> {
+        let (content, checksum) = file.split_last_chunk().context("it is cut off")?;
+        ensure!(sha256(&[content]) == *checksum, "it is damaged: its checksum is wrong");
+        let mut rest = content.strip_prefix(MAGIC).context("it is not a segment of format 2")?;
+        Ok(Sealed {
+            header: Header::decode_length_delimited(&mut rest)?,
+            checksum: *checksum,
+            body_at: content.len() - rest.len(),
+            file,
+        })
+    }
+
+    pub fn body(&self, key: Option<&Key>) -> Result<Body> {
+        let content = &self.file[..self.file.len() - size_of::<Checksum>()];
+        let ((start, mut compressed), mut decrypted) = (content.split_at(self.body_at), Vec::new());
+        if let Some(key) = key {
+            key.decrypt(&binding(start), compressed, &mut decrypted)?;
+            compressed = &decrypted;
+        }
         let mut plain = Vec::new();
-        DeflateDecoder::new(compressed)
-            .take(BYTES_MAX + 1)
-            .read_to_end(&mut plain)?;
-        ensure!(
-            plain.len() as u64 <= BYTES_MAX,
-            "it has more than {BYTES_MAX} bytes"
-        );
-        Ok(Segment::decode(bytes::Bytes::from(plain))?)
+        DeflateDecoder::new(compressed).take(BYTES_MAX + 1).read_to_end(&mut plain)?;
+        ensure!(plain.len() as u64 <= BYTES_MAX, "it has more than {BYTES_MAX} bytes");
+        let body = Body::decode(Bytes::from(plain))?;
+        ensure!(!body.steps.is_empty(), "it is empty");
+        Ok(body)
     }
+
+    /// Whether this segment was written after the one with that checksum.
+    pub fn follows(&self, previous: &Checksum) -> bool {
+        self.header.previous == previous
+    }
+}
+
+/// The name under which a body is encrypted, so that nobody without the key can change the header.
+fn binding(start: &[u8]) -> String {
+    sha256(&[start]).iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -1,23 +1,22 @@
-//! Finds the timeline and the revision that a person asks for.
+//! Finds the timeline and the step that a person asks for.
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use jiff::Timestamp;
 
-use crate::catalogue::{Base, Timeline};
-use crate::segment::Mark;
-use crate::{Archive, Millis, timestamp};
-
-/// A time that is further than this after its mark may have missed many writes.
-const MARK_AGE_MAX: Millis = 5_000;
+use crate::locate::Located;
+use crate::state::{DEFAULT_NAME, DEFAULT_STORE, StoreState};
+use crate::timeline::Timeline;
+use crate::{Archive, Millis, timestamp, v1};
 
 pub(crate) const NO_TIMELINE: &str = "this directory has no timeline: it is not that of an archive, or the archiver has never reached its cluster";
-pub(crate) const NO_BASE: &str = "has no base: the backup is not complete yet, or was deleted";
+pub(crate) const ACCEPT_STORES: &str = "`--accept-older-stores`, or `acceptOlderStores` in a resource";
+pub(crate) const ACCEPT_USERS: &str = "`--accept-older-users`, or `acceptOlderUsers` in a resource";
 
 /// Without a revision or a time, this is the newest state in the archive.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Target {
-    /// The state after this revision.
+    /// The state after this revision of the default store, or of the one that `--store` names.
     #[arg(long, conflicts_with = "time", value_parser = clap::value_parser!(i64).range(1..))]
     pub revision: Option<i64>,
     /// The state at this time, with a zone: `2026-03-01T14:30:00Z` or `2026-03-01T15:30:00+01:00`.
@@ -26,192 +25,223 @@ pub struct Target {
     /// The timeline, if several have the target. `status` lists them.
     #[arg(long, value_name = "ID")]
     pub timeline: Option<String>,
+    /// Only the store that had this name at the target. Without a time, that is the last one, even if it was deleted.
+    #[arg(long, value_name = "NAME")]
+    pub store: Option<String>,
 }
 
 fn time(text: &str) -> Result<Timestamp> {
-    let time = text.parse().ok();
-    time.context("expected a date, a time and a zone, such as 2026-03-01T14:30:00Z")
+    // `date` prints these two forms.
+    let text = text.trim().replace(" UTC", "Z").replace(" +", "+").replace(" -", "-");
+    text.parse().ok().context("expected a date, a time and a zone, such as 2026-03-01T14:30:00Z")
 }
 
-pub(crate) struct Found<'a> {
-    pub timeline: &'a Timeline,
+pub(crate) struct Chosen {
+    /// `None` if the target is in the part of the archive that has format 1.
+    pub timeline: Option<Timeline>,
+    /// The highest revision of the timelines that the archive has.
+    pub highest_revision: i64,
+    pub notes: Vec<String>,
+}
+
+pub(crate) struct Found {
+    pub located: Located,
+    /// The one that the target names, or the default store.
+    pub store: StoreState,
+    /// Of that store. It can lie before the step's.
     pub revision: i64,
-    /// The mark of the time that was asked for. Otherwise the first mark that includes the revision,
-    /// or the last one before it.
-    pub mark: Option<Mark>,
+    /// Whether the users at the step were those at the revision.
+    pub has_users: bool,
 }
 
-impl Found<'_> {
-    /// The newest base that has neither later writes nor, if possible, later users.
-    pub fn base(&self) -> Result<&Base> {
-        let bases = || {
-            self.timeline
-                .bases
-                .iter()
-                .filter(|base| base.revision <= self.revision)
-        };
-        let users = self.mark.map_or(u64::MAX, |mark| mark.users);
-        let newest = bases()
-            .filter(|base| base.users <= users)
-            .max_by_key(|base| (base.users, base.revision));
-        newest
-            .or_else(|| bases().next())
-            .context("the timeline has no base before the target")
-    }
+/// A timeline that may have the target.
+struct Candidate {
+    timeline: Option<Timeline>,
+    history: u64,
+    /// The uptime at its end.
+    end: Millis,
+    description: String,
 }
 
 impl Target {
-    pub(crate) fn choose<'a>(&self, timelines: &'a [Timeline]) -> Result<&'a Timeline> {
-        let mut usable: Vec<&Timeline> = timelines
-            .iter()
-            .filter(|timeline| !timeline.bases.is_empty())
-            .collect();
-        ensure!(!timelines.is_empty(), NO_TIMELINE);
-        ensure!(!usable.is_empty(), "the archive {NO_BASE}");
-        let all = ranges(&usable);
-        if let Some(id) = &self.timeline {
-            usable.retain(|timeline| timeline.id == *id);
-            ensure!(
-                !usable.is_empty(),
-                "there is no timeline {id:?}. The archive has {all}"
-            );
-        }
-        if let Some(revision) = self.revision {
-            usable.retain(|timeline| {
-                (timeline.first_revision()..=timeline.last_revision()).contains(&revision)
-            });
-        } else if let Some(time) = self.time.map(Timestamp::as_millisecond) {
-            usable
-                .retain(|timeline| (timeline.first_time()..=timeline.last_time()).contains(&time));
-        } else if let Some(newest) = usable
-            .iter()
-            .copied()
-            .max_by_key(|timeline| timeline.last_time())
-        {
-            // A cluster that was created again empty has the newest timeline, but not the data.
-            usable.retain(|other| {
-                other.id == newest.id || other.last_revision() > newest.last_revision()
-            });
-        }
-        match usable[..] {
-            [timeline] => Ok(timeline),
-            [] => bail!("the target is not in the archive, which has {all}"),
-            _ => bail!(
-                "several timelines fit; name one with the option `timeline`: {}",
-                ranges(&usable)
-            ),
-        }
+    /// The target with the store that the archive's folder selects.
+    pub(crate) fn within(&self, archive: &Archive) -> Target {
+        let store = self.store.clone().or(archive.store.clone());
+        Target { store, ..self.clone() }
     }
 
-    pub(crate) async fn find<'a>(
-        &self,
-        archive: &Archive,
-        timelines: &'a [Timeline],
-    ) -> Result<Found<'a>> {
-        let timeline = self.choose(timelines)?;
-        archive.check_key(timeline)?;
-        if let Some(time) = self.time {
-            let mark = mark_at(archive, timeline, time.as_millisecond()).await?;
-            return Ok(Found {
-                timeline,
-                revision: mark.revision,
-                mark: Some(mark),
-            });
-        }
-        let revision = self.revision.unwrap_or_else(|| timeline.last_revision());
-        let is_later = |mark: &Mark| self.revision.is_some() && mark.revision >= revision;
-        let start = timeline
-            .deltas
-            .iter()
-            .position(|delta| self.revision.is_some() && delta.last >= revision);
-        let (before, after) = marks_around(archive, timeline, start, is_later).await;
-        Ok(Found {
-            timeline,
-            revision,
-            mark: after.or(before),
-        })
+    pub(crate) fn store_name(&self) -> &str {
+        self.store.as_deref().unwrap_or(DEFAULT_NAME)
     }
-}
 
-async fn mark_at(archive: &Archive, timeline: &Timeline, time: Millis) -> Result<Mark> {
-    let start = timeline.deltas.iter().position(|delta| delta.time >= time);
-    let (before, after) = marks_around(archive, timeline, start, |mark| mark.time > time).await;
-    let has_base = |mark: &Mark| mark.revision >= timeline.first_revision();
-    let (before, after) = (before.filter(has_base), after.filter(has_base));
-    match before {
-        Some(mark)
-            if time - mark.time <= MARK_AGE_MAX
-                || after.is_some_and(|after| after.has_state_of(&mark)) =>
-        {
-            Ok(mark)
+    pub(crate) async fn choose(&self, archive: &Archive) -> Result<Chosen> {
+        let timelines = archive.timelines().await?;
+        let headers = || timelines.iter().filter_map(|timeline| timeline.header.as_ref());
+        let highest_revision = headers().map(|header| header.highest_revision).max().unwrap_or(0);
+        let chosen = |timeline, notes| Ok(Chosen { timeline, highest_revision, notes });
+        let Some(newest) = timelines.last() else {
+            return chosen(None, Vec::new());
+        };
+        let (mut all, mut fitting) = (Vec::new(), Vec::new());
+        if let Some(description) = v1::describe(archive, self).await? {
+            all.push(description.clone());
+            if v1::has_target(archive, self).await? {
+                fitting.push(Candidate { timeline: None, history: 0, end: 0, description });
+            }
         }
-        _ => {
-            let show =
-                |mark: Mark| format!("revision {} at {}", mark.revision, timestamp(mark.time));
-            let nearest: Vec<String> = before.into_iter().chain(after).map(show).collect();
-            bail!(
-                "the archive does not know the revision at {}: the archiver did not run or was starting, or a segment is damaged. \
-                 The nearest targets are [{}]; revisions between them can be restored by number",
-                timestamp(time),
-                nearest.join(", ")
-            )
+        for timeline in &timelines {
+            let description = describe(timeline).await?;
+            all.push(description.clone());
+            let is_named = self.timeline.as_ref().map(|id| *id == timeline.number.to_string());
+            if is_named == Some(true) {
+                return chosen(Some(timeline.clone()), Vec::new());
+            }
+            let header = timeline.header.as_ref();
+            let is_readable = header.is_some() || timeline.number == newest.number;
+            if is_named.is_none() && is_readable && self.may_be_in(timeline).await? {
+                fitting.push(Candidate {
+                    timeline: Some(timeline.clone()),
+                    history: header.map_or(u64::MAX, |header| header.origin.history),
+                    end: header.map_or(0, |header| header.uptime),
+                    description,
+                });
+            }
         }
-    }
-}
-
-/// The last mark that is not later than the target, and the first that is. The search goes both ways from
-/// the segment `start`. It skips damaged segments, which matter only if the restore needs their revisions.
-async fn marks_around(
-    archive: &Archive,
-    timeline: &Timeline,
-    start: Option<usize>,
-    is_later: impl Fn(&Mark) -> bool,
-) -> (Option<Mark>, Option<Mark>) {
-    let (earlier, later) = timeline
-        .deltas
-        .split_at(start.unwrap_or(timeline.deltas.len()));
-    let marks = |name: String| async move {
-        archive
-            .segment(&name)
-            .await
-            .map_or(Vec::new(), |segment| segment.marks)
-    };
-    let (mut before, mut after) = (None, None);
-    for delta in later {
-        let marks = marks(timeline.delta_name(delta)).await;
-        before = marks
-            .iter()
-            .copied()
-            .rfind(|mark| !is_later(mark))
-            .or(before);
-        after = marks.into_iter().find(&is_later);
-        if after.is_some() {
-            break;
-        }
-    }
-    for delta in earlier.iter().rev() {
-        if before.is_some() {
-            break;
-        }
-        before = marks(timeline.delta_name(delta))
-            .await
-            .into_iter()
-            .rfind(|mark| !is_later(mark));
-    }
-    (before, after)
-}
-
-fn ranges(timelines: &[&Timeline]) -> String {
-    let range = |timeline: &&Timeline| {
-        let (first, last) = (timeline.first_revision(), timeline.last_revision());
-        let (from, until) = (
-            timestamp(timeline.first_time()),
-            timestamp(timeline.last_time()),
+        let is_newest = self.revision.is_none() && self.time.is_none();
+        // Of the timelines of one history, any gives the same state at a time or a revision.
+        let has_key = |it: &Candidate| it.timeline.as_ref().is_none_or(|it| it.check_key().is_ok());
+        let place = fitting.iter().rposition(|it| is_newest || has_key(it));
+        let Some(best) = place.or(fitting.len().checked_sub(1)).map(|place| fitting.remove(place)) else {
+            return match (&self.timeline, &timelines[..]) {
+                (Some(id), _) => bail!("there is no timeline {id:?}. The archive has {}", all.join("; ")),
+                // Its own error is more exact.
+                (None, [only]) if all.len() == 1 => chosen(Some(only.clone()), Vec::new()),
+                (None, _) => bail!("the target is not in the archive, which has {}", all.join("; ")),
+            };
+        };
+        fitting.retain(|other| other.history != best.history);
+        let cutoff = newest.header.as_ref().map_or(0, |header| header.uptime.saturating_sub(header.retention));
+        let others = Vec::from_iter(fitting.iter().map(|other| &*other.description)).join("; ");
+        // A cluster that was created again has the newest timeline, but not the data.
+        ensure!(
+            fitting.iter().all(|other| is_newest && other.end < cutoff),
+            "several timelines fit; name one with the option `timeline`: {others}; {}",
+            best.description
         );
-        format!(
-            "timeline {} with revisions {first} to {last}, from {from} to {until}",
-            timeline.id
-        )
+        let mut notes = Vec::new();
+        if is_newest && self.timeline.is_none() && best.timeline.as_ref().is_none_or(|it| it.number != newest.number) {
+            notes.push(format!("the store {} is not in the newest timeline, {}", self.store_name(), newest.number));
+        }
+        if !fitting.is_empty() {
+            notes.push(format!("the archive also has the last state of an earlier cluster: {others}"));
+        }
+        chosen(best.timeline, notes)
+    }
+
+    /// True also if the timeline cannot be read.
+    async fn may_be_in(&self, timeline: &Timeline) -> Result<bool> {
+        if let Some(time) = self.time {
+            return Ok(!timeline.segments_at(time.as_millisecond()).await?.is_empty());
+        }
+        let (store, last) = match (self.store_name(), &timeline.header) {
+            (DEFAULT_NAME, Some(header)) => (DEFAULT_STORE, header.revision),
+            (name, Some(_)) if timeline.check_key().is_ok() => {
+                let (Some(newest), None) = timeline.newest_readable().await? else {
+                    return Ok(true);
+                };
+                let deleted = newest.state.deleted.iter().rfind(|store| store.name == name);
+                match (newest.state.named(name), deleted) {
+                    (Some(store), _) => (store.cursor.id, store.cursor.revision),
+                    (None, Some(store)) => (store.id, i64::MAX),
+                    (None, None) => return Ok(false),
+                }
+            }
+            _ => return Ok(true),
+        };
+        let bases = timeline.bases_of(store).iter().map(|base| base.revision);
+        let first = bases.min().filter(|_| store == DEFAULT_STORE).unwrap_or(1);
+        Ok(self.revision.is_none_or(|revision| (first..=last).contains(&revision)))
+    }
+
+    /// With `notes`, damage at the end of the timeline leads to an older state and a note, and not to an error.
+    pub(crate) async fn find(&self, timeline: &Timeline, notes: Option<&mut Vec<String>>) -> Result<Found> {
+        timeline.check_key()?;
+        let (name, number) = (self.store_name(), timeline.number);
+        let located = match self.time {
+            Some(time) => timeline.at_time(time.as_millisecond()).await?,
+            None => {
+                let newest = self.newest(timeline, notes).await?;
+                let last = timeline.last_of_store(newest, name).await?;
+                last.with_context(|| format!("timeline {number} has no store {name:?}"))?
+            }
+        };
+        let store = located.state.named(name).filter(|store| !timeline.erased.contains(&store.cursor.id));
+        let store = store.with_context(|| format!("timeline {number} has no store {name:?} at {}", timestamp(located.time)))?;
+        let Some(revision) = self.revision else {
+            let (store, revision) = (store.clone(), store.cursor.revision);
+            return Ok(Found { located, store, revision, has_users: true });
+        };
+        ensure!(
+            revision <= store.cursor.revision,
+            "revision {revision} is not in the archive: in timeline {number}, the store {name} ends at revision {}",
+            store.cursor.revision
+        );
+        let id = store.cursor.id;
+        let (located, has_users) = timeline.at_revision(&located, store, revision).await?;
+        let store = located.state.stores.get(&id).context("the store is not in its step")?.clone();
+        Ok(Found { located, store, revision, has_users })
+    }
+
+    async fn newest(&self, timeline: &Timeline, notes: Option<&mut Vec<String>>) -> Result<Located> {
+        let number = timeline.number;
+        let (newest, damage) = match timeline.newest_readable().await? {
+            (Some(newest), None) if self.revision.is_none() => return Ok(newest),
+            // The last cut can be some steps before the last revision.
+            (Some(_), None) => return timeline.at_end_of(timeline.last_segment()).await,
+            (Some(newest), Some(damage)) => (newest, damage),
+            (None, damage) => bail!("timeline {number} has no state: {}", damage.context(NO_TIMELINE)?),
+        };
+        let problem = format!(
+            "the end of timeline {number} is lost: {damage}. The last state before that is of {}",
+            timestamp(newest.time)
+        );
+        match notes {
+            _ if self.revision.is_some_and(|revision| newest.state.named(self.store_name()).is_some_and(|store| revision <= store.cursor.revision)) => {}
+            Some(notes) => notes.push(problem),
+            None => bail!("{problem}; give that time, or accept older stores with {ACCEPT_STORES}"),
+        }
+        Ok(newest)
+    }
+}
+
+async fn describe(timeline: &Timeline) -> Result<String> {
+    let number = timeline.number;
+    let Some(header) = &timeline.header else {
+        return Ok(format!("timeline {number}, which is damaged"));
     };
-    timelines.iter().map(range).collect::<Vec<_>>().join("; ")
+    let stores = match timeline.check_key() {
+        Ok(()) => timeline.newest_readable().await?.0.map(|newest| newest.state.stores.len().saturating_sub(1)),
+        Err(_) => None,
+    };
+    let stores = stores.map_or(String::new(), |count| format!(" and {count} other stores"));
+    Ok(format!(
+        "timeline {number} of the cluster {:x}, which ends at {} with revision {}{stores}",
+        header.origin.cluster,
+        timestamp(header.last_time),
+        header.revision,
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_needs_a_zone_in_any_usual_form() {
+        let expected = time("2026-03-01T14:30:00Z").unwrap();
+        for text in ["2026-03-01 14:30:00 UTC", "2026-03-01 15:30:00 +0100", "2026-03-01 09:30:00 -05:00\n"] {
+            assert_eq!(time(text).unwrap(), expected, "{text}");
+        }
+        assert!(time("2026-03-01T14:30:00").is_err());
+    }
 }

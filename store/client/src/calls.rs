@@ -172,6 +172,10 @@ impl Calls {
         }
     }
 
+    pub(crate) fn skip_current(&self) {
+        self.skip_index(self.index.load(Ordering::Relaxed));
+    }
+
     pub(crate) fn skip(&self, selected: &SelectedMember) {
         self.skip_index(selected.index);
     }

@@ -33,6 +33,8 @@
 //! - [`controller`]: the work queue and the reconcile loop.
 
 pub mod access;
+#[doc(hidden)]
+pub mod archive;
 mod backoff;
 mod calls;
 mod client;

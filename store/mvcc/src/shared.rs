@@ -7,4 +7,5 @@ pub(crate) mod inner;
 pub(crate) mod parallel;
 pub(crate) mod pending;
 pub(crate) mod removal_backlog;
+pub(crate) mod removal_delays;
 pub(crate) mod stats;

@@ -1,7 +1,7 @@
 //! The handle of a store, with the methods that need only the shared state. The folders `read`, `open`, `upkeep` and `copy`
 //! add the others.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::{collections::HashMap, sync::{Arc, atomic::Ordering}};
 
 use bytes::Bytes;
 
@@ -13,6 +13,7 @@ use crate::{
         database::Registration,
         inner::Inner,
         removal_backlog::RemovalBacklog,
+        removal_delays::RemovalDelay,
         stats::{Size, Stats},
     },
 };
@@ -106,6 +107,12 @@ impl Store {
     /// Like [`Store::removal_backlog`], only for this store.
     pub fn own_removal_backlog(&self) -> RemovalBacklog {
         self.inner().compactor.backlog.get()
+    }
+
+    /// `revisions` has the last revision that a reader has of each store of the database. It needs all of the other stores.
+    pub fn delay_removal(&self, revisions: HashMap<u64, i64>) -> RemovalDelay {
+        let database = self.inner().compactor.doorbell.database.clone();
+        RemovalDelay::new(database, revisions)
     }
 
     /// Whether RocksDB slows down or stops writes, because the disk does not keep up.

@@ -10,6 +10,7 @@
 // For the generated code.
 #![allow(clippy::all)]
 
+mod archive;
 mod secret;
 
 pub mod mvccpb {

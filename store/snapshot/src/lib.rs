@@ -10,6 +10,7 @@
 //! `docs/internals/backup-format.md`, then `store/bbolt/src/reader.rs` and `export.rs`.
 
 mod auth;
+mod changes;
 mod error;
 mod etcd_log;
 mod etcd_members;
@@ -26,6 +27,7 @@ mod stores;
 use mainstay_bbolt::{revision, schema};
 
 pub use auth::Auth;
+pub use changes::{changes, has_stamp};
 pub use error::Error;
 pub use etcd_log::{LogEntry, LogTail, read_log_tail};
 pub use etcd_migration::EtcdMigration;

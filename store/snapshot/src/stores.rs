@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use mainstay_apply::{DEFAULT_STORE_NAME, STORES_MAX, check_settings, rows};
 use mainstay_mvcc::FrozenStore;
 use mainstay_proto::admin::StoreSettings;
+use mainstay_proto::entry::StoreRow;
 use prost::Message;
 
 use crate::bbolt::{Bucket, Scan};
@@ -75,17 +76,19 @@ pub(crate) fn read_settings(
     settings.ok_or_else(|| Error::damaged(format!("the store {name:.128?} has no valid settings")))
 }
 
-/// The stores that serve, with their ids, in the order of their buckets.
-pub(crate) fn list(default: &FrozenStore<'_>) -> Result<Vec<(u64, StoreSettings)>, Error> {
+/// The rows of the stores that serve, by id.
+pub(crate) fn serving(default: &FrozenStore<'_>) -> Result<Vec<StoreRow>, Error> {
     let mut stores = Vec::new();
     for (key, value) in default.meta_scan(rows::STORES)? {
-        let row = rows::store_of(&key, value)?;
-        stores.extend(
-            row.settings
-                .filter(|_| row.restored_by == 0)
-                .map(|settings| (row.id, settings)),
-        );
+        stores.extend(Some(rows::store_of(&key, value)?).filter(|row| row.restored_by == 0));
     }
+    Ok(stores)
+}
+
+/// The stores that serve, with their ids, in the order of their buckets.
+pub(crate) fn list(default: &FrozenStore<'_>) -> Result<Vec<(u64, StoreSettings)>, Error> {
+    let rows = serving(default)?.into_iter();
+    let mut stores = Vec::from_iter(rows.filter_map(|row| Some((row.id, row.settings?))));
     stores.sort_by_cached_key(|(_, settings)| schema::store_prefix(&settings.name));
     Ok(stores)
 }

@@ -24,11 +24,13 @@ pub(super) fn add(pod: &mut PodSpec, source: &ArchiveSource) {
         source
             .accept_older_users
             .then(|| "--accept-older-users".to_owned()),
+        source.accept_older_stores.then(|| "--accept-older-stores".to_owned()),
     ];
+    let left_out = source.without_stores.iter().map(|name| format!("--without-store={name}"));
     fetch
         .args
         .get_or_insert_default()
-        .extend(flags.into_iter().flatten());
+        .extend(flags.into_iter().flatten().chain(left_out));
     // The agent cannot write a termination message if it refuses a flag.
     fetch.termination_message_policy = Some("FallbackToLogsOnError".to_owned());
     if let Some((volume, mount, file)) = source.encryption_key_secret.as_ref().map(encryption_key) {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::batch::v1::{Job, JobSpec};
+use k8s_openapi::api::batch::v1::{Job, JobSpec, PodFailurePolicy, PodFailurePolicyOnPodConditionsPattern, PodFailurePolicyRule};
 use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Resource, ResourceExt};
@@ -190,6 +190,20 @@ fn restore_pod(mut agent: Container, verifier: Verifier) -> Work {
     }
 }
 
+/// An eviction is no failure of the work. The deadline of the job still ends it.
+fn ignore_evictions() -> PodFailurePolicy {
+    let evicted = PodFailurePolicyOnPodConditionsPattern {
+        type_: "DisruptionTarget".to_owned(),
+        status: "True".to_owned(),
+    };
+    let rule = PodFailurePolicyRule {
+        action: "Ignore".to_owned(),
+        on_pod_conditions: Some(vec![evicted]),
+        on_exit_codes: None,
+    };
+    PodFailurePolicy { rules: vec![rule] }
+}
+
 fn job<K>(
     owner: &K,
     task: &str,
@@ -214,6 +228,7 @@ where
     let spec = JobSpec {
         // A search that finds nothing fails. The operator itself repeats a search that has failed for another reason.
         backoff_limit: Some(if matches!(task, FIND | CHECK) { 0 } else { 2 }),
+        pod_failure_policy: Some(ignore_evictions()),
         active_deadline_seconds: Some(seconds_max),
         // Kubernetes deletes a temporary volume with its pod, and the pod with its job.
         ttl_seconds_after_finished: has_temporary_volume.then_some(KEEP_SECONDS),

@@ -18,6 +18,8 @@ const START_MAX: SignedDuration = SignedDuration::from_mins(5);
 pub struct RestoreResult {
     pub keys: i64,
     pub revision: i64,
+    /// Besides the default store, which the numbers above describe.
+    pub stores: i64,
 }
 
 /// The containers that the operator has put into the pod. Others were injected, and may never end.
@@ -139,7 +141,9 @@ pub fn restore_result(log: &str) -> Option<RestoreResult> {
         let at = words.iter().position(|word| *word == label)?;
         words.get(at.checked_add(1)?)?.parse().ok()
     };
+    let stores = |line: &str| line.strip_prefix("restored ")?.strip_suffix(" other stores")?.parse().ok();
     Some(RestoreResult {
+        stores: log.lines().find_map(stores).unwrap_or(0),
         keys: number_after("restored")?,
         revision: number_after("revision")?,
     })
@@ -178,10 +182,11 @@ mod tests {
 
     #[test]
     fn the_output_of_a_restore_is_parsed() {
-        let log = "x\nrestored 12 keys and 0 leases at revision 34 into /scratch/restored as member 1 of cluster 2\n";
+        let log = "x\nrestored 12 keys and 0 leases at revision 34 into /scratch/restored as member 1 of cluster 2\nrestored 5 other stores\n";
         let expected = RestoreResult {
             keys: 12,
             revision: 34,
+            stores: 5,
         };
         assert_eq!(restore_result(log), Some(expected));
         assert_eq!(restore_result("error: x"), None);

@@ -44,10 +44,16 @@ pub async fn choose(
         .and_then(|status| u64::try_from(status.bytes?).ok());
     let bytes = file_bytes.unwrap_or_else(|| spec.quota_bytes());
     Verifier {
-        server_image: leader_image.unwrap_or_else(|| info.image()),
+        server_image: before_policies(leader_image, info.image()),
         scratch: scratch::volume(&context.client, &namespace, name, &spec, bytes).await,
         bytes,
     }
+}
+
+/// A policy can put a registry before the image of each pod, and would do so again for the job.
+fn before_policies(of_leader: Option<String>, of_spec: String) -> String {
+    let has_prefix = |image: &String| image.strip_suffix(&of_spec).is_some_and(|prefix| prefix.ends_with('/'));
+    of_leader.filter(|image| !has_prefix(image)).unwrap_or(of_spec)
 }
 
 async fn image_of(context: &Context, namespace: &str, member: Option<String>) -> Option<String> {
@@ -56,4 +62,21 @@ async fn image_of(context: &Context, namespace: &str, member: Option<String>) ->
     containers
         .find(|container| container.name == PRODUCT)?
         .image
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_job_gets_the_image_of_the_leader_without_the_prefix_of_a_policy() {
+        for (of_leader, expected) in [
+            (None, "db/store:2"),
+            (Some("mirror.example/db/store:2"), "db/store:2"),
+            (Some("db/store:1"), "db/store:1"),
+            (Some("my-db/store:2"), "my-db/store:2"),
+        ] {
+            assert_eq!(before_policies(of_leader.map(str::to_owned), "db/store:2".to_owned()), expected);
+        }
+    }
 }

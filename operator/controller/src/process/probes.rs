@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use mainstay_operator_agent::pages;
+use mainstay_archive::pages;
 
 use crate::reconciler::leadership::Leadership;
 use crate::reconciler::metrics::Metrics;

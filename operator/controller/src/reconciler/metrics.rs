@@ -121,6 +121,10 @@ metrics! {
         "The last time that can be restored from the archive of a schedule, since unix epoch; 0 before its first backup.";
     archive_gap: ObjectGauges, "archive_gap_timestamp_seconds",
         "When the archive of a schedule continued after missed writes, since unix epoch.";
+    archive_unrestorable: ObjectGauges, "archive_unrestorable_stores",
+        "The stores whose newest state cannot be restored from the archive of a schedule.";
+    archive_damaged: ObjectGauges, "archive_damaged_files",
+        "The damaged or missing files that the archiver of a schedule has met in its last check.";
     drill_failed: ObjectGauges, "restore_drill_last_failed",
         "1 if the last restore drill of a schedule failed.";
 }

@@ -21,9 +21,15 @@ pub struct ArchiveTarget {
     /// The timeline of the archive, if several have the target.
     #[arg(long, conflicts_with = "backup")]
     timeline: Option<String>,
-    /// Restore even if users or roles changed after the archive's last full backup. A deleted user may then be back.
+    /// Restore even if the archive does not know the users and roles at the target. A deleted user may then be back.
     #[arg(long, conflicts_with = "backup")]
     accept_older_users: bool,
+    /// Restore a store that lacks the target at its last complete state, or leave it out if it has none.
+    #[arg(long, conflicts_with = "backup")]
+    accept_older_stores: bool,
+    /// Leave this store out: `<namespace>.<name>`. Repeat the flag for more.
+    #[arg(long, value_name = "NAME", conflicts_with = "backup")]
+    without_store: Vec<String>,
 }
 
 pub async fn source(target: &Target, name: &str, state: &ArchiveTarget) -> Result<Source> {
@@ -38,6 +44,8 @@ pub async fn source(target: &Target, name: &str, state: &ArchiveTarget) -> Resul
         revision: state.revision,
         timeline: state.timeline.clone(),
         accept_older_users: state.accept_older_users,
+        accept_older_stores: state.accept_older_stores,
+        without_stores: state.without_store.clone(),
         encryption_key_secret: None,
     };
     Ok(Source {

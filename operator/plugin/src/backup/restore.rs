@@ -17,7 +17,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::archive::{self, ArchiveTarget};
-use super::{create, outcome, replace, separate};
+use super::{authority, create, outcome, replace, separate};
 use crate::Target;
 
 #[derive(Debug, Args)]
@@ -39,6 +39,9 @@ pub struct Restore {
     /// Manifest with the MainstayCluster whose spec is used.
     #[arg(long, short)]
     filename: Option<PathBuf>,
+    /// Manifest with the Secret `<cluster>-ca` of the lost cluster. With it, the certificates of its clients keep working.
+    #[arg(long, value_name = "FILE", conflicts_with = "dry_run")]
+    ca: Option<PathBuf>,
     /// Use the default spec, with the default quota and without authentication.
     #[arg(long)]
     default_spec: bool,
@@ -111,13 +114,24 @@ pub async fn restore(target: &Target, arguments: &Restore) -> Result<()> {
         Some(_) => None,
         None => Some(new_cluster(target, arguments, &source).await?),
     };
+    let ca = match (&arguments.ca, &new_cluster) {
+        (Some(path), Some(cluster)) => Some(authority::read(path, cluster)?),
+        (Some(_), None) => bail!("the cluster {name} exists and keeps its CA: delete the cluster first, or leave --ca out"),
+        (None, _) => None,
+    };
     if has_data && !arguments.yes {
         replace::confirm(name, &source)?;
+    }
+    if let Some(secret) = &ca {
+        authority::create(target, secret).await?;
     }
     if let Some(cluster) = new_cluster
         && !create(target, &cluster, arguments.dry_run).await?
     {
         return Ok(());
+    }
+    if let Some(secret) = &ca {
+        authority::hand_over(target, secret, name).await?;
     }
     if has_data {
         replace::request(target, name, &source).await?;

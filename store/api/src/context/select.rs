@@ -81,11 +81,16 @@ impl Context {
             .and_then(|name| name.to_str().ok());
         let tenant = self.find_store(name.unwrap_or_default()).await?;
         self.ensure_auth_unchanged(permit)?;
-        Ok(Arc::new(Context {
+        Ok(self.visiting(tenant))
+    }
+
+    /// The context in which root of the default store reads this store.
+    pub fn visiting(&self, tenant: Arc<Tenant>) -> Arc<Context> {
+        Arc::new(Context {
             tenant,
             is_visit: true,
-            ..Context::clone(self)
-        }))
+            ..self.clone()
+        })
     }
 
     async fn find_store(&self, name: &str) -> Result<Arc<Tenant>, Status> {

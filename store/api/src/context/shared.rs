@@ -27,6 +27,7 @@ use crate::limits::{
 use crate::logins::{LoginSettings, Logins};
 use crate::metrics::{RefusalCounters, ServiceMetrics, StorageMetrics};
 use crate::rights;
+use crate::services::archive::Readers;
 use crate::spans::Spans;
 use crate::wire::budget::Budget;
 use crate::wire::grpc::CallMetrics;
@@ -113,6 +114,7 @@ pub struct Shared {
     /// The data of `/member?watch=true`.
     pub member_feed: MemberFeed,
     pub pools: Pools,
+    pub(crate) archive_readers: Readers,
     pub tls: Vec<Tls>,
     pub features: Vec<Feature>,
     pub calls: Arc<CallMetrics>,
@@ -161,6 +163,7 @@ impl Shared {
             calls: CallMetrics::new(rights::RPCS.len(), parts.extensive_metrics),
             metrics: ServiceMetrics::default(),
             pools,
+            archive_readers: Readers::default(),
             access: parts.access,
             spans: parts.spans,
             incarnation: parts.incarnation,

@@ -69,6 +69,9 @@ const ROUTES: &[(&str, Method)] = &[
     ("admin/store/delete", Method::StoreDelete),
     ("admin/store/list", Method::StoreList),
     ("admin/store/restore", Method::StoreRestore),
+    ("admin/archive/changes", Method::ArchiveChanges),
+    ("admin/archive/export", Method::ArchiveExport),
+    ("admin/archive/prove", Method::ArchiveProve),
 ];
 
 #[cfg(test)]

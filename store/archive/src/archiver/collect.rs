@@ -1,234 +1,269 @@
-//! Cuts the feed into segments, and adds marks of the time.
+//! Asks the cluster for its changes, and cuts the answers into segments.
 
-use std::collections::VecDeque;
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::Result;
-use futures::{StreamExt, stream};
-use mainstay_client::{FeedError, Revision};
+use anyhow::{Context as _, Result};
+use mainstay_proto::admin::{ChangesRequest, ChangesResponse};
 use prost::Message;
-use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval, sleep};
-use tokio_util::sync::CancellationToken;
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 
-use super::{Archiver, Seen};
-use crate::catalogue::{Delta, Timeline};
-use crate::segment::{self, Mark, Segment};
-use crate::{Millis, now};
+use super::save::Queue;
+use super::source::{Answer, End, Purpose, Source, new_stamp};
+use super::start::Start;
+use super::{Archiver, Task, Tip, is_final};
+use crate::planted::Fault;
+use crate::segment::{Body, Entry, Evidence, Sealed, Step};
+use crate::state::{DEFAULT_STORE, State};
+use crate::{Millis, blocking, millis, timestamp, v1};
 
-const SEGMENT_BYTES: usize = 16 << 20;
-const MARK_INTERVAL: Duration = Duration::from_secs(1);
+const CALL_INTERVAL: Duration = Duration::from_millis(500);
+const LAST_CALL_LIMIT: Duration = Duration::from_secs(2);
 /// While nothing changes, a segment is written this often, to show that nothing has changed.
-const IDLE_INTERVAL: Millis = 60_000;
-/// The most marks that wait for a feed that is behind.
-const WAITING_MARKS_MAX: usize = 3600;
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+const SEGMENT_BYTES: usize = if cfg!(test) { 2 << 10 } else { 8 << 20 };
+/// Answers get smaller after each failure, so that they pass a slow link in time.
+const ANSWER_BYTES_MAX: u32 = if cfg!(test) { 256 } else { 4 << 20 };
+const ANSWER_BYTES_MIN: u32 = ANSWER_BYTES_MAX / 64;
+/// The list of stores is repeated after this many segments, or after so many times its own size.
+const STATE_SEGMENTS: u64 = 100;
+const STATE_SIZES: usize = 8;
+/// If the clock differs by more from the time that has passed, it has jumped.
+const CLOCK_DRIFT_MAX: Millis = 1_000;
 
 /// The segment that is being filled.
 struct Open {
-    segment: Segment,
+    /// The last closed segment, with the state after the open one.
+    tip: Tip,
+    format_1: Option<v1::End>,
+    /// The state before the open segment.
+    before: State,
+    steps: Vec<Step>,
     bytes: usize,
-    /// The last revision of this segment or of an earlier one.
-    last: i64,
-    /// Marks of revisions that the feed has not reached yet.
-    waiting: VecDeque<Mark>,
-    /// The last mark of the earlier segments.
-    stored: Option<Mark>,
-    /// No later mark or segment gets an earlier time, even if the clock goes back.
+    has_news: bool,
+    closed_at: Instant,
+    /// The segments and the bytes since the last list of stores. `None` if that is unknown.
+    since_state: Option<(u64, usize)>,
+    /// When the last answer came, and the last time that its step has.
+    answered: Option<(Instant, Millis, Millis)>,
+}
+
+/// An answer, with the times at which it was asked for and arrived.
+struct Timed {
+    answer: Result<Answer>,
+    asked: Instant,
+    arrived: Instant,
     time: Millis,
-    closed_at: Millis,
 }
 
 impl Open {
-    fn new(last: i64, time: Millis) -> Open {
-        let (segment, waiting) = (Segment::default(), VecDeque::new());
-        Open {
-            segment,
-            bytes: 0,
-            last,
-            waiting,
-            stored: None,
-            time,
-            closed_at: time,
-        }
+    fn last_time(&self) -> Millis {
+        self.steps.last().map_or(self.tip.header.last_time, Step::last_time)
     }
 
-    fn add_revision(&mut self, Revision { number, events }: Revision) {
-        let revision = segment::Revision { number, events };
-        self.bytes += revision.encoded_len();
-        self.last = number;
-        self.segment.revisions.push(revision);
-    }
-
-    fn add_mark(&mut self, mut mark: Mark) {
-        self.time = self.time.max(mark.time);
-        mark.time = self.time;
-        if self.waiting.len() < WAITING_MARKS_MAX {
-            self.waiting.push_back(mark);
-        }
-    }
-
-    /// `None` if the segment is not worth a file yet.
-    fn close(&mut self, now: Millis, is_last: bool) -> Option<(Delta, Segment)> {
-        while let Some(mark) = self.waiting.pop_front_if(|mark| mark.revision <= self.last) {
-            let marks = &mut self.segment.marks;
-            // A lower revision comes from a cluster that has lost writes. The feed will end.
-            if marks
-                .last()
-                .or(self.stored.as_ref())
-                .is_some_and(|last| last.revision > mark.revision)
-            {
-                continue;
+    fn add(&mut self, response: ChangesResponse, evidence: Option<Evidence>, (asked, arrived, time): (Instant, Instant, Millis)) {
+        let state = &mut self.tip.state;
+        let fresh_until = time - millis(arrived - asked);
+        let is_steady = |(then, clock, _): &(Instant, Millis, Millis)| (time - clock - millis(arrived - *then)).abs() <= CLOCK_DRIFT_MAX;
+        let is_same = response.stores.is_empty() && response.deleted.is_empty() && (response.proof, &evidence) == (state.proof, &state.evidence);
+        // The state has not changed since the last answer, so it stands for all the time between.
+        let since = self.answered.filter(is_steady).map(|(_, _, last)| last).filter(|last| is_same && *last <= time);
+        match self.steps.last_mut().filter(|_| since.is_some()) {
+            Some(last) => last.fresh_until = last.fresh_until.max(fresh_until),
+            None => {
+                let entry = |changes: mainstay_proto::admin::StoreChanges| Entry {
+                    before: state.cursor(changes.cursor.unwrap_or_default().id),
+                    changes,
+                };
+                let step = Step {
+                    time: since.unwrap_or(time),
+                    fresh_until,
+                    entries: response.stores.into_iter().map(entry).collect(),
+                    deleted: response.deleted,
+                    last_store_id: response.last_store_id,
+                    proof: response.proof,
+                    evidence,
+                };
+                state.apply(&step, self.tip.header.number + 1);
+                self.has_news |= since.is_none();
+                self.bytes += step.encoded_len();
+                self.steps.push(step);
             }
-            // Of many equal marks, the first and the last say everything.
-            if marks
-                .last_chunk::<2>()
-                .is_some_and(|two| two.iter().all(|old| old.has_state_of(&mark)))
-            {
-                marks.pop();
+        }
+        if self.tip.header.origin.cluster == 0 && self.tip.header.number == 0 {
+            let origin = &mut self.tip.header.origin;
+            origin.cluster = response.header.map_or(0, |header| header.cluster_id);
+            if self.format_1.take().is_some_and(|end| end.is_continued_by(origin.cluster, &self.tip.state)) {
+                origin.history = 0;
             }
-            marks.push(mark);
         }
-        let is_due = is_last || now - self.closed_at >= IDLE_INTERVAL;
-        let is_news =
-            |mark: &Mark| is_due || self.stored.is_none_or(|stored| !stored.has_state_of(mark));
-        if self.segment.revisions.is_empty() && !self.segment.marks.iter().any(is_news) {
-            return None;
+        self.answered = Some((arrived, time, self.last_time()));
+    }
+
+    /// Advances the tip, except for its checksum.
+    fn close(&mut self, wants_state: bool, first_segment: u64) -> Body {
+        let (steps, state, header) = (std::mem::take(&mut self.steps), &mut self.tip.state, &mut self.tip.header);
+        state.deleted.retain(|store| store.segment > first_segment);
+        let before = std::mem::replace(&mut self.before, state.clone());
+        let is_recent = |(segments, bytes): &(u64, usize)| {
+            !wants_state && *segments < STATE_SEGMENTS && *bytes < STATE_SIZES * before.encoded_len()
+        };
+        let recent = self.since_state.filter(is_recent);
+        let (segments, bytes) = recent.unwrap_or_default();
+        self.since_state = Some((segments + 1, bytes + self.bytes));
+        (self.bytes, self.has_news, self.closed_at) = (0, false, Instant::now());
+
+        header.number += 1;
+        header.previous = self.tip.checksum.map_or(Vec::new(), Vec::from);
+        header.first_time = steps.first().map_or(0, |step| step.time);
+        if header.number == 1 || header.first_time < header.last_time {
+            header.clock_since = header.number;
         }
-        let segment = std::mem::take(&mut self.segment);
-        self.stored = segment.marks.last().copied().or(self.stored);
-        self.time = now.max(self.time + 1);
-        (self.bytes, self.closed_at) = (0, now);
-        let first = segment
-            .revisions
-            .first()
-            .map_or(self.last + 1, |first| first.number);
-        Some((
-            Delta {
-                first,
-                last: self.last,
-                time: self.time,
-                bytes: 0,
-            },
-            segment,
-        ))
+        header.last_time = steps.last().map_or(0, Step::last_time);
+        let revisions = state.stores.values().map(|store| store.cursor.revision);
+        header.highest_revision = revisions.fold(header.highest_revision, i64::max);
+        (header.revision, header.proof) = (state.cursor(DEFAULT_STORE).revision, state.proof);
+        Body { state: recent.is_none().then_some(before), steps }
     }
 }
 
-impl Archiver<'_> {
-    /// Returns why the feed has ended, or `None` after a request to stop.
-    pub(super) async fn collect(
-        &self,
-        timeline: &Timeline,
-        last: Revision,
-        seen: &Seen,
-        closed: mpsc::Sender<(Delta, Segment)>,
-        stopping: &CancellationToken,
-    ) -> Option<FeedError> {
-        let mut open = Open::new(last.number, timeline.last_time());
-        // As streams, the feed and the reads are not cancelled when another branch is taken.
-        let next = |mut feed: mainstay_client::Feed| async move { Some((feed.next().await, feed)) };
-        let mut feed = pin!(stream::unfold(self.client.feed(last), next));
-        let (marked, mut marks) = mpsc::channel(WAITING_MARKS_MAX);
-        let mut ticks = interval(self.settings.interval);
+impl<S: Source> Archiver<'_, S> {
+    /// Returns why the timeline has ended, or `None` after a request to stop.
+    pub(super) async fn collect(&self, Start { tip, format_1 }: Start, queue: Queue) -> Result<Option<End>> {
+        let mut open = Open {
+            before: tip.state.clone(),
+            tip,
+            format_1,
+            steps: Vec::new(),
+            bytes: 0,
+            has_news: false,
+            closed_at: Instant::now(),
+            since_state: None,
+            answered: None,
+        };
+        let end = self.fill(&mut open, &queue).await;
+        self.close(&mut open, &queue).await?;
+        match end {
+            // The queue has the last writes, and an error would drop it.
+            Err(error) => queue.drain().await.and(Err(error)),
+            end => end,
+        }
+    }
+
+    async fn fill(&self, open: &mut Open, queue: &Queue) -> Result<Option<End>> {
+        let interval = self.settings.interval;
+        let mut ticks = interval_at(Instant::now() + interval, interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let cutting = async {
-            let end = loop {
-                let is_due = tokio::select! {
-                    () = stopping.cancelled() => break None,
-                    _ = ticks.tick() => true,
-                    Some(mark) = marks.recv() => {
-                        open.add_mark(mark);
-                        false
-                    }
-                    Some(revisions) = feed.next() => {
-                        let revisions = match revisions {
-                            Ok(revisions) => revisions,
-                            Err(error) => break Some(error),
-                        };
-                        if let (Some(newest), Ok(mut last)) = (revisions.last(), seen.last.lock()) {
-                            last.clone_from(newest);
+        let (mut stamp, reader) = (new_stamp(Purpose::Changes), rand::random());
+        let (mut pause, mut bytes_max, mut has_proof) = (Duration::ZERO, ANSWER_BYTES_MAX, true);
+        loop {
+            let (state, is_last) = (&open.tip.state, self.stopping.is_cancelled());
+            stamp.number += 1;
+            let request = ChangesRequest {
+                proof: state.proof.filter(|_| has_proof),
+                stores: state.stores.values().map(|store| store.cursor).collect(),
+                stamp: Some(stamp),
+                bytes_max,
+                reader,
+            };
+            let mut call = pin!(self.ask(request, state.evidence.clone(), pause, is_last));
+            let timed = loop {
+                tokio::select! {
+                    biased;
+                    timed = &mut call => break timed,
+                    _ = ticks.tick() => {
+                        if open.has_news || open.closed_at.elapsed() >= IDLE_INTERVAL || self.shared.lock().wants_state {
+                            self.close(open, queue).await?;
                         }
-                        revisions.into_iter().for_each(|revision| open.add_revision(revision));
-                        open.bytes >= SEGMENT_BYTES
                     }
-                };
-                if is_due && let Some(segment) = open.close(now(), false) {
-                    // This fails only if the upload has failed, and then its error ends the timeline.
-                    let _ = closed.send(segment).await;
                 }
             };
-            if let Some(segment) = open.close(now(), true) {
-                let _ = closed.send(segment).await;
-            }
-            end
-        };
-        let marking = async {
-            loop {
-                let mark = self.mark().await;
-                self.report("read from the cluster", mark.as_ref().err());
-                if let Ok(mark) = mark {
-                    seen.users.send_replace(mark.users);
-                    let _ = marked.try_send(mark);
+            (pause, has_proof) = (CALL_INTERVAL.min(interval), true);
+            let Some(Timed { answer, asked, arrived, time }) = timed else {
+                stamp = new_stamp(Purpose::Changes);
+                match is_last {
+                    true => return Ok(None),
+                    false => continue,
                 }
-                sleep(MARK_INTERVAL).await;
+            };
+            self.report(Task::Read, answer.as_ref().err());
+            match answer {
+                Ok(Answer::Changes(response, evidence)) => {
+                    if time < open.last_time() {
+                        self.close(open, queue).await?;
+                    }
+                    self.note_gaps(&open.tip.state, &response, time);
+                    open.add(response, evidence, (asked, arrived, time));
+                    if open.steps.last().is_some_and(|step| !step.is_cut()) {
+                        pause = Duration::ZERO;
+                    }
+                    if open.bytes >= SEGMENT_BYTES || open.tip.header.number == 0 {
+                        self.close(open, queue).await?;
+                    }
+                    bytes_max = ANSWER_BYTES_MAX.min(bytes_max * 2);
+                }
+                Ok(Answer::End(_)) if Fault::TimelineGrowsWithoutProof.is_planted() => has_proof = false,
+                Ok(Answer::End(end)) => return Ok(Some(end)),
+                Err(error) if is_final(&error) => return Err(error),
+                // The cluster may have committed the stamp for a state that never arrived.
+                Err(_) => (stamp, bytes_max) = (new_stamp(Purpose::Changes), ANSWER_BYTES_MIN.max(bytes_max / 4)),
             }
+            if is_last {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// `None` if a request to stop has interrupted it.
+    async fn ask(&self, request: ChangesRequest, evidence: Option<Evidence>, pause: Duration, is_last: bool) -> Option<Timed> {
+        let call = async {
+            let asked = Instant::now();
+            let answer = self.source.changes(&request, evidence.as_ref()).await;
+            Timed { answer, asked, arrived: Instant::now(), time: (self.clock)() }
         };
-        tokio::select! {
-            end = cutting => end,
-            never = marking => never,
+        if is_last {
+            return timeout(LAST_CALL_LIMIT, call).await.ok();
+        }
+        let call = async {
+            sleep(pause).await;
+            call.await
+        };
+        self.stopping.run_until_cancelled(call).await
+    }
+
+    fn note_gaps(&self, state: &State, response: &ChangesResponse, time: Millis) {
+        for changes in response.stores.iter().filter(|changes| changes.has_gap) {
+            if let Some(store) = changes.cursor.and_then(|cursor| state.stores.get(&cursor.id)) {
+                tracing::warn!(store = store.name(), "the store has compacted revisions that were not archived yet");
+                self.count_gap(time);
+            }
         }
     }
 
-    async fn mark(&self) -> Result<Mark> {
-        let revision = self.client.get([0]).count_only().await?.revision;
-        let time = now();
-        let users = self.client.access().status().await?.revision;
-        Ok(Mark {
-            time,
-            revision,
-            users,
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn mark(time: Millis, revision: i64) -> Mark {
-        Mark {
-            time,
-            revision,
-            users: 1,
-        }
-    }
-
-    #[test]
-    fn a_mark_waits_for_its_revision_and_never_goes_back() {
-        let mut open = Open::new(5, 100);
-        open.add_mark(mark(90, 6));
-        assert!(open.close(110, false).is_none());
-        open.add_revision(Revision {
-            number: 6,
-            events: Vec::new(),
+    pub(super) fn count_gap(&self, time: Millis) {
+        self.progress.send_modify(|progress| {
+            (progress.gaps, progress.gap_at) = (progress.gaps + 1, Some(timestamp(time)));
         });
-        open.add_mark(mark(120, 2));
-        let (delta, segment) = open.close(50, false).unwrap();
-        assert_eq!((delta.first, delta.last, delta.time), (6, 6, 121));
-        assert_eq!(segment.marks, [mark(100, 6)]);
     }
 
-    #[test]
-    fn an_idle_cluster_costs_one_small_file_a_minute() {
-        let (mut open, mut files) = (Open::new(5, 0), Vec::new());
-        for second in 1..=125 {
-            open.add_mark(mark(second * 1000, 5));
-            files.extend(
-                open.close(second * 1000, false)
-                    .map(|(_, segment)| segment.marks.len()),
-            );
+    async fn close(&self, open: &mut Open, queue: &Queue) -> Result<()> {
+        if open.steps.is_empty() {
+            return Ok(());
         }
-        assert_eq!(files, [1, 2, 2]);
+        let (wants_state, (nonce, first_segment)) = {
+            let mut shared = self.shared.lock();
+            (std::mem::take(&mut shared.wants_state), shared.first_segment)
+        };
+        let is_ours = nonce == open.tip.header.origin.nonce;
+        let body = open.close(wants_state, if is_ours { first_segment } else { 0 });
+        let header = &mut open.tip.header;
+        (header.uptime, header.retention) = (self.uptime(), millis(self.settings.retention));
+        let (header, key) = (header.clone(), self.archive.key.clone());
+        let seal = move || Ok((Sealed::new(header, &body, key.as_ref())?, body.into_outline()));
+        let (sealed, outline) = blocking(seal).await.context("cannot write a segment")?;
+        open.tip.checksum = Some(sealed.checksum);
+        let bytes = sealed.file.len() as u64;
+        self.progress.send_modify(|progress| progress.unsaved_bytes += bytes);
+        queue.push(sealed, outline).await
     }
 }

@@ -1,129 +1,92 @@
-//! Continues the newest timeline, or starts a new one.
+//! Continues the newest timeline, or begins a new one.
 
 use anyhow::Result;
-use mainstay_client::{FeedError, Revision};
 
-use super::{Archiver, KeyMissing};
-use crate::Key;
-use crate::catalogue::{Description, FORMAT, Timeline};
+use super::source::{End, Source};
+use super::{Archiver, KeyMissing, Tip};
+use crate::place::SplitDamage;
+use crate::segment::{Header, Origin};
+use crate::state::State;
+use crate::timeline::Timeline;
+use crate::{Key, v1};
 
-/// A restore raises the revision by at least this much. No archiver misses so many writes.
-const RAISED_BY_RESTORE: i64 = 1_000_000_000;
-
-pub struct Start {
-    pub timeline: Timeline,
-    /// The feed continues after this revision.
-    pub last: Revision,
+pub(super) struct Start {
+    pub tip: Tip,
+    /// The end of format 1, if this is the first timeline after it.
+    pub format_1: Option<v1::End>,
 }
 
-impl Archiver<'_> {
-    /// `end` has the timeline that has just ended, and the reason.
-    pub(super) async fn start(&self, end: Option<(String, FeedError)>) -> Result<Start> {
-        let start = self.retry("start", || self.try_start(end.as_ref())).await?;
-        let (timeline, revision) = (&start.timeline, start.last.number);
-        tracing::info!(
-            timeline = timeline.id,
-            revision,
-            reason = timeline.description.reason,
-            "archiving"
-        );
-        self.report_timeline(timeline);
-        Ok(start)
-    }
+/// The nonce of a timeline, and why it has ended.
+pub(super) type Ended = (u64, End);
 
-    async fn try_start(&self, end: Option<&(String, FeedError)>) -> Result<Start> {
+impl<S: Source> Archiver<'_, S> {
+    pub(super) async fn start(&self, ended: Option<&Ended>) -> Result<Start> {
         let timelines = self.archive.timelines().await?;
-        let revision = self.client.get([0]).count_only().await?.revision;
-        let cluster = format!("{:x}", self.client.maintenance().status().await?.cluster_id);
-        let usable = timelines
-            .into_iter()
-            .filter(|timeline| !timeline.bases.is_empty());
-        let Some(newest) = usable.max_by_key(Timeline::last_time) else {
-            return self
-                .create(revision, cluster, "the first one".to_owned(), None)
-                .await;
+        let last_header = timelines.iter().rev().find_map(|timeline| timeline.header.clone());
+        self.raise_uptime(last_header.as_ref().map_or(0, |header| header.uptime));
+        let format_1 = match timelines.is_empty() {
+            true => v1::end(self.archive).await?,
+            false => None,
         };
-        if newest.description.key_id.is_some() && self.archive.key.is_none() {
+        let has_key = last_header.as_ref().is_some_and(|header| header.origin.key_id.is_some());
+        if self.archive.key.is_none() && (has_key || format_1.as_ref().is_some_and(|end| end.has_key)) {
             return Err(KeyMissing.into());
         }
-        let (reason, continues) = match end {
-            _ if newest.description.cluster != cluster => {
-                ("the cluster has another id".to_owned(), None)
-            }
-            _ if revision - newest.last_revision() >= RAISED_BY_RESTORE => {
-                ("the cluster was restored".to_owned(), None)
-            }
-            Some((id, error)) => {
-                let is_gap = *id == newest.id && matches!(error, FeedError::Compacted(_));
-                (error.to_string(), is_gap.then_some(newest.id))
-            }
-            None if self.archive.check_key(&newest).is_err() => {
-                ("the key has changed".to_owned(), None)
-            }
-            None => match self.last_revision(&newest).await {
-                Ok(last) => {
-                    return Ok(Start {
-                        timeline: newest,
-                        last,
-                    });
-                }
-                Err(error) if error.is::<object_store::Error>() => return Err(error),
-                Err(damage) => (format!("{damage:#}"), None),
+        let end = ended.filter(|(nonce, _)| last_header.as_ref().is_some_and(|it| it.origin.nonce == *nonce));
+        let reason = match (timelines.last(), end) {
+            (None, _) if format_1.is_some() => "the first one of format 2".to_owned(),
+            (None, _) => "the first one".to_owned(),
+            (Some(newest), Some((_, end))) if newest.header.is_some() => end.to_string(),
+            (Some(newest), _) if newest.check_key().is_err() => "the key has changed".to_owned(),
+            (Some(newest), _) => match self.tip_of(newest).await.split_damage()? {
+                Ok(tip) => return Ok(Start { tip, format_1: None }),
+                Err(damage) => format!("the end of the last one is lost: {damage}"),
             },
         };
-        tracing::warn!(reason, "starting a new timeline");
-        self.create(revision, cluster, reason, continues).await
-    }
-
-    /// The last revision in a segment, with its events, or else that of the first base.
-    async fn last_revision(&self, timeline: &Timeline) -> Result<Revision> {
-        let first = timeline.first_revision();
-        let deltas = timeline
-            .deltas
-            .iter()
-            .filter(|delta| delta.first.max(first) <= delta.last);
-        let last = match deltas.max_by_key(|delta| delta.last) {
-            Some(delta) => self
-                .archive
-                .segment(&timeline.delta_name(delta))
-                .await?
-                .revisions
-                .pop(),
-            None => None,
+        let timeline = timelines.last().map_or(1, |newest| newest.number + 1);
+        let continues = match (end, last_header.as_ref().and_then(|header| header.proof)) {
+            (Some((_, end)), _) => *end == End::Upgraded,
+            (None, Some(proof)) => self.source.proves(&[proof]).await? == [true],
+            (None, None) => false,
         };
-        let (number, events) = last.map_or((first, Vec::new()), |last| (last.number, last.events));
-        Ok(Revision { number, events })
-    }
-
-    async fn create(
-        &self,
-        number: i64,
-        cluster: String,
-        reason: String,
-        continues: Option<String>,
-    ) -> Result<Start> {
-        let key_id = self.archive.key.as_ref().map(Key::id);
-        let timeline = Timeline {
-            id: Timeline::new_id(),
-            description: Description {
-                format: FORMAT,
-                cluster,
-                key_id,
-                reason,
-                continues,
-            },
-            ..Timeline::default()
-        };
-        let description = serde_json::to_vec_pretty(&timeline.description)?;
-        self.archive
-            .write(&timeline.description_name(), description.into())
-            .await?;
-        Ok(Start {
+        let last = last_header.unwrap_or_default();
+        let origin = Origin {
             timeline,
-            last: Revision {
-                number,
-                events: Vec::new(),
-            },
+            nonce: rand::random(),
+            cluster: 0,
+            key_id: self.archive.key.as_ref().map(Key::id),
+            history: if continues { last.origin.history } else { timeline },
+            reason,
+        };
+        let header = Header { origin, highest_revision: last.highest_revision, ..Header::default() };
+        let tip = Tip { header, checksum: None, state: State::default() };
+        Ok(Start { tip, format_1 })
+    }
+
+    async fn tip_of(&self, timeline: &Timeline) -> Result<Tip> {
+        let sealed = timeline.sealed(timeline.last_segment()).await?;
+        Ok(Tip {
+            state: timeline.at_end_of(sealed.header.number).await?.state,
+            checksum: Some(sealed.checksum),
+            header: sealed.header,
         })
+    }
+
+    /// Reads the segments that another archiver has stored after `tip`. `None` if they do not continue it.
+    pub(super) async fn catch_up(&self, mut tip: Tip) -> Result<Option<Tip>> {
+        let (timeline, before) = (tip.header.origin.timeline, tip.header.number);
+        loop {
+            let sealed = match self.archive.sealed(timeline, tip.header.number + 1).await.split_damage()? {
+                Ok(sealed) if tip.checksum.is_some_and(|last| sealed.follows(&last)) => sealed,
+                Err(damage) if damage.is_missing() && tip.header.number > before => return Ok(Some(tip)),
+                Ok(_) | Err(_) => return Ok(None),
+            };
+            let Ok(segment) = self.archive.unseal(sealed).await.split_damage()? else {
+                return Ok(None);
+            };
+            tip.state.apply_all(&segment.body.into_outline(), segment.sealed.header.number);
+            (tip.header, tip.checksum) = (segment.sealed.header, Some(segment.sealed.checksum));
+            self.raise_uptime(tip.header.uptime);
+        }
     }
 }

@@ -22,7 +22,7 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) fn new(stream: Streaming<SnapshotResponse>, within: Duration) -> Snapshot {
+    pub(crate) fn new(stream: Streaming<SnapshotResponse>, within: Duration) -> Snapshot {
         Snapshot {
             stream,
             within,

@@ -31,6 +31,9 @@ pub enum FeedError {
     /// The cluster has another history than the one that the feed has followed.
     #[error("the cluster has lost revision {0}, or has other writes in it")]
     Diverged(i64),
+    /// Only after [`Feed::without_reconnect`].
+    #[error("the connection to the member has ended")]
+    Interrupted,
     #[error(transparent)]
     Refused(Error),
 }
@@ -42,6 +45,7 @@ pub struct Feed {
     last: Revision,
     stream: Option<Stream>,
     backoff: Backoff,
+    reconnects: bool,
 }
 
 impl Client {
@@ -53,11 +57,21 @@ impl Client {
             last,
             stream: None,
             backoff: Backoff::new(RETRY_FIRST, RETRY_MAX),
+            reconnects: true,
         }
     }
 }
 
 impl Feed {
+    /// Makes the feed end with its first stream, for a program that checks the cluster by itself before it continues.
+    #[must_use]
+    pub fn without_reconnect(self) -> Feed {
+        Feed {
+            reconnects: false,
+            ..self
+        }
+    }
+
     /// Waits for the next revisions, and reconnects for as long as necessary. The list is empty if a new
     /// stream has only confirmed the last revision. This method is not cancel safe.
     pub async fn next(&mut self) -> Result<Vec<Revision>, FeedError> {
@@ -67,11 +81,11 @@ impl Feed {
                 self.stream = self.open().await?;
                 is_new_stream = true;
                 if self.stream.is_none() {
-                    tokio::time::sleep(self.backoff.next()).await;
+                    self.wait_to_reconnect().await?;
                 }
                 continue;
             };
-            let token_stale = match stream.messages.next().await {
+            let token_stale = match stream.messages.next_revisions().await {
                 Message::Events { events } => {
                     self.backoff.reset();
                     return follow(&mut self.last, group(events), is_new_stream);
@@ -89,8 +103,16 @@ impl Feed {
                 .prepare_next_stream(&stream.selected, token_stale)
                 .await;
             self.stream = None;
-            tokio::time::sleep(self.backoff.next()).await;
+            self.wait_to_reconnect().await?;
         }
+    }
+
+    async fn wait_to_reconnect(&mut self) -> Result<(), FeedError> {
+        if !self.reconnects {
+            return Err(FeedError::Interrupted);
+        }
+        tokio::time::sleep(self.backoff.next()).await;
+        Ok(())
     }
 
     /// `None` after a temporary failure.

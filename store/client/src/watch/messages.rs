@@ -108,6 +108,15 @@ impl MessageStream {
 
     /// Waits for the next complete message. This method is cancel safe.
     pub(super) async fn next(&mut self) -> Message {
+        self.read(false).await
+    }
+
+    /// Like [`MessageStream::next`], but returns the whole revisions of a long message as they arrive.
+    pub(super) async fn next_revisions(&mut self) -> Message {
+        self.read(true).await
+    }
+
+    async fn read(&mut self, splits: bool) -> Message {
         loop {
             let response = match self.responses.message().await {
                 Ok(Some(response)) => response,
@@ -121,7 +130,15 @@ impl MessageStream {
             let more_fragments = response.fragment;
             self.pending.extend(response.events);
             match (more_fragments, self.pending.is_empty()) {
-                (true, _) => {}
+                (true, _) => {
+                    let number = |event: &Event| event.kv.as_ref().map(|kv| kv.mod_revision);
+                    let last = self.pending.last().and_then(number);
+                    let whole = self.pending.partition_point(|event| number(event) < last);
+                    if splits && whole > 0 {
+                        let events = self.pending.drain(..whole).collect();
+                        return Message::Events { events };
+                    }
+                }
                 (false, true) => return Message::Progress { revision },
                 (false, false) => {
                     let events = std::mem::take(&mut self.pending);

@@ -5,6 +5,7 @@ mod read_ahead;
 use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
+use mainstay_proto::mvccpb::{Event, event::EventType};
 use mainstay_rocksdb::{Direction, IteratorMode, ReadOptions, Snapshot};
 
 use crate::{
@@ -30,8 +31,6 @@ pub struct FrozenStore<'a> {
     release: Arc<Release<'a>>,
     prefix: Prefix,
     state: State,
-    /// Sorted revisions of superseded records that are compacted but not removed yet.
-    superseded: Vec<Revision>,
 }
 
 /// Tells the background thread when a snapshot has ended that may have pinned a deleted store.
@@ -46,8 +45,7 @@ impl Drop for Release<'_> {
 }
 
 impl Store {
-    /// Freezes the store at the latest commit. If a compaction is still removing records, this reads the
-    /// rest of them, so do not call it on a thread that other tasks need.
+    /// Freezes the store at the latest commit.
     pub fn freeze(&self) -> Result<FrozenStore<'_>, Error> {
         let db = &self.inner().db;
         let release = Arc::new(Release(self.inner().database()));
@@ -70,23 +68,21 @@ impl<'a> FrozenStore<'a> {
             Some(row) => State::decode(&row)?,
             None => State::default(),
         };
-        let progress = Progress::decode(snapshot.get(prefix.add(schema::PROGRESS))?.as_deref())?;
-        let mut frozen = FrozenStore {
+        Ok(FrozenStore {
             snapshot,
             release,
             prefix,
             state,
-            superseded: Vec::new(),
-        };
-        if progress.superseded_through < state.compact {
-            frozen.superseded = frozen.superseded_after(progress.superseded_through)?;
-        }
-        Ok(frozen)
+        })
     }
 
-    /// The revisions of superseded records. A record is included if the newer record that supersedes it is
-    /// above `main` and at or below the compact revision.
-    fn superseded_after(&self, main: i64) -> Result<Vec<Revision>, Error> {
+    /// The sorted revisions of the superseded records that are compacted but not removed yet.
+    fn superseded(&self) -> Result<Vec<Revision>, Error> {
+        let progress = self.snapshot.get(self.prefix.add(schema::PROGRESS))?;
+        let main = Progress::decode(progress.as_deref())?.superseded_through;
+        if main >= self.state.compact {
+            return Ok(Vec::new());
+        }
         let first = Revision::new(main.saturating_add(1).max(0), 0);
         let mut superseded = Vec::new();
         for record in self.records(first, Revision::last_of(self.state.compact)) {
@@ -134,7 +130,7 @@ impl<'a> FrozenStore<'a> {
         &self,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
-        let compact = self.state.compact;
+        let (compact, superseded) = (self.state.compact, self.superseded()?);
         let mut row = BackendRow::default();
         // Stop at the revision of the store: an unfinished long delete may have written tombstones
         // above this revision.
@@ -149,13 +145,43 @@ impl<'a> FrozenStore<'a> {
             // waits for an index checkpoint.
             let compacted = main <= compact
                 && ((record.tombstone && main < compact)
-                    || self.superseded.binary_search(&record.revision).is_ok());
+                    || superseded.binary_search(&record.revision).is_ok());
             if !compacted {
                 row.set(record);
                 visit(&row.key, &row.value)?;
             }
             Ok(())
         })
+    }
+
+    /// The events after `revision` and after the first `events` of the next one, compacted or not. Each comes with its place in
+    /// its revision. `None` if some of them may have been removed.
+    pub fn events_after(
+        &self,
+        revision: i64,
+        events: u32,
+    ) -> Option<impl Iterator<Item = Result<(u32, Event), Error>> + '_> {
+        let next = revision.saturating_add(1).max(0);
+        let first_whole = || self.release.0.first_whole_revision(self.prefix.store());
+        if next < self.state.compact && first_whole().is_none_or(|first| next < first) {
+            return None;
+        }
+        let last = Revision::last_of(self.state.revision);
+        let to_event = |record: Record| {
+            let kind = match record.tombstone {
+                true => EventType::Delete,
+                false => EventType::Put,
+            };
+            let sub = record.revision.sub;
+            let event = Event {
+                r#type: kind.into(),
+                kv: Some(record.into_kv()),
+                prev_kv: None,
+            };
+            (sub, event)
+        };
+        let records = self.records(Revision::new(next, events), last);
+        Some(records.map(move |record| record.map(to_event)))
     }
 
     fn records(

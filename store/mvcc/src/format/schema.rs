@@ -15,6 +15,9 @@ pub(crate) const META: u8 = b'm';
 /// Rows of other stores than the default store: `t`, the id (8 bytes, big-endian), then one of the keys of this file.
 pub(crate) const STORES: u8 = b't';
 
+/// Members can differ in the metadata rows with this prefix, because an older release does not write them.
+pub const UNHASHED_META: &[u8] = b"stamp/";
+
 /// The applied position of the last commit of any store. This crate does not interpret its bytes.
 pub(crate) const APPLIED: &[u8] = b"sapplied";
 /// Revision, compact revision and byte accounting.

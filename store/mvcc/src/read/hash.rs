@@ -212,9 +212,12 @@ fn find_survivors(inner: &Inner, main: i64, compact: i64) -> Result<Option<Vec<R
 
 /// Hashes all rows of the store, metadata included.
 fn hash(inner: &Inner) -> Result<u32, Error> {
-    let mut crc = 0;
+    let (mut crc, unhashed) = (0, crate::format::schema::meta_key(crate::UNHASHED_META));
     for row in inner.db.rows(&[]) {
         let (key, value) = row?;
+        if key.starts_with(&unhashed) {
+            continue;
+        }
         crc = crc32c::crc32c_append(crc, &key);
         crc = crc32c::crc32c_append(crc, &value);
     }

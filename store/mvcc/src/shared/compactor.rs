@@ -87,19 +87,22 @@ struct Work {
 }
 
 impl Work {
-    fn take_job(&mut self) -> Option<Task> {
+    fn take_job(&mut self, compactor: &Compactor) -> Option<Task> {
         let revision = self.jobs.front()?.revision;
-        (!self.closing && self.held.iter().all(|held| revision <= *held))
-            .then(|| self.jobs.pop_front())?
-            .map(Task::Compact)
+        let is_held = self.held.iter().any(|held| *held < revision);
+        if self.closing || is_held || compactor.is_delayed(revision) {
+            return None;
+        }
+        compactor.removal_begun.fetch_max(revision, Ordering::SeqCst);
+        self.jobs.pop_front().map(Task::Compact)
     }
 
-    fn checkpoint(&mut self) -> Option<Task> {
+    fn checkpoint(&mut self, _: &Compactor) -> Option<Task> {
         let is_requested = self.checkpoints_written < self.checkpoints_requested;
         is_requested.then_some(Task::Checkpoint(self.checkpoints_requested))
     }
 
-    fn rewrite(&mut self) -> Option<Task> {
+    fn rewrite(&mut self, _: &Compactor) -> Option<Task> {
         (!self.closing && !matches!(self.rewrite, Rewrite::NotDue)).then_some(Task::Rewrite)
     }
 }
@@ -142,6 +145,9 @@ impl fmt::Debug for Waiters {
 /// State shared with the background thread.
 pub(crate) struct Compactor {
     pub doorbell: Doorbell,
+    store: u64,
+    /// The highest compact revision whose records may have been removed.
+    pub removal_begun: AtomicI64,
     /// The store may have only a part of its last revision, so it must not get a checkpoint.
     pub is_loading: AtomicBool,
     work: Mutex<Work>,
@@ -175,6 +181,8 @@ impl Compactor {
             ..Work::default()
         };
         Compactor {
+            store,
+            removal_begun: AtomicI64::new(progress.superseded_through),
             work: Mutex::new(work),
             backlog: SharedBacklog::default(),
             database,
@@ -229,11 +237,18 @@ impl Compactor {
             }),
         }
         self.doorbell.ring();
+        self.doorbell.database.retry_delayed_removals();
+    }
+
+    fn is_delayed(&self, revision: i64) -> bool {
+        let (database, turn) = (&self.doorbell.database, self.doorbell.turn());
+        database.delays_removal(self.store, revision, self.backlog.get(), turn)
     }
 
     /// Continues a compaction that was not finished when the last process ended.
     pub fn resume(&self, revision: i64, previous_compact: i64) {
         let mut work = self.work.lock();
+        self.removal_begun.fetch_max(revision, Ordering::SeqCst);
         self.add_to_backlog(1, 0);
         work.jobs.push_back(Job {
             revision,
@@ -336,7 +351,7 @@ impl Compactor {
         (0..kinds.len()).find_map(|_| {
             let kind = kinds[work.turn];
             work.turn = (work.turn + 1) % kinds.len();
-            kind(&mut work)
+            kind(&mut work, self)
         })
     }
 

@@ -16,7 +16,7 @@ use crate::{
     db::Db,
     error::Error,
     options::Options,
-    shared::{inner::Inner, parallel::Helpers, removal_backlog::SharedBacklog},
+    shared::{inner::Inner, parallel::Helpers, removal_backlog::SharedBacklog, removal_delays::RemovalDelays},
 };
 
 /// What the stores of one database share.
@@ -25,6 +25,7 @@ pub(crate) struct Database {
     pub options: Options,
     pub helpers: Helpers,
     pub removal_backlog: SharedBacklog,
+    pub removal_delays: RemovalDelays,
     /// Set while a backup keeps rows of a deleted store in the files.
     pub has_pinned_garbage: AtomicBool,
     /// Set when another database has replaced this one. Its files are removed when the last reader is gone.
@@ -42,7 +43,7 @@ struct Turns {
     closed: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Turn {
     Work(u64),
     Close(u64),
@@ -87,6 +88,7 @@ impl Background {
             options,
             helpers: Helpers::default(),
             removal_backlog: SharedBacklog::default(),
+            removal_delays: RemovalDelays::default(),
             has_pinned_garbage: AtomicBool::new(false),
             retired: AtomicBool::new(false),
             next_number: AtomicU64::new(0),
@@ -142,13 +144,26 @@ impl Drop for Registration {
 
 impl Doorbell {
     pub fn ring(&self) {
-        self.database.add(Turn::Work(self.number));
+        self.database.add(self.turn());
+    }
+
+    pub fn turn(&self) -> Turn {
+        Turn::Work(self.number)
     }
 }
 
 impl Database {
     pub fn stores(&self) -> Vec<Arc<Inner>> {
         self.turns.lock().stores.values().cloned().collect()
+    }
+
+    /// No record of this revision or a later one has been removed from the store. `None` if the store is not open.
+    pub fn first_whole_revision(&self, store: u64) -> Option<i64> {
+        let turns = self.turns.lock();
+        let open = turns.stores.values();
+        open.filter(|inner| inner.db.prefix.store() == store)
+            .map(|inner| inner.compactor.removal_begun.load(Ordering::SeqCst))
+            .max()
     }
 
     pub fn retire(&self) {

@@ -68,6 +68,9 @@ pub const ROWS: &[Row] = &[
     ("Stores.Create", "admin/store/create", SETTINGS, Denied),
     ("Stores.Update", "admin/store/update", SETTINGS, Denied),
     ("Stores.Delete", "admin/store/delete", r#"{"name":"victim"}"#, Denied),
+    ("Archive.Changes", "admin/archive/changes", r#"{"stamp":{"id":1}}"#, Denied),
+    ("Archive.Export", "admin/archive/export", r#"{"store":1,"stamp":{"id":1}}"#, Denied),
+    ("Archive.Prove", "admin/archive/prove", "{}", Denied),
     ("Stores.List", "admin/store/list", "{}", Denied),
     ("Stores.Restore", "admin/store/restore", SETTINGS, Denied),
 

@@ -3,6 +3,7 @@
 //! The archiver runs only while its cluster does. So the volume of the archive is free for a restore.
 
 mod deployment;
+mod older;
 mod report;
 
 use std::time::Duration;
@@ -11,13 +12,14 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, ListParams};
 use kube::{Api, ResourceExt};
+use mainstay_archive::Key;
 use mainstay_archive::archiver::Progress;
 use mainstay_operator_act::apply::DesiredObject;
 use mainstay_operator_api::archive::{self, ArchiveStatus, ContinuousSpec};
 use mainstay_operator_api::owner::owns;
 use mainstay_operator_api::{MainstayBackupSchedule, MainstayCluster};
 use mainstay_operator_member::probe_port;
-use mainstay_operator_observe::archive::check_key;
+use mainstay_operator_observe::archive::read_key;
 use mainstay_operator_observe::restore;
 
 use super::super::error::Error;
@@ -57,7 +59,7 @@ pub async fn reconcile(context: &Context, schedule: &MainstayBackupSchedule) -> 
     let state = archiver.reconcile(&mut status).await;
     let state = state.unwrap_or_else(|error| Some(State::Waiting(error.to_string())))?;
     let requeue_after = match state {
-        State::Running | State::Suspended | State::Hibernated => INTERVAL,
+        State::Running | State::Replaced(_) | State::Suspended | State::Hibernated => INTERVAL,
         _ => PROBLEM_INTERVAL,
     };
     Some(Report {
@@ -99,15 +101,16 @@ impl Archiver<'_> {
         let cluster = clusters.get_opt(&spec.cluster).await;
         let cluster = cluster.map_err(Error::api("the cluster cannot be read"))?;
         let has_unsaved_writes = progress.as_ref().is_ok_and(Progress::has_unsaved_writes);
-        let state = progress.map_or_else(|state| state, |progress| State::of(&progress));
+        let state = progress.as_ref().map_or_else(State::clone, State::of);
         match report::cluster_to_archive(
             spec,
             cluster.as_ref(),
             found.as_ref().and_then(deployment::cluster_uid),
         ) {
-            Ok(cluster) => Ok(Some(
-                self.start(continuous, cluster).await?.unwrap_or(state),
-            )),
+            Ok(cluster) => {
+                let missing = self.start(continuous, cluster, found.as_ref(), progress.as_ref().ok());
+                Ok(Some(missing.await?.unwrap_or(state)))
+            }
             // The archiver may have the last copy of these writes.
             Err(_) if has_unsaved_writes && !spec.suspend => Ok(Some(state)),
             Err(reason) => self.stop(found.as_ref()).await.map(|()| Some(reason)),
@@ -119,6 +122,8 @@ impl Archiver<'_> {
         &self,
         continuous: &ContinuousSpec,
         cluster: &MainstayCluster,
+        found: Option<&Deployment>,
+        progress: Option<&Progress>,
     ) -> Result<Option<State>, Error> {
         let (client, namespace) = (&self.context.client, &self.namespace);
         let Some(image) = &self.context.settings.operator_image else {
@@ -129,15 +134,25 @@ impl Archiver<'_> {
         let key = continuous.encryption_key_secret.as_ref();
         let destination =
             restore::check_destination(client, namespace, &self.schedule.spec.destination).await;
-        if let Err(message) = destination.and(check_key(client, namespace, key).await) {
-            return Ok(Some(State::Waiting(message)));
-        }
-        let desired =
-            deployment::render(self.context, self.schedule, continuous, cluster, image).await?;
+        let key_id = destination.and(read_key(client, namespace, key).await).and_then(|key| {
+            let id = key.map(|key| Key::new(&key).map(|key| key.id())).transpose();
+            id.map_err(|error| format!("the key of the archive is invalid: {error}"))
+        });
+        let key_id = match key_id {
+            Ok(key_id) => key_id,
+            Err(message) => return Ok(Some(State::Waiting(message))),
+        };
+        let kept_image = match found {
+            Some(found) => older::image_to_keep(&self.context.api(Some(namespace)), found, cluster).await?,
+            None => None,
+        };
+        let image = kept_image.as_ref().unwrap_or(image);
+        let mut desired = deployment::render(self.context, self.schedule, continuous, cluster, (image, key_id.as_deref())).await?;
+        desired.annotations_mut().insert(older::KEPT_IMAGE.to_owned(), kept_image.unwrap_or_default());
         let applied = DesiredObject::of(&desired)?.apply(client).await;
-        applied
-            .map(|_| None)
-            .map_err(Error::api("the archiver cannot be written"))
+        applied.map_err(Error::api("the archiver cannot be written"))?;
+        let has_other_key = progress.is_some_and(|progress| progress.format > 1 && progress.key_id != key_id);
+        Ok(has_other_key.then(|| State::Starting("the archiver restarts with the new key. Keep the old one for the earlier timelines".to_owned())))
     }
 
     async fn stop(&self, found: Option<&Deployment>) -> Result<(), Error> {

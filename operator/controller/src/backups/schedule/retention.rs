@@ -5,6 +5,8 @@ use mainstay_operator_api::backup::BackupPhase;
 use mainstay_operator_api::status::Phase;
 use mainstay_operator_api::{MainstayBackup, MainstayCluster};
 
+const RAISED_BY_RESTORE: i64 = 1_000_000_000;
+
 /// The complete backups of a schedule, newest first.
 #[derive(Default)]
 pub struct Lineage<'a> {
@@ -33,8 +35,8 @@ impl<'a> Lineage<'a> {
         Lineage { current, former }
     }
 
-    /// A backup of a former cluster with more writes than the cluster of today has ever had in a backup. So this cluster was
-    /// not restored from it: a restore raises the revision.
+    /// A backup of a former cluster from which the cluster of today was not restored: a restore raises the revision. The
+    /// default store of a host has few writes, so there only a revision that no writes reach shows a restore.
     pub fn not_continued(&self) -> Option<&'a MainstayBackup> {
         let reached = self
             .current
@@ -42,7 +44,8 @@ impl<'a> Lineage<'a> {
             .filter_map(|backup| revision(backup))
             .max()?;
         let newest = self.former.first().copied()?;
-        (revision(newest)? > reached).then_some(newest)
+        let has_stores = newest.status.as_ref()?.stores > Some(0);
+        (reached <= revision(newest)? || (has_stores && reached < RAISED_BY_RESTORE)).then_some(newest)
     }
 }
 
@@ -181,6 +184,16 @@ mod tests {
                 let lineage = Lineage::of(&existing, cluster.as_ref());
                 assert_eq!(surplus(&existing, &lineage, 1), [""; 0]);
             }
+        }
+    }
+
+    #[test]
+    fn a_host_that_was_created_again_does_not_continue_its_backups() {
+        for (stores, revision, is_continued) in [(None, 1, false), (Some(3), 9, false), (Some(3), 1 << 40, true)] {
+            let mut existing = [complete("b", "new", revision), complete("a", "old", 1)];
+            existing[1].status.as_mut().unwrap().stores = stores;
+            let lineage = Lineage::of(&existing, Some(&cluster(json!({}), Some("new"))));
+            assert_eq!(lineage.not_continued().is_none(), is_continued, "{revision}");
         }
     }
 

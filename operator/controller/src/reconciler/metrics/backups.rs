@@ -21,6 +21,8 @@ pub struct BackupHealth {
     pub archived: Option<Timestamp>,
     /// When the archiver last missed writes.
     pub archive_gap: Option<Timestamp>,
+    pub unrestorable_stores: Option<i64>,
+    pub damaged_files: Option<i64>,
 }
 
 impl Metrics {
@@ -33,6 +35,8 @@ impl Metrics {
         set(&self.backup_former, schedule, health.former);
         set(&self.archived, schedule, seconds(health.archived));
         set(&self.archive_gap, schedule, seconds(health.archive_gap));
+        set(&self.archive_unrestorable, schedule, health.unrestorable_stores);
+        set(&self.archive_damaged, schedule, health.damaged_files);
     }
 
     pub fn set_backup_stuck(&self, backup: &ObjectName, is_stuck: bool) {

@@ -1,12 +1,11 @@
 //! `mainstay archive`: continuous backup into a directory. The work is in `store/archive`.
 
 use std::io::IsTerminal as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use mainstay_archive::{Archive, Key, archiver, commands};
-use tokio::sync::watch;
+use mainstay_archive::{Archive, Key, archiver, commands, split_store_folder};
 
 use super::connect::Server;
 use crate::process::signals;
@@ -37,9 +36,18 @@ pub enum Action {
 }
 
 impl Location {
-    fn open(&self, create: bool) -> Result<Archive> {
+    fn open(&self, dir: &Path, create: bool) -> Result<Archive> {
         let key = self.encryption_key_file.as_deref().map(Key::read);
-        Archive::in_directory(&self.dir, create, key.transpose()?)
+        Archive::in_directory(dir, create, key.transpose()?)
+    }
+
+    async fn open_to_read(&self) -> Result<Archive> {
+        if let Some((whole, store)) = split_store_folder(&std::path::absolute(&self.dir)?)
+            && let Some(archive) = Archive::select_store(self.open(whole, false), store).await?
+        {
+            return Ok(archive);
+        }
+        self.open(&self.dir, false)
     }
 }
 
@@ -48,7 +56,7 @@ pub fn run(action: Action) -> Result<()> {
     let runtime = runtime.enable_all().build()?;
     let outcome = runtime.block_on(async {
         match action {
-            Action::Query(query) => query.run(|location| location.open(false)).await,
+            Action::Query(query) => query.run(async |location| location.open_to_read().await).await,
             Action::Run {
                 location,
                 server,
@@ -59,8 +67,8 @@ pub fn run(action: Action) -> Result<()> {
                     .with_target(false)
                     .init();
                 let (client, mut signals) = (server.client()?, signals::install()?);
-                let (archive, progress) = (location.open(true)?, watch::Sender::default());
-                archiver::run(&archive, &client, &settings, &progress, signals.recv()).await
+                let archive = location.open(&location.dir, true)?;
+                archiver::run(&archive, &client, &settings, signals.recv()).await
             }
         }
     });

@@ -1,14 +1,18 @@
 //! Connects the commands `snapshot save`, `archive run`, `store` and `usage` to running members. The flags are those of etcdctl.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use mainstay_client::{Builder, Client, Resolver, TlsFiles};
 use zeroize::Zeroizing;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const PASSWORD_VARIABLE: &str = "MAINSTAY_PASSWORD";
+const PASSWORD_FILE_BYTES_MAX: u64 = 1 << 16;
 
 #[derive(Debug, Args)]
 pub struct Server {
@@ -30,9 +34,12 @@ pub struct Server {
     /// User name, or `name:password`. The user needs the role root.
     #[arg(long)]
     user: Option<Secret>,
-    /// Password of the user.
+    /// Password of the user. Others can see it in the list of processes, so prefer a file, or the variable `MAINSTAY_PASSWORD`.
     #[arg(long, requires = "user")]
     password: Option<Secret>,
+    /// A file with the password in its first line.
+    #[arg(long, value_name = "FILE", requires = "user", conflicts_with = "password")]
+    password_file: Option<PathBuf>,
 }
 
 /// A text that is never printed.
@@ -101,8 +108,8 @@ impl Server {
         if self.files() != TlsFiles::default() {
             builder = builder.tls(self.files());
         }
-        if let Some((name, password)) = self.login()? {
-            builder = builder.user(name, password);
+        if let Some((name, Secret(password))) = self.login(std::env::var(PASSWORD_VARIABLE).ok())? {
+            builder = builder.user(name, password.as_str());
         }
         Ok(builder)
     }
@@ -126,20 +133,30 @@ impl Server {
         }
     }
 
-    /// The user's name and password.
-    fn login(&self) -> Result<Option<(&str, &str)>> {
+    /// The user's name and password. A flag comes before the variable.
+    fn login(&self, variable: Option<String>) -> Result<Option<(&str, Secret)>> {
         let Some(Secret(user)) = &self.user else {
             return Ok(None);
         };
-        Ok(Some(match (&self.password, user.split_once(':')) {
-            (Some(Secret(password)), _) => (user.as_str(), password.as_str()),
-            (None, Some((name, password))) => (name, password),
-            (None, None) => bail!(
-                "--user {} needs --password, or user:password",
+        let in_file = self.password_file.as_deref().map(read_password).transpose()?;
+        Ok(Some(match (in_file.or(self.password.clone()), user.split_once(':'), variable) {
+            (Some(password), _, _) => (user.as_str(), password),
+            (None, Some((name, password)), _) => (name, password.into()),
+            (None, None, Some(password)) => (user.as_str(), Secret(password.into())),
+            (None, None, None) => bail!(
+                "--user {} needs --password, --password-file, {PASSWORD_VARIABLE}, or user:password",
                 user.as_str()
             ),
         }))
     }
+}
+
+fn read_password(path: &Path) -> Result<Secret> {
+    let (shown, mut text) = (path.display(), Zeroizing::new(String::new()));
+    let read = File::open(path).and_then(|file| file.take(PASSWORD_FILE_BYTES_MAX).read_to_string(&mut text));
+    read.with_context(|| format!("--password-file: cannot read {shown}"))?;
+    let line = text.trim_start_matches('\u{feff}').lines().next().filter(|line| !line.is_empty());
+    Ok(line.with_context(|| format!("--password-file: the first line of {shown} is empty"))?.into())
 }
 
 #[cfg(test)]
@@ -158,6 +175,25 @@ mod tests {
         let line = ["x"].iter().chain(arguments);
         let server = CommandLine::try_parse_from(line)?.server;
         server.url(server.only_endpoint()?)
+    }
+
+    #[test]
+    fn a_password_comes_from_a_flag_a_file_or_the_variable() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let in_file = format!("--password-file={}", file.path().display());
+        let password = |flags: &[&str], variable: Option<&str>| {
+            let server = CommandLine::try_parse_from(["x"].iter().chain(flags)).unwrap().server;
+            let login = server.login(variable.map(str::to_owned)).ok().flatten();
+            login.map(|(name, Secret(password))| format!("{name}/{}", password.as_str()))
+        };
+        assert_eq!(password(&["--user=a", &in_file], Some("v")), None);
+        for saved in ["p w", "p w\n", "\u{feff}p w\r\n\r\n"] {
+            std::fs::write(file.path(), saved).unwrap();
+            assert_eq!(password(&["--user=a", &in_file], Some("v")).unwrap(), "a/p w");
+        }
+        assert_eq!(password(&["--user=a"], Some("v")).unwrap(), "a/v");
+        assert_eq!(password(&["--user=a:b"], Some("v")).unwrap(), "a/b");
+        assert_eq!(password(&["--user=a"], None), None);
     }
 
     #[test]

@@ -24,6 +24,10 @@ pub const PORT: u16 = 2381;
 const PRODUCT: &str = "mainstay-archiver";
 /// A cluster that is created again has other certificates, so it gets another pod.
 const CLUSTER_UID: &str = "mainstay.dev/cluster-uid";
+/// The archiver reads its key once. Without a new pod, it would go on with a key that no Secret has.
+const KEY_ID: &str = "mainstay.dev/key-id";
+/// An autoscaler removes no node whose pods have an `emptyDir`, unless this names it.
+const DISPOSABLE_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
 const SCRATCH: &str = "/scratch";
 
 pub async fn render(
@@ -31,7 +35,7 @@ pub async fn render(
     schedule: &MainstayBackupSchedule,
     continuous: &ContinuousSpec,
     cluster: &MainstayCluster,
-    operator_image: &str,
+    (operator_image, key_id): (&str, Option<&str>),
 ) -> Result<Deployment, serde_json::Error> {
     let (namespace, name) = (schedule.namespace().unwrap_or_default(), cluster.name_any());
     let pod = AgentPod {
@@ -77,6 +81,8 @@ pub async fn render(
         .annotations
         .get_or_insert_default();
     annotations.insert(CLUSTER_UID.to_owned(), cluster.uid().unwrap_or_default());
+    annotations.extend(key_id.map(|id| (KEY_ID.to_owned(), id.to_owned())));
+    annotations.entry(DISPOSABLE_VOLUMES.to_owned()).or_insert("scratch".to_owned());
     Ok(Deployment {
         metadata: ObjectMeta {
             name: Some(job::name(schedule, TASK)),

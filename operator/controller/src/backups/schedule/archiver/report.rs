@@ -21,6 +21,10 @@ use crate::reconciler::condition;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum State {
     Running,
+    /// It runs, but for a cluster that has replaced the one with the data.
+    Replaced(String),
+    /// The newest state of some stores cannot be restored.
+    Incomplete(String),
     Starting(String),
     /// Something that the archiver needs is missing.
     Waiting(String),
@@ -42,7 +46,16 @@ impl State {
             _ if progress.from.is_none() => {
                 State::Starting("the archiver stores its first backup".to_owned())
             }
-            _ => State::Running,
+            _ if progress.unrestorable_stores > 0 => State::Incomplete(format!(
+                "the newest state of {} stores cannot be restored until they have new bases; `archive verify` names them",
+                progress.unrestorable_stores
+            )),
+            _ => progress.lost_timeline.as_ref().map_or(State::Running, |timeline| {
+                State::Replaced(format!(
+                    "the archive's timeline {timeline} is of a former cluster, and the cluster of today was not restored from it. \
+                     Restore it with --timeline, or remove it with `archive delete` if you do not need its data"
+                ))
+            }),
         }
     }
 }
@@ -57,6 +70,8 @@ impl Report {
     pub fn condition(&self, schedule: &MainstayBackupSchedule) -> Condition {
         let (status, reason, message) = match self.state.clone() {
             State::Running => ("True", "Running", String::new()),
+            State::Replaced(message) => ("True", "ClusterReplaced", message),
+            State::Incomplete(message) => ("False", "Incomplete", message),
             State::Starting(message) => ("False", "Starting", message),
             State::Waiting(message) => ("False", "Waiting", message),
             State::Failing(message) => ("False", "Failing", message),
@@ -102,7 +117,12 @@ pub fn update(status: &mut ArchiveStatus, progress: &Progress) {
     };
     status.timeline.clone_from(&progress.timeline);
     status.reason.clone_from(&progress.reason);
-    status.gap_at = progress.gap_at.map(Time);
+    status.gap_at = progress.gap_at.map(Time).or(status.gap_at.take());
+    status.unrestorable_stores = progress.unrestorable_stores.try_into().unwrap_or(i64::MAX);
+    if let Some(time) = progress.verified_at {
+        status.verified_at = second(time, 0);
+        status.damaged_files = progress.damaged_files.try_into().unwrap_or(i64::MAX);
+    }
     status.from = progress.from.and_then(|from| second(from, 1));
     if let Some(until) = progress.until {
         (status.until, status.revision) = (second(until, 0), progress.revision);
@@ -257,6 +277,18 @@ mod tests {
         assert_eq!(after(json!({})), 9);
         assert_eq!(after(json!({"timeline": "a", "from": from})), 9);
         assert_eq!(after(json!({"timeline": "b", "from": from})), 0);
+    }
+
+    #[test]
+    fn the_state_follows_the_numbers_of_the_archiver() {
+        let state = |mut progress: Value| {
+            progress["from"] = json!("1970-01-01T00:00:01Z");
+            State::of(&from_value(progress).unwrap())
+        };
+        assert_eq!(state(json!({"endedTimelines": 1})), State::Running);
+        assert!(matches!(state(json!({"unrestorableStores": 1})), State::Incomplete(_)));
+        assert!(matches!(state(json!({"lostTimeline": "1"})), State::Replaced(_)));
+        assert!(matches!(state(json!({"errors": {"store a segment": "full"}})), State::Failing(_)));
     }
 
     #[test]

@@ -9,15 +9,15 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt, stream};
+use mainstay_client::Event;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
+use super::catalogue::{Delta, Timeline};
+use super::segment::{self, Revision, Segment};
 use crate::Archive;
-use crate::catalogue::{Delta, Timeline};
-use crate::files::temporary;
-use crate::segment::{self, Mark, Revision};
-
-const PARALLEL_DOWNLOADS: usize = 8;
+use crate::backup::{self, Extras};
+use crate::files::{PARALLEL_FILES, temporary};
 
 /// Local copies of segments, one after the other in one file.
 pub struct Changes {
@@ -27,13 +27,6 @@ pub struct Changes {
     segments: Vec<(String, Delta, usize)>,
     after: i64,
     last: i64,
-}
-
-/// What the segments contain besides revisions.
-#[derive(Default)]
-pub struct Extras {
-    pub leases: BTreeMap<i64, i64>,
-    pub marks: Vec<Mark>,
 }
 
 impl Changes {
@@ -56,9 +49,9 @@ impl Changes {
         };
         let mut downloads = stream::iter(deltas)
             .map(download)
-            .buffered(PARALLEL_DOWNLOADS);
+            .buffered(PARALLEL_FILES);
         while let Some((content, name, delta)) = downloads.next().await {
-            let content = content.with_context(|| format!("cannot read {name}"))?;
+            let content = content?;
             file.write_all(&content)
                 .with_context(|| format!("cannot write in {}", scratch.display()))?;
             segments.push((name, delta, content.len()));
@@ -72,9 +65,10 @@ impl Changes {
             last,
         })
     }
+}
 
-    /// Passes each revision to `take`, once and in order. This blocks.
-    pub fn visit(&self, mut take: impl FnMut(Revision) -> Result<()>) -> Result<Extras> {
+impl backup::Changes for Changes {
+    fn visit(&self, take: &mut dyn FnMut(i64, i64, Event) -> Result<()>) -> Result<Extras> {
         let (mut extras, mut good, mut offset) = (Extras::default(), self.after, 0);
         // The checksums of the revisions that the following segments repeat.
         let mut sums = BTreeMap::new();
@@ -82,7 +76,7 @@ impl Changes {
             let mut content = vec![0; *length];
             self.file.read_exact_at(&mut content, offset)?;
             offset += *length as u64;
-            let segment = self.archive.unseal(name, &content).and_then(|segment| {
+            let segment = Segment::unseal(&self.archive, name, &content).and_then(|segment| {
                 let numbers = segment.revisions.iter().map(|revision| revision.number);
                 ensure!(
                     numbers.eq(delta.first..=delta.last),
@@ -112,11 +106,15 @@ impl Changes {
                     sums.insert(number, sum());
                 }
                 good = number;
-                take(revision)?;
+                for (place, event) in (0..).zip(revision.events) {
+                    take(number, place, event)?;
+                }
             }
             extras.leases.extend(segment.leases);
-            extras.marks.extend(segment.marks);
+            let marks = segment.marks.iter().map(|mark| (mark.revision, mark.time));
+            extras.times.extend(marks.chain([(delta.last, delta.time)]));
         }
+        extras.times.sort_unstable();
         Ok(extras)
     }
 }

@@ -1,15 +1,22 @@
-//! Restores from small archives, and the refusals of bad input. `mainstay-wire archive` has real clusters.
+//! Restores from small archives of format 1, and the refusals of bad input. `mainstay-wire archive` has real clusters.
 
 use std::sync::Arc;
 
 use jiff::Timestamp;
 use mainstay_bbolt::{Writer, schema, trailer};
 use mainstay_client::{Event, EventType, KeyValue};
+use mainstay_proto::admin::StoreSettings;
 use object_store::memory::InMemory;
+use prost::Message;
 
-use crate::catalogue::{Base, Delta, Description, FORMAT, Timeline};
-use crate::segment::{Mark, Revision, Segment};
-use crate::{Archive, Key, Restore, Restored, Target, commands, history};
+use super::catalogue::{Base, Delta, Description, FORMAT, Timeline};
+use super::segment::{Mark, Revision, Segment};
+use super::stores::{self, StoreRecord};
+use crate::check::Check;
+use crate::{Archive, Key, Restore, Restored, Target, history};
+
+const A: &str = "19700101T000001Z-a";
+const B: &str = "19700101T000008Z-b";
 
 struct Sample {
     archive: Archive,
@@ -70,7 +77,7 @@ impl Sample {
             timeline: Timeline::default(),
             dir,
         };
-        sample.start("a", 1000).await;
+        sample.start(A, 1000).await;
         for (first, last) in [(2, 4), (5, 7), (8, 9)] {
             sample.add(segment(first, last, "v")).await;
         }
@@ -90,10 +97,7 @@ impl Sample {
             ..Timeline::default()
         };
         let json = serde_json::to_vec(&self.timeline.description).unwrap();
-        self.archive
-            .write(&self.timeline.description_name(), json.into())
-            .await
-            .unwrap();
+        self.write(&self.timeline.description_name(), json).await;
         let mut writer = Writer::new(tempfile::tempfile().unwrap()).unwrap();
         for name in [schema::KEY, schema::LEASE, schema::META] {
             writer.bucket(name).finish().unwrap();
@@ -112,16 +116,40 @@ impl Sample {
             .unwrap();
     }
 
+    async fn write(&self, name: &str, content: Vec<u8>) {
+        self.archive.delete(name.to_owned()).await.unwrap();
+        self.archive.create(name, content.into()).await.unwrap();
+    }
+
     async fn add(&self, (delta, segment): (Delta, Segment)) {
-        let name = self.timeline.delta_name(&delta);
-        self.archive
-            .write(&name, self.archive.seal(&name, &segment).unwrap())
-            .await
-            .unwrap();
+        let (name, plain, mut file) = (self.timeline.delta_name(&delta), segment.write().unwrap(), Vec::new());
+        match &self.archive.key {
+            Some(key) => key.encrypt(&name, &plain[..], &mut file).unwrap(),
+            None => file = plain,
+        }
+        self.write(&name, file).await;
+    }
+
+    /// The store `s`, with the revisions 2 to 4 and a record for the client `new`.
+    async fn add_store(&self) -> Sample {
+        let archive = stores::archive_of(&self.archive, "s").unwrap();
+        let mut store = Sample { archive, timeline: Timeline::default(), dir: tempfile::tempdir().unwrap() };
+        store.start(A, 1000).await;
+        store.add(segment(2, 4, "old")).await;
+        let settings = StoreSettings { name: "s".into(), clients: vec!["new".into()], ..Default::default() };
+        let record = StoreRecord { settings: Some(settings), created: 1000, deleted: None };
+        self.write(&stores::record_name("s"), record.encode_to_vec()).await;
+        store
+    }
+
+    async fn check(&self, is_deep: bool) -> String {
+        let check = Check { scratch: is_deep.then_some(self.dir.path()), store: None, max_age: None, now: 0 };
+        let outcome = check.run(&self.archive, &mut Vec::new()).await;
+        outcome.map_or_else(|error| error.to_string(), |()| "complete".to_owned())
     }
 
     async fn get(&self, target: &Target) -> Result<String, String> {
-        let found = history::get(&self.archive, target, b"k".to_vec(), self.dir.path()).await;
+        let found = history::get(&self.archive, target, b"k".to_vec(), self.dir.path(), &mut Vec::new()).await;
         found
             .map(|kv| String::from_utf8(kv.value.to_vec()).unwrap())
             .map_err(|error| format!("{error:#}"))
@@ -214,12 +242,12 @@ async fn a_missing_or_damaged_segment_is_named_with_the_last_good_revision() {
     content[10] ^= 1;
     let other_revisions = segment(5, 6, "v").1.write().unwrap();
     for content in [content, Vec::new(), other_revisions] {
-        sample.archive.write(&name, content.into()).await.unwrap();
+        sample.write(&name, content).await;
         sample
             .refuses(Target::default(), &[&name, "last good revision is 4"])
             .await;
     }
-    sample.archive.delete(&name).await.unwrap();
+    sample.archive.delete(name).await.unwrap();
     sample
         .refuses(
             Target::default(),
@@ -249,28 +277,24 @@ async fn a_wrong_key_or_a_newer_format_is_refused() {
         sample.archive.key = key;
         sample.refuses(Target::default(), &[word]).await;
     }
-    sample
-        .archive
-        .write("a/timeline.json", r#"{"format": 2}"#.into())
-        .await
-        .unwrap();
-    sample.refuses(Target::default(), &["format 2"]).await;
+    sample.write("7/timeline.json", r#"{"format": 3}"#.into()).await;
+    sample.refuses(Target::default(), &["format 3"]).await;
 }
 
 #[tokio::test]
 async fn a_cluster_that_was_created_again_does_not_hide_its_predecessor() {
     let mut sample = Sample::new(None).await;
-    sample.start("b", 8500).await;
+    sample.start(B, 8500).await;
     let (mut delta, segment) = segment(2, 2, "new");
     delta.time = 20_000;
     sample.add((delta, segment)).await;
     for target in [Target::default(), revision(2), time(8700)] {
         sample
-            .refuses(target, &["timeline a", "timeline b", "name one"])
+            .refuses(target, &[A, B, "name one"])
             .await;
     }
     let named = Target {
-        timeline: Some("a".to_owned()),
+        timeline: Some(A.to_owned()),
         ..Target::default()
     };
     assert_eq!(sample.get(&named).await.unwrap(), "v9");
@@ -280,25 +304,21 @@ async fn a_cluster_that_was_created_again_does_not_hide_its_predecessor() {
 async fn status_fails_for_a_wrong_key_and_for_a_missing_file() {
     let key = |letter: u8| Some(Key::new(&[letter; 32]).unwrap());
     let mut sample = Sample::new(key(b'a')).await;
-    let status = async |archive: &Archive| {
-        let outcome = commands::status(archive, &mut Vec::new()).await;
-        outcome.map_or_else(|error| error.to_string(), |()| "complete".to_owned())
-    };
     for (key, word) in [
         (key(b'b'), "wrong key"),
         (None, "complete"),
         (key(b'a'), "complete"),
     ] {
         sample.archive.key = key;
-        assert!(status(&sample.archive).await.starts_with(word), "{word}");
+        assert!(sample.check(false).await.starts_with(word), "{word}");
     }
-    let timeline = sample.archive.timelines().await.unwrap().remove(0);
+    let timeline = super::catalogue::timelines(&sample.archive).await.unwrap().remove(0);
     for (name, word) in [
         (timeline.delta_name(&timeline.deltas[1]), "is missing"),
         (timeline.base_name(&timeline.bases[0]), "has no base"),
     ] {
-        sample.archive.delete(&name).await.unwrap();
-        assert!(status(&sample.archive).await.contains(word), "{word}");
+        sample.archive.delete(name).await.unwrap();
+        assert!(sample.check(false).await.contains(word), "{word}");
     }
 }
 
@@ -318,4 +338,74 @@ async fn changed_users_need_consent() {
         .write(&sample.archive, &sample.dir.path().join("a.db"))
         .await
         .unwrap();
+}
+
+#[tokio::test]
+async fn a_newest_timeline_without_a_base_is_not_skipped_in_silence() {
+    let mut sample = Sample::new(None).await;
+    sample.start(B, 8500).await;
+    sample.add(segment(12, 13, "new")).await;
+    let base = super::catalogue::timelines(&sample.archive).await.unwrap()[1].bases[0].clone();
+    sample.archive.delete(sample.timeline.base_name(&base)).await.unwrap();
+    sample.refuses(Target::default(), &[B, "has no base"]).await;
+}
+
+#[tokio::test]
+async fn a_bad_description_blocks_no_restore() {
+    let sample = Sample::new(None).await;
+    sample.write(&sample.timeline.description_name(), Vec::new()).await;
+    assert_eq!(sample.get(&Target::default()).await.unwrap(), "v9");
+    assert!(sample.check(false).await.contains("timeline.json"));
+}
+
+#[tokio::test]
+async fn a_name_that_was_used_again_gives_the_last_store_and_no_old_keys_to_its_client() {
+    let sample = Sample::new(None).await;
+    let mut store = sample.add_store().await;
+    store.start(B, 8500).await;
+    assert_eq!(sample.restore(Target::default()).await.unwrap().stores, 1);
+    sample.refuses(time(3000), &["without clients", "another store"]).await;
+    let accepting = Restore { target: time(3000), accept_older_stores: true, ..Restore::default() };
+    let (file, restored) = accepting.build(&sample.archive, sample.dir.path()).await.unwrap();
+    let settings = crate::backup::Backup::open(file).unwrap().table(b"store/s/settings").unwrap();
+    let settings = StoreSettings::decode(&settings[schema::SETTINGS][..]).unwrap();
+    assert!(settings.clients.is_empty() && restored.notes[0].contains("without clients"));
+}
+
+#[tokio::test]
+async fn a_store_that_ends_before_the_target_is_named_or_refused() {
+    let sample = Sample::new(None).await;
+    sample.add_store().await;
+    assert!(sample.restore(time(9000)).await.unwrap().notes[0].contains("store s had writes after"));
+    sample.add(segment(10, 80, "v")).await;
+    for target in [time(75_000), Target::default()] {
+        sample.refuses(target, &["store s lacks the target"]).await;
+    }
+    let without = Restore { without_store: vec!["s".into()], ..Restore::default() };
+    assert_eq!(without.build(&sample.archive, sample.dir.path()).await.unwrap().1.stores, 0);
+}
+
+#[tokio::test]
+async fn verify_reads_the_files_of_each_store() {
+    let sample = Sample::new(None).await;
+    let store = sample.add_store().await;
+    assert_eq!(sample.check(true).await, "complete");
+    store.write(&store.timeline.delta_name(&segment(2, 4, "").0), vec![7; 99]).await;
+    assert_eq!(sample.check(false).await, "complete");
+    assert!(sample.check(true).await.contains("store s: cannot read stores/s/"));
+}
+
+#[tokio::test]
+async fn a_timeline_shrinks_only_to_a_base_that_was_read_back() {
+    for is_damaged in [false, true] {
+        let sample = Sample::new(None).await;
+        let restore = Restore { target: revision(7), keep_revision: true, ..Restore::default() };
+        let (file, _) = restore.build(&sample.archive, sample.dir.path()).await.unwrap();
+        file.set_len(file.metadata().unwrap().len() - u64::from(is_damaged)).unwrap();
+        let name = sample.timeline.base_name(&Base { revision: 7, users: 1, time: 7000, bytes: 0 });
+        sample.archive.upload(&name, file, sample.dir.path()).await.unwrap();
+        super::keep_up(&sample.archive, true, sample.dir.path()).await.unwrap();
+        assert_eq!(sample.get(&Target::default()).await.unwrap(), "v9");
+        assert_eq!(sample.get(&revision(3)).await.is_ok(), is_damaged);
+    }
 }

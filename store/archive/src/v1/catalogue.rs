@@ -1,19 +1,15 @@
 //! What an archive contains, from the names of its files. Other files are ignored.
 
-use std::collections::BTreeMap;
-
-use anyhow::{Context as _, Result, ensure};
-use futures::TryStreamExt;
-use jiff::Timestamp;
+use anyhow::{Result, ensure};
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use serde::{Deserialize, Serialize};
 
-use crate::{Archive, Key, Millis};
+use crate::place::SplitDamage;
+use crate::timeline::DESCRIPTION;
+use crate::{Archive, Millis};
 
 pub const FORMAT: u32 = 1;
-const ID_TIME: &str = "%Y%m%dT%H%M%S";
-const DESCRIPTION: &str = "timeline.json";
 const DESCRIPTION_BYTES_MAX: u64 = 1 << 16;
 
 /// The file `timeline.json`. It is never encrypted.
@@ -26,7 +22,7 @@ pub struct Description {
     pub key_id: Option<String>,
     /// Why the timeline was started.
     pub reason: String,
-    /// The timeline whose history this one continues after a gap. Only such a timeline expires as a whole.
+    /// The timeline whose history this one continues after a gap.
     pub continues: Option<String>,
 }
 
@@ -54,25 +50,34 @@ pub struct Delta {
 pub struct Timeline {
     /// Begins with the time of its start.
     pub id: String,
+    /// Its format is 0 if the file is missing or damaged.
     pub description: Description,
     /// Both lists are sorted by time.
     pub bases: Vec<Base>,
     pub deltas: Vec<Delta>,
 }
 
+/// The time with which the id of a timeline begins.
+fn start_of(id: &str) -> Option<Millis> {
+    let start = DateTime::strptime("%Y%m%dT%H%M%S", id.split_once("Z-")?.0).ok()?;
+    Some(Offset::UTC.to_timestamp(start).ok()?.as_millisecond())
+}
+
+pub fn is_id(folder: &str) -> bool {
+    start_of(folder).is_some()
+}
+
 impl Timeline {
-    /// A new id, which begins with the time. So ids sort by age.
-    pub fn new_id() -> String {
-        let now = Timestamp::now();
-        let (time, millis) = (now.strftime(ID_TIME), now.subsec_millisecond());
-        format!("{time}Z-{millis:03}{:04x}", rand::random::<u16>())
+    /// Rounded down to seconds.
+    pub fn start(&self) -> Millis {
+        start_of(&self.id).unwrap_or(0)
     }
 
-    /// When the timeline began, if it continues another one after a gap.
-    pub fn gap_at(&self) -> Option<Timestamp> {
-        self.description.continues.as_ref()?;
-        let start = DateTime::strptime(ID_TIME, self.id.split('Z').next()?).ok()?;
-        Offset::UTC.to_timestamp(start).ok()
+    pub fn check_key(&self, archive: &Archive) -> Result<()> {
+        match self.description.format {
+            FORMAT => archive.check_key(&self.id, self.description.key_id.as_deref()),
+            _ => Ok(()),
+        }
     }
 
     pub fn description_name(&self) -> String {
@@ -166,75 +171,27 @@ impl Timeline {
     }
 }
 
-impl Archive {
-    /// All timelines, oldest first. Those without a base cannot be restored.
-    pub(crate) async fn timelines(&self) -> Result<Vec<Timeline>> {
-        let (mut found, mut described) = (BTreeMap::<String, Timeline>::new(), Vec::new());
-        let mut files = self.store.list(None);
-        while let Some(file) = files.try_next().await.context("cannot list the archive")? {
-            match file.location.as_ref().split('/').collect::<Vec<_>>()[..] {
-                [id, DESCRIPTION] => described.push(id.to_owned()),
-                [id, folder, name] => drop(
-                    found
-                        .entry(id.to_owned())
-                        .or_default()
-                        .add(folder, name, file.size),
-                ),
-                _ => {}
+/// All timelines, oldest first. Those without a base cannot be restored.
+pub async fn timelines(archive: &Archive) -> Result<Vec<Timeline>> {
+    let (mut ids, mut timelines) = (archive.list("").await?.folders, Vec::new());
+    ids.sort();
+    for id in ids.into_iter().filter(|id| is_id(id)) {
+        let mut timeline = Timeline { id, ..Timeline::default() };
+        for folder in ["base", "delta"] {
+            for (name, bytes) in archive.list(&format!("{}/{folder}", timeline.id)).await?.files {
+                timeline.add(folder, &name, bytes);
             }
         }
-        for id in described {
-            found.entry(id).or_default().description.format = FORMAT;
-        }
-        let mut timelines = Vec::new();
-        for (id, mut timeline) in found {
-            if timeline.description.format == 0
-                && timeline.bases.is_empty()
-                && timeline.deltas.is_empty()
-            {
-                continue;
-            }
-            timeline.id = id;
-            let name = timeline.description_name();
-            timeline.description = self
-                .description(&name)
-                .await
-                .with_context(|| format!("cannot read {name}"))?;
-            timeline
-                .bases
-                .sort_by_key(|base| (base.time, base.revision));
-            timeline
-                .deltas
-                .sort_by_key(|delta| (delta.time, delta.last));
+        let name = timeline.description_name();
+        let text = archive.read(&name, DESCRIPTION_BYTES_MAX).await.split_damage()?;
+        timeline.description = text.ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+        let format = timeline.description.format;
+        ensure!(format <= FORMAT, "{name} has format {format}, but its folder is one of format {FORMAT}");
+        timeline.bases.sort_by_key(|base| (base.time, base.revision));
+        timeline.deltas.sort_by_key(|delta| (delta.time, delta.last));
+        if format == FORMAT || !timeline.bases.is_empty() || !timeline.deltas.is_empty() {
             timelines.push(timeline);
         }
-        Ok(timelines)
     }
-
-    async fn description(&self, name: &str) -> Result<Description> {
-        let description: Description =
-            serde_json::from_slice(&self.read(name, DESCRIPTION_BYTES_MAX).await?)?;
-        let format = description.format;
-        ensure!(
-            format == FORMAT,
-            "it has format {format}, but this release reads format {FORMAT}"
-        );
-        Ok(description)
-    }
-
-    pub(crate) fn check_key(&self, timeline: &Timeline) -> Result<()> {
-        let (id, given) = (&timeline.id, self.key.as_ref().map(Key::id));
-        match (&timeline.description.key_id, given) {
-            (Some(needed), None) => {
-                anyhow::bail!("timeline {id} is encrypted; give its key, which has the id {needed}")
-            }
-            (None, Some(_)) => anyhow::bail!("timeline {id} is not encrypted; leave the key out"),
-            (Some(needed), Some(given)) if *needed != given => {
-                anyhow::bail!(
-                    "wrong key: timeline {id} needs the key with the id {needed}, not {given}"
-                )
-            }
-            _ => Ok(()),
-        }
-    }
+    Ok(timelines)
 }

@@ -1,0 +1,127 @@
+//! The Archive service: the changes of all stores at one commit, backups of single stores, and the stamps that prove both.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use mainstay_proto::admin::{ChangesRequest, ExportRequest, ProveRequest, ProveResponse, Stamp};
+use mainstay_proto::entry::command::Body;
+use mainstay_proto::etcdserverpb::AlarmType;
+use mainstay_snapshot::has_stamp;
+use parking_lot::Mutex;
+use tokio::task::AbortHandle;
+use tonic::Status;
+
+use super::snapshot;
+use crate::context::Context;
+use crate::error::Error;
+use crate::metadata::RequestMetadata;
+use crate::wire::grpc::{self, Encoding, IncomingBody, MessageReader, MessageStream};
+
+const CHANGES_BYTES_MAX: usize = 4 << 20;
+/// Compacted records wait this long for the next call of a reader.
+const REMOVAL_DELAY: Duration = Duration::from_secs(10);
+/// No records wait for further readers.
+const READERS_MAX: usize = 16;
+
+/// For each reader, the task that delays the removal of compacted records.
+#[derive(Default)]
+pub struct Readers(Mutex<HashMap<u64, AbortHandle>>);
+
+pub async fn changes(
+    context: Arc<Context>,
+    metadata: RequestMetadata,
+    request: ChangesRequest,
+    encoding: Encoding,
+) -> Result<Bytes, Status> {
+    request.stamp.ok_or(Error::StampMissing)?;
+    delay_removal(&context, &request);
+    let bytes_max = (request.bytes_max as usize).clamp(1, CHANGES_BYTES_MAX);
+    let memory = context.response_limits.reserve(2 * bytes_max).await;
+    begin_read(&context).await?;
+    let (header, proof) = (context.header(), request.proof);
+    let read = context.scan(move |store| {
+        let frozen = store.freeze().map_err(Error::from)?;
+        let mut response = mainstay_snapshot::changes(&frozen, &request, bytes_max).map_err(failed)?;
+        response.header = Some(header);
+        Ok((response.proof, grpc::encode(&response, encoding)?))
+    });
+    let (new_proof, encoded) = read.await?;
+    // The caller may have lost its role before the state that it would get.
+    let _ = context.permit(&metadata, |check| check.root()).await?;
+    if let Some(stamp) = new_proof.filter(|new| Some(*new) != proof) {
+        commit(&context, stamp).await?;
+    }
+    Ok(memory.with(encoded).into_bytes())
+}
+
+fn delay_removal(context: &Context, request: &ChangesRequest) {
+    let cursors = request.stores.iter();
+    let revisions = cursors.map(|cursor| (cursor.id, cursor.revision)).collect();
+    let mut tasks = context.archive_readers.0.lock();
+    tasks.retain(|_, task| !task.is_finished());
+    if tasks.len() < READERS_MAX || tasks.contains_key(&request.reader) {
+        let delay = context.store().delay_removal(revisions);
+        let task = tokio::spawn(async move {
+            let _delay = delay;
+            tokio::time::sleep(REMOVAL_DELAY).await;
+        });
+        if let Some(earlier) = tasks.insert(request.reader, task.abort_handle()) {
+            earlier.abort();
+        }
+    }
+}
+
+pub async fn export<B: IncomingBody>(
+    context: Arc<Context>,
+    mut messages: MessageReader<B>,
+    metadata: RequestMetadata,
+) -> Result<MessageStream, Status> {
+    let request: ExportRequest = messages.single().await?;
+    let stamp = request.stamp.ok_or(Error::StampMissing)?;
+    begin_read(&context).await?;
+    let tenant = context.applied_state.tenants().get(request.store).cloned();
+    let visit = context.visiting(tenant.ok_or(Error::StoreNotFound)?);
+    let backup = snapshot::stream(visit, metadata).await?;
+    // The stream ends well only if the stamp was committed after the backup's state.
+    Ok(Box::pin(async_stream::try_stream! {
+        for await message in backup {
+            yield message?;
+        }
+        commit(&context, stamp).await?;
+    }))
+}
+
+pub async fn prove(context: Arc<Context>, request: ProveRequest) -> Result<ProveResponse, Status> {
+    context.read_barrier().await?;
+    let read = context.scan(move |store| {
+        let frozen = store.freeze().map_err(Error::from)?;
+        let proved = request.stamps.iter().map(|stamp| has_stamp(&frozen, stamp));
+        proved.collect::<Result<_, _>>().map_err(failed)
+    });
+    Ok(ProveResponse {
+        proved: read.await?,
+        header: Some(context.header()),
+    })
+}
+
+/// While the members differ, nobody knows whose data is right. The archive must keep the state from before.
+async fn begin_read(context: &Context) -> Result<(), Status> {
+    context.read_barrier().await?;
+    let alarms = context.applied_state.alarms();
+    match alarms.iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt) {
+        true => Err(Error::Corrupt.into()),
+        false => Ok(()),
+    }
+}
+
+async fn commit(context: &Context, stamp: Stamp) -> Result<(), Status> {
+    let proposed = context.node.propose(Body::Stamp(stamp), context.deadline());
+    Ok(proposed.await.map(drop).map_err(Error::from)?)
+}
+
+fn failed(error: mainstay_snapshot::Error) -> Status {
+    tracing::error!(%error, "cannot read the changes for an archiver");
+    Error::Internal.into()
+}

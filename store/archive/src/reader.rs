@@ -1,0 +1,199 @@
+//! Reads stores at one step of a timeline. Restores, `verify`, new bases and the retention all use it, so they cannot disagree.
+//!
+//! It reads the segments from the step backwards, and only as far as the bases need. The changes of a store must join up,
+//! so a missing segment hurts only the stores that have changes in it.
+
+mod spool;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use anyhow::Result;
+use futures::StreamExt;
+use futures::stream::BoxStream;
+use mainstay_proto::admin::{StoreCursor, Users};
+
+use crate::backup::Replay;
+use crate::locate::Located;
+use crate::place::{Damaged, SplitDamage};
+use crate::planted::Fault;
+use crate::segment::{Body, Sealed};
+use crate::state::{DEFAULT_STORE, StoreState, UNKNOWN_USERS};
+use crate::timeline::{Base, Timeline};
+use spool::Spool;
+
+pub struct Reader<'a> {
+    timeline: &'a Timeline,
+    located: &'a Located,
+    scratch: &'a Path,
+    only: Option<u64>,
+    segments: BoxStream<'a, (u64, Result<Sealed>)>,
+    /// The last segment that was taken from `segments`.
+    reached: u64,
+    spool: Spool,
+    /// The last segment that was read for users.
+    with_users: Option<(u64, Body)>,
+    pub damage: BTreeSet<Damaged>,
+}
+
+/// The best state of a store that the archive has.
+pub struct Reading {
+    /// Its revision may be lower than the wanted one.
+    pub replay: Replay,
+    /// `None` if the timeline has all changes of the store.
+    pub base: Option<Base>,
+    /// Whether the users are those of the step.
+    pub has_users: bool,
+    /// The first segment that it needs.
+    pub since: Option<u64>,
+}
+
+impl Reading {
+    pub fn is_exact(&self, store: &StoreState) -> bool {
+        self.replay.revision == store.cursor.revision && !store.is_behind
+    }
+}
+
+impl<'a> Reader<'a> {
+    /// With `only`, it can read no other store.
+    pub fn new(timeline: &'a Timeline, located: &'a Located, only: Option<u64>, scratch: &'a Path) -> Result<Reader<'a>> {
+        let stores = located.state.stores.iter();
+        let wanted = stores.filter(|(id, _)| only.is_none_or(|only| only == **id));
+        let last = wanted.map(|(_, store)| store.changed_in).max().unwrap_or(0);
+        // The segment after the last one shows that it belongs to the chain.
+        let last = located.segment.min(last + 1);
+        let numbers = timeline.segments.clone().into_iter().rev();
+        Ok(Reader {
+            segments: timeline.backwards(numbers.filter(move |number| *number <= last)).boxed(),
+            reached: u64::MAX,
+            spool: Spool::new(scratch)?,
+            with_users: None,
+            damage: BTreeSet::new(),
+            timeline,
+            located,
+            scratch,
+            only,
+        })
+    }
+
+    /// `None` if the archive has no state of the store up to this revision.
+    pub async fn read(&mut self, store: &StoreState, revision: i64) -> Result<Option<Reading>> {
+        let (id, users) = (store.cursor.id, store.cursor.users_version);
+        let mut bases = self.timeline.bases_of(id).to_vec();
+        bases.retain(|base| base.revision <= revision);
+        bases.sort_by_key(|base| {
+            let has_users = base.users_version == users;
+            (has_users || store.users_in > 0, base.revision, has_users, base.segment)
+        });
+        let new_store = (id != DEFAULT_STORE).then_some(None);
+        for base in bases.into_iter().rev().map(Some).chain(new_store) {
+            let backup = match &base {
+                Some(base) => {
+                    let downloaded = self.timeline.download(base, self.scratch).await;
+                    let Some(backup) = self.unless_damaged(downloaded)? else {
+                        continue;
+                    };
+                    Some(backup)
+                }
+                None => None,
+            };
+            let new = StoreCursor::of_new_store(id);
+            let (from, users_of_base) = base.map_or((new.revision, new.users_version), |base| (base.revision, base.users_version));
+            if from < revision {
+                self.read_back_to(store, from).await?;
+            }
+            let changes = self.spool.unbroken(id, from, revision)?;
+            if base.is_none() && changes.last == from && from < revision {
+                break;
+            }
+            let newer_users = match users_of_base == users {
+                true => None,
+                false => self.users(store).await?,
+            };
+            let has_users = users != UNKNOWN_USERS && (users_of_base == users || newer_users.is_some());
+            let users_in = newer_users.as_ref().map(|_| store.users_in);
+            return Ok(Some(Reading {
+                base,
+                has_users: has_users || Fault::UnknownUsersAreUnchanged.is_planted(),
+                since: changes.first_segment().into_iter().chain(users_in).min(),
+                replay: Replay {
+                    base: backup,
+                    revision: match Fault::OlderStoreCountsAsExact.is_planted() {
+                        true => revision,
+                        false => changes.last,
+                    },
+                    changes: Box::new(changes),
+                    users: newer_users,
+                },
+            }));
+        }
+        Ok(None)
+    }
+
+    /// The oldest base with all changes after it, even if some are missing. Returns false in that case.
+    pub async fn read_all(&mut self, store: &StoreState) -> Result<(Replay, bool)> {
+        let (id, revision) = (store.cursor.id, store.cursor.revision);
+        let has_start = store.gap_until == 0 && self.timeline.segments.first().is_some_and(|first| *first <= store.since);
+        let (mut from, mut backup) = (1, None);
+        for base in self.timeline.bases_of(id).iter().filter(|base| !has_start && base.revision <= revision) {
+            let downloaded = self.timeline.download(base, self.scratch).await;
+            if let Some(found) = self.unless_damaged(downloaded)? {
+                (from, backup) = (base.revision, Some(found));
+                break;
+            }
+        }
+        self.read_back_to(store, from).await?;
+        let is_whole = self.spool.unbroken(id, from, revision)?.last == revision;
+        let changes = Box::new(self.spool.all(id, from, revision)?);
+        Ok((Replay { base: backup, changes, revision, users: None }, is_whole))
+    }
+
+    fn unless_damaged<T>(&mut self, outcome: Result<T>) -> Result<Option<T>> {
+        Ok(outcome.split_damage()?.map_err(|damage| self.damage.insert(damage)).ok())
+    }
+
+    /// Copies the changes of all stores into the spool, until it has those of this store after `revision`.
+    async fn read_back_to(&mut self, store: &StoreState, revision: i64) -> Result<()> {
+        while !self.spool.reaches(store.cursor.id, revision) && self.reached > store.since {
+            let Some((number, sealed)) = self.segments.next().await else {
+                break;
+            };
+            if self.reached != u64::MAX && number + 1 < self.reached {
+                let name = crate::timeline::segment_name(self.timeline.number, number + 1);
+                self.damage.insert(Damaged::missing(&name));
+            }
+            self.reached = number;
+            let unsealed = async { self.timeline.archive.unseal(sealed?).await }.await;
+            let Some(mut segment) = self.unless_damaged(unsealed)? else {
+                continue;
+            };
+            if number == self.located.segment {
+                segment.body.steps.truncate(self.located.steps);
+            }
+            for step in segment.body.steps.into_iter().rev() {
+                for entry in step.entries {
+                    let id = entry.before.id;
+                    if self.only.is_none_or(|only| only == id) && self.located.state.stores.contains_key(&id) {
+                        self.spool.add_earlier(entry, number, step.time)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn users(&mut self, store: &StoreState) -> Result<Option<Users>> {
+        let (number, wanted) = (store.users_in, store.cursor);
+        if number == 0 {
+            return Ok(None);
+        }
+        if self.with_users.as_ref().is_none_or(|(read, _)| *read != number) {
+            let segment = self.timeline.segment(number).await;
+            self.with_users = self.unless_damaged(segment)?.map(|segment| (number, segment.body));
+        }
+        let steps = self.with_users.iter().flat_map(|(_, body)| &body.steps);
+        let entries = steps.filter_map(|step| step.entry(wanted.id));
+        let mut entries = entries.filter(|entry| entry.after().users_version == wanted.users_version);
+        Ok(entries.find_map(|entry| entry.changes.users.clone()))
+    }
+}

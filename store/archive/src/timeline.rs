@@ -1,0 +1,274 @@
+//! The files of a timeline, by their names. Other files are ignored.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use futures::{Stream, StreamExt, stream};
+
+use crate::backup::Backup;
+use crate::files::PARALLEL_FILES;
+use crate::place::SplitDamage;
+use crate::segment::{self, Body, Checksum, Header, Origin, Sealed};
+use crate::{Archive, blocking};
+
+pub const FORMAT: u32 = 2;
+/// It has only the format, so that other releases refuse the archive.
+pub const DESCRIPTION: &str = "timeline.json";
+pub const DESCRIPTION_TEXT: &str = "{\"format\": 2}\n";
+pub const CUTS: &str = "cuts";
+pub const BASES: &str = "base";
+const ERASED: &str = ".deleted";
+
+/// Whether a folder is named like a timeline of any format.
+pub fn is_name(folder: &str) -> bool {
+    number(folder).is_some() || crate::v1::is_id(folder)
+}
+
+fn number(folder: &str) -> Option<u64> {
+    let number = folder.parse::<u32>().ok()?;
+    (number > 0 && number.to_string() == folder).then_some(number.into())
+}
+
+pub fn segment_name(timeline: u64, number: u64) -> String {
+    format!("{timeline}/{CUTS}/{number:012}.seg")
+}
+
+/// Says that a person has deleted the bases of this store.
+pub fn erased_name(timeline: u64, store: u64) -> String {
+    format!("{timeline}/{BASES}/{store}{ERASED}")
+}
+
+/// A backup of one store, in etcd's format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Base {
+    pub store: u64,
+    /// At the end of this segment, the store had this state or a later one.
+    pub segment: u64,
+    pub revision: i64,
+    pub users_version: u64,
+    /// Ties the content to the timeline and to the numbers above.
+    tag: u64,
+    pub bytes: u64,
+}
+
+impl Base {
+    /// Describes a file that ends with its checksum.
+    pub fn of(file: &File, origin: &Origin, store: u64, segment: u64, (revision, users_version): (i64, u64)) -> Result<Base> {
+        let (bytes, mut checksum) = (file.metadata()?.len(), Checksum::default());
+        file.read_exact_at(&mut checksum, bytes.saturating_sub(size_of::<Checksum>() as u64))?;
+        let numbers = [origin.nonce, store, segment, revision.unsigned_abs(), users_version];
+        let hash = segment::sha256(&[numbers.map(u64::to_be_bytes).as_flattened(), &checksum]);
+        let tag = hash.first_chunk().copied().map_or(0, u64::from_be_bytes);
+        Ok(Base { store, segment, revision, users_version, tag, bytes })
+    }
+
+    fn parse(name: &str, bytes: u64) -> Option<Base> {
+        let [store, segment, revision, users, tag] = Vec::from_iter(name.strip_suffix(".db")?.split('-'))[..] else {
+            return None;
+        };
+        let base = Base {
+            store: store.parse().ok()?,
+            segment: segment.parse().ok()?,
+            revision: revision.parse().ok()?,
+            users_version: users.parse().ok()?,
+            tag: u64::from_str_radix(tag, 16).ok()?,
+            bytes,
+        };
+        (base.file_name() == name).then_some(base)
+    }
+
+    fn file_name(&self) -> String {
+        let Base { store, segment, revision, users_version, tag, .. } = self;
+        format!("{store}-{segment}-{revision}-{users_version}-{tag:016x}.db")
+    }
+
+    pub fn name(&self, timeline: u64) -> String {
+        format!("{timeline}/{BASES}/{}", self.file_name())
+    }
+}
+
+#[derive(Clone)]
+pub struct Timeline {
+    pub archive: Archive,
+    pub number: u64,
+    /// Sorted.
+    pub segments: Vec<u64>,
+    pub segment_bytes: BTreeMap<u64, u64>,
+    /// Sorted.
+    pub bases: Vec<Base>,
+    pub erased: BTreeSet<u64>,
+    /// Of the last segment that can be read.
+    pub header: Option<Header>,
+}
+
+pub struct Segment {
+    pub sealed: Sealed,
+    pub body: Body,
+}
+
+impl Archive {
+    /// The timelines of format 2, oldest first.
+    pub(crate) async fn timelines(&self) -> Result<Vec<Timeline>> {
+        let folders = self.list("").await?.folders;
+        let mut timelines = Vec::new();
+        for number in BTreeSet::from_iter(folders.iter().filter_map(|folder| number(folder))) {
+            let timeline = Timeline::open(self, number).await?;
+            let has_files = !timeline.segments.is_empty() || !timeline.bases.is_empty();
+            if self.has_description(number).await? || has_files {
+                timelines.push(timeline);
+            }
+        }
+        Ok(timelines)
+    }
+
+    /// Fails if a later release has written it.
+    async fn has_description(&self, timeline: u64) -> Result<bool> {
+        let name = format!("{timeline}/{DESCRIPTION}");
+        let text = match self.read(&name, 1 << 16).await.split_damage()? {
+            Ok(text) => text,
+            Err(damage) => return Ok(!damage.is_missing()),
+        };
+        let json = serde_json::from_slice::<serde_json::Value>(&text).ok();
+        let format = json.and_then(|json| json.get("format")?.as_u64());
+        ensure!(
+            format.is_none_or(|format| format <= FORMAT.into()),
+            "{name} has format {}, but this release reads only those up to {FORMAT}",
+            format.unwrap_or_default()
+        );
+        Ok(true)
+    }
+
+    /// Checks the checksum and the numbers in the header.
+    pub(crate) async fn sealed(&self, timeline: u64, number: u64) -> Result<Sealed> {
+        let name = segment_name(timeline, number);
+        let file = self.read(&name, segment::BYTES_MAX).await?;
+        let sealed = blocking(move || Ok(Sealed::read(file))).await?;
+        let sealed = sealed.map_err(|error| self.damaged(&name, error))?;
+        match (sealed.header.origin.timeline, sealed.header.number) == (timeline, number) {
+            true => Ok(sealed),
+            false => Err(self.damaged(&name, "it is another segment than its name says")),
+        }
+    }
+
+    /// The key must be that of the timeline.
+    pub(crate) async fn unseal(&self, sealed: Sealed) -> Result<Segment> {
+        let (name, key) = (segment_name(sealed.header.origin.timeline, sealed.header.number), self.key.clone());
+        let open = move || Ok(sealed.body(key.as_ref()).map(|body| Segment { sealed, body }));
+        blocking(open).await?.map_err(|error| self.damaged(&name, error))
+    }
+}
+
+impl Timeline {
+    pub async fn open(archive: &Archive, number: u64) -> Result<Timeline> {
+        // A base is stored after its segment, so in this order the list of segments has that too.
+        let bases = archive.list(&format!("{number}/{BASES}")).await?.files;
+        let cuts = archive.list(&format!("{number}/{CUTS}")).await?.files;
+        let parse = |(name, bytes): &(String, u64)| {
+            let digits = name.strip_suffix(".seg").filter(|digits| digits.len() == 12)?;
+            let segment = digits.parse().ok().filter(|segment| *segment > 0)?;
+            Some((segment, *bytes))
+        };
+        let mut segment_bytes = BTreeMap::from_iter(cuts.iter().filter_map(parse));
+        // A listing can miss a file that is created while it runs, and still have the next one.
+        let last = segment_bytes.keys().next_back().copied().unwrap_or(0);
+        for recent in last.saturating_sub(2).max(1)..last {
+            if !segment_bytes.contains_key(&recent)
+                && let Ok(found) = archive.sealed(number, recent).await.split_damage()?
+            {
+                segment_bytes.insert(recent, found.file.len() as u64);
+            }
+        }
+        let erased = bases.iter().filter_map(|(name, _)| name.strip_suffix(ERASED)?.parse().ok());
+        let mut timeline = Timeline {
+            archive: archive.clone(),
+            number,
+            segments: segment_bytes.keys().copied().collect(),
+            segment_bytes,
+            bases: bases.iter().filter_map(|(name, bytes)| Base::parse(name, *bytes)).collect(),
+            erased: erased.collect(),
+            header: None,
+        };
+        timeline.bases.sort();
+        for segment in timeline.segments.iter().rev() {
+            if let Ok(sealed) = archive.sealed(number, *segment).await.split_damage()? {
+                timeline.header = Some(sealed.header);
+                break;
+            }
+        }
+        Ok(timeline)
+    }
+
+    pub fn bytes(&self) -> u64 {
+        let bases = self.bases.iter().map(|base| base.bytes);
+        bases.chain(self.segment_bytes.values().copied()).sum()
+    }
+
+    pub fn bases_of(&self, store: u64) -> &[Base] {
+        let first = self.bases.partition_point(|base| base.store < store);
+        &self.bases[first..self.bases.partition_point(|base| base.store <= store)]
+    }
+
+    /// The highest number that a segment is known to have had.
+    pub fn last_segment(&self) -> u64 {
+        let of_bases = self.bases.iter().map(|base| base.segment);
+        of_bases.chain(self.segments.last().copied()).max().unwrap_or(1)
+    }
+
+    pub fn check_key(&self) -> Result<()> {
+        let check = |header: &Header| {
+            let needed = header.origin.key_id.as_deref();
+            self.archive.check_key(&self.number.to_string(), needed)
+        };
+        self.header.as_ref().map_or(Ok(()), check)
+    }
+
+    pub fn damaged(&self, segment: u64, reason: &str) -> anyhow::Error {
+        self.archive.damaged(&segment_name(self.number, segment), reason)
+    }
+
+    pub async fn sealed(&self, number: u64) -> Result<Sealed> {
+        let sealed = self.archive.sealed(self.number, number).await?;
+        match self.header.as_ref().is_some_and(|header| header.origin == sealed.header.origin) {
+            true => Ok(sealed),
+            false => Err(self.damaged(number, "it belongs to another timeline")),
+        }
+    }
+
+    pub async fn segment(&self, number: u64) -> Result<Segment> {
+        self.archive.unseal(self.sealed(number).await?).await
+    }
+
+    /// Reads these segments from the highest number down. One that the next does not follow counts as damaged.
+    pub fn backwards(
+        &self,
+        numbers: impl Iterator<Item = u64> + Send + 'static,
+    ) -> impl Stream<Item = (u64, Result<Sealed>)> + Send + Unpin + '_ {
+        let read = move |number| async move { (number, self.sealed(number).await) };
+        let mut next: Option<(u64, Vec<u8>)> = None;
+        let check = move |(number, mut found): (u64, Result<Sealed>)| {
+            if let (Ok(sealed), Some((next, previous))) = (&found, next.take())
+                && next == number + 1
+                && previous != sealed.checksum
+            {
+                found = Err(self.damaged(number, "the next segment follows another one"));
+            }
+            next = found.as_ref().ok().map(|sealed| (number, sealed.header.previous.clone()));
+            (number, found)
+        };
+        stream::iter(numbers).map(read).buffered(PARALLEL_FILES).map(check).boxed()
+    }
+
+    pub async fn download(&self, base: &Base, scratch: &Path) -> Result<Backup> {
+        let name = base.name(self.number);
+        let file = self.archive.download(&name, scratch).await?;
+        let origin = self.header.clone().unwrap_or_default().origin;
+        let found = Base::of(&file, &origin, base.store, base.segment, (base.revision, base.users_version))?;
+        if found.tag != base.tag {
+            return Err(self.archive.damaged(&name, "it is another base than its name says"));
+        }
+        Backup::open(file)
+    }
+}

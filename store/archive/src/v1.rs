@@ -1,0 +1,86 @@
+//! Reads archives of format 1. Such an archive has timelines of the default store, and a whole archive for each other store
+//! in `stores/NAME`. It knows less than format 2, so a restore refuses or names what is uncertain.
+
+mod catalogue;
+mod changes;
+mod check;
+mod restore;
+mod segment;
+mod stores;
+mod target;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+
+use std::path::Path;
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::backup::{Backup, Replay};
+use crate::place::SplitDamage;
+use crate::{Archive, Target};
+use catalogue::{Base, Timeline};
+pub use catalogue::is_id;
+use changes::Changes;
+pub use check::check;
+pub use restore::restore;
+pub use upkeep::{End, delete, end, keep_up};
+
+/// The archive of the store that the target names, and its timelines.
+async fn open(archive: &Archive, target: &Target) -> Result<(Archive, Vec<Timeline>)> {
+    let source = stores::archive_of(archive, target.store_name())?;
+    let timelines = catalogue::timelines(&source).await?;
+    Ok((source, timelines))
+}
+
+/// `None` if format 1 has no state of the target's store.
+pub async fn describe(archive: &Archive, target: &Target) -> Result<Option<String>> {
+    let (_, timelines) = open(archive, target).await?;
+    let usable = Vec::from_iter(timelines.iter().filter(|timeline| !timeline.bases.is_empty()));
+    Ok((!usable.is_empty()).then(|| target::ranges(&usable)))
+}
+
+pub async fn has_target(archive: &Archive, target: &Target) -> Result<bool> {
+    let (_, timelines) = open(archive, target).await?;
+    Ok(timelines.iter().any(|timeline| target::fits(target, timeline)))
+}
+
+pub async fn at_target(archive: &Archive, target: &Target, scratch: &Path) -> Result<Replay> {
+    let (source, timelines) = open(archive, target).await?;
+    let found = target::find(target, &source, &timelines).await?;
+    Ok(read(&source, found.timeline, &found.bases(), found.revision, scratch).await?.0)
+}
+
+/// The oldest base of the target's timeline, and all changes after it.
+pub async fn all_writes(archive: &Archive, target: &Target, scratch: &Path) -> Result<Replay> {
+    let (source, timelines) = open(archive, target).await?;
+    let timeline = target::choose(target, &timelines)?;
+    timeline.check_key(&source)?;
+    let mut bases = Vec::from_iter(&timeline.bases);
+    bases.sort_by_key(|base| base.revision);
+    Ok(read(&source, timeline, &bases, timeline.last_revision(), scratch).await?.0)
+}
+
+/// Takes the first of `bases` that is not damaged.
+async fn read<'a>(archive: &Archive, timeline: &Timeline, bases: &[&'a Base], revision: i64, scratch: &Path) -> Result<(Replay, &'a Base)> {
+    let mut first_damage = None;
+    for base in bases {
+        let name = timeline.base_name(base);
+        let file = match archive.download(&name, scratch).await.split_damage()? {
+            Ok(file) => file,
+            Err(damage) => {
+                first_damage.get_or_insert(damage);
+                continue;
+            }
+        };
+        let changes = Box::new(Changes::download(archive, timeline, base.revision, revision, scratch).await?);
+        let expected = base.revision;
+        let open = move || {
+            let backup = Backup::open(file)?;
+            ensure!(backup.revision()? == expected, "{name} has another revision than its name says");
+            Ok(Replay { base: Some(backup), changes, revision, users: None })
+        };
+        return Ok((crate::blocking(open).await?, base));
+    }
+    Err(first_damage.context("the timeline has no base before the target")?.into())
+}

@@ -1,0 +1,88 @@
+//! Lets the removal of compacted records wait for readers that come back every second, such as an archiver. Without this, a
+//! compaction at the newest revision would take revisions that they have not read.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+use parking_lot::Mutex;
+
+use crate::shared::{
+    database::{Database, Turn},
+    removal_backlog::RemovalBacklog,
+};
+
+/// A backlog slows the writes down when it exceeds a quota. The delay ends well before that.
+const STORE_BACKLOG_BYTES: u64 = 1 << 20;
+const DATABASE_BACKLOG_BYTES: u64 = 16 << 20;
+
+#[derive(Default)]
+pub(crate) struct RemovalDelays(Mutex<Delays>);
+
+#[derive(Default)]
+struct Delays {
+    next_number: u64,
+    /// For each [`RemovalDelay`], the last revision that its reader has of each store.
+    readers: HashMap<u64, HashMap<u64, i64>>,
+    /// The turns of the stores whose compactions wait.
+    waiting: HashSet<Turn>,
+}
+
+/// While this exists, the records after the revisions of a reader stay, unless too many wait for their removal.
+pub struct RemovalDelay {
+    database: Arc<Database>,
+    number: u64,
+}
+
+impl RemovalDelay {
+    pub(crate) fn new(database: Arc<Database>, revisions: HashMap<u64, i64>) -> RemovalDelay {
+        let mut delays = database.removal_delays.0.lock();
+        delays.next_number += 1;
+        let number = delays.next_number;
+        delays.readers.insert(number, revisions);
+        drop(delays);
+        RemovalDelay { database, number }
+    }
+}
+
+impl Drop for RemovalDelay {
+    fn drop(&mut self) {
+        let delays = &self.database.removal_delays;
+        delays.0.lock().readers.remove(&self.number);
+        self.database.retry_delayed_removals();
+    }
+}
+
+impl Database {
+    /// Whether the compaction of this store to `revision` has to wait. If so, the store gets `turn` when that may have changed.
+    pub fn delays_removal(
+        &self,
+        store: u64,
+        revision: i64,
+        own: RemovalBacklog,
+        turn: Turn,
+    ) -> bool {
+        let exceeds = |backlog: RemovalBacklog, bytes: u64| {
+            backlog.compactions > 1 && backlog.bytes > bytes
+        };
+        let mut delays = self.removal_delays.0.lock();
+        // The records of the compact revision itself stay.
+        let is_needed =
+            |read: &HashMap<u64, i64>| read.get(&store).is_none_or(|read| *read < revision - 1);
+        let waits = delays.readers.values().any(is_needed)
+            && !exceeds(own, STORE_BACKLOG_BYTES)
+            && !exceeds(self.removal_backlog.get(), DATABASE_BACKLOG_BYTES);
+        if waits {
+            delays.waiting.insert(turn);
+        }
+        waits
+    }
+
+    pub fn retry_delayed_removals(&self) {
+        let waiting = std::mem::take(&mut self.removal_delays.0.lock().waiting);
+        for turn in waiting {
+            self.add(turn);
+        }
+    }
+}
